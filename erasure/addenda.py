@@ -46,7 +46,7 @@ async def add(
         removed = {name: [n, root.hex()] for name, (n, root) in change.removed.items()}
         stored = {"kind": change.kind.value, "cause": change.cause, "removed": removed}
         await erasures.add_late_removal(tx, row.erasure_id, stored)
-    return await _extend_chains(tx, ctx, row, key, change)
+    return await extend_chains(tx, ctx, row, key, change)
 
 
 async def send_receipts(
@@ -63,10 +63,10 @@ async def send_receipts(
     for one in (row.tiers or {}).get("late_removals", ()):
         removed = {name: (n, bytes.fromhex(root)) for name, (n, root) in one["removed"].items()}
         change = LateChange(AddendumKind(one["kind"]), one["cause"], removed)
-        await _extend_chains(tx, ctx, row, key, change, skip=earlier)
+        await extend_chains(tx, ctx, row, key, change, skip=earlier)
 
 
-async def _extend_chains(
+async def extend_chains(
     tx: Tx,
     ctx: ErasureContext,
     row: ErasureRow,
@@ -74,6 +74,7 @@ async def _extend_chains(
     change: LateChange,
     skip: Collection[bytes] = (),  # digests of receipts
 ) -> int:
+    """Sign an addendum to each certificate or receipt that exists; `row` must be locked."""
     node, now = ctx.node, ctx.node.wall()
     documents = await erasures.documents(tx, row.erasure_id)
     origin = row.role == Role.ORIGIN

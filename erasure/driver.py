@@ -17,6 +17,7 @@ from erasure import (
     journal,
     ledger_check,
     removal,
+    repeated,
     supplement,
     tree_heads,
     users,
@@ -234,9 +235,17 @@ async def _step(ctx: ErasureContext, run: ErasureRun) -> None:
         await _verify(ctx, run)
     else:
         key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
-        origin = run.row.role == Role.ORIGIN
-        sign = issue.issue_certificate if origin else issue.issue_receipt
-        await ctx.db.transact(sign, ctx, run, key)
+        await ctx.db.transact(_certify, ctx, run, key)
+
+
+async def _certify(tx: Tx, ctx: ErasureContext, run: ErasureRun, key: Ed25519PrivateKey) -> None:
+    signed = await repeated.signed_for(tx, ctx.node, run.id)
+    if signed is not None and signed.role == run.row.role:
+        await repeated.certify(tx, ctx, run, key, signed)
+    elif run.row.role == Role.ORIGIN:
+        await issue.issue_certificate(tx, ctx, run, key)
+    else:
+        await issue.issue_receipt(tx, ctx, run, key)
 
 
 async def _seal_plan(tx: Tx, ctx: ErasureContext, run: ErasureRun) -> None:

@@ -211,6 +211,9 @@ class ErasureContext:
     # `hidden` has the memories that searches of the hot graph leave out until they are purged.
     hidden: dict[str, frozenset[MemoryId]] = field(default_factory=dict)  # by erasure id
     refusals: dict[bytes, RefusedRecord] = field(default_factory=dict)  # in the ledger, by digest
+    # While a restored node waits for the lost end of its ledger, and so appends nothing: the peers
+    # that have sent all that they kept of it. None at other times.
+    answered: set[bytes] | None = None
     ledger_lock: trio.Lock = field(default_factory=trio.Lock)  # guards the ledger file
     _runs: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
 

@@ -128,7 +128,7 @@ async def issue_certificate(
     await issue_notice(tx, ctx, row, key, recipients, certificate_sha256=signed.sha256)
     await send_document(tx, ctx, recipients, signed, now)
     await answer_notices(tx, ctx, row, key)
-    await _set_certified(tx, ctx.node, row, run.scope)
+    await set_certified(tx, ctx.node, row, run.scope)
 
 
 async def issue_receipt(
@@ -143,11 +143,12 @@ async def issue_receipt(
     if row is None:
         return
     await answer_notices(tx, ctx, row, key)
-    await _set_certified(tx, ctx.node, row, run.scope)
+    await set_certified(tx, ctx.node, row, run.scope)
     await scopes.clear_raw_id(tx, row.scope_id)
 
 
-async def _set_certified(tx: Tx, node: LocalNode, row: ErasureRow, scope: Scope | None) -> None:
+async def set_certified(tx: Tx, node: LocalNode, row: ErasureRow, scope: Scope | None) -> None:
+    """Set the state `certified`; a user who was erased can be stored for again."""
     await erasures.set_state(tx, row.erasure_id, State.CERTIFIED.value)
     if row.kind == ScopeKind.USER:  # a person who returns starts empty
         await user_scopes.reopen(tx, row.scope_id, node.clock.now())

@@ -40,6 +40,8 @@ FILE = "ledger.jsonl"
 MAX_REFUSALS = 4_096
 """Maximum number of refusals that one process writes to the ledger."""
 ACCEPTED, DUPLICATE = "accepted", "duplicate"
+RESTORING = "refused:restoring"
+"""The verdict of a restored node that cannot append to its ledger yet; the peer sends again."""
 DAMAGED = "the file copy of the ledger is damaged"
 _REASON = re.compile(r"[a-z_]{1,64}\Z")
 
@@ -83,7 +85,7 @@ async def append_refusal(
         extra={"data": {"kind": what, "peer": peer.hex(), "reason": reason}},
     )
     digest = hashlib.sha256(peer + data).digest()
-    if digest in ctx.refusals or len(ctx.refusals) >= MAX_REFUSALS:
+    if digest in ctx.refusals or len(ctx.refusals) >= MAX_REFUSALS or ctx.answered is not None:
         return
     now = ctx.node.wall()
     ctx.refusals[digest] = RefusedRecord(peer, what, reason, now)

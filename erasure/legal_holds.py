@@ -14,6 +14,7 @@ from typing import Final
 from erasure import journal, users
 from erasure.erasure_context import ErasureContext
 from erasure.log_entries import LedgerKind
+from erasure.logged_scopes import LoggedScope
 from erasure.tier_registry import has_rows
 from storage.errors import Conflict, NotFound
 from storage.local_node import LocalNode
@@ -64,11 +65,14 @@ async def _place(
         if isinstance(held, UserScope):
             await users.lock(tx, node, held)
             await holds.extend_to_user(tx, hold_id, held)
+        covered: tuple[LoggedScope | None, Sequence[MemoryId]] = LoggedScope.of(node, held), ()
     else:
         hold_id, placed = await holds.place_on_memories(tx, held, facts, now)
         missing = next((each for each in held if each not in placed), None)
         if missing is not None:
             raise NotFound(f"memory {id_text(missing)} not found")
+        covered = None, held
+    tx.log_deletion("hold", (hold_id, facts.ground, now, facts.review_at, *covered))
     await _log(tx, node, LedgerKind.HOLD_PLACED, now, hold_id, ground=facts.ground)
     return await _get(tx, hold_id)
 
@@ -76,6 +80,7 @@ async def _place(
 async def _release(tx: Tx, node: LocalNode, hold_id: int, requester: bytes) -> Hold:
     now = node.wall()
     if await holds.release(tx, hold_id, now):
+        tx.log_deletion("released", (hold_id, (await _get(tx, hold_id)).placed_at, now))
         await user_scopes.anonymise(tx)
         await _log(tx, node, LedgerKind.HOLD_RELEASED, now, hold_id, requester=requester)
     return await _get(tx, hold_id)

@@ -17,7 +17,17 @@ from functools import partial
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import addenda, certificates, driver, journal, removal, selection, supplement, users
+from erasure import (
+    addenda,
+    certificates,
+    driver,
+    journal,
+    removal,
+    repeated,
+    selection,
+    supplement,
+    users,
+)
 from erasure.certificates import DocumentRefused, ReceivedDocument
 from erasure.erasure_context import ErasureContext, Role, State, reached
 from erasure.log_entries import LedgerKind
@@ -105,8 +115,8 @@ async def accept_notice(ctx: ErasureContext, data: bytes, peer: NodeId) -> str:
 async def replay_fences(ctx: ErasureContext) -> int:
     """Start an erasure for each stored fence that has none; returns their number.
 
-    For a node restored from a backup. The erasures run as after a peer's notice, without a
-    certificate (the signed proof, which the node that began an erasure issues). Also removes
+    For a node restored from a backup. The erasures run as after a peer's notice, and sign nothing
+    but an addendum to a certificate or receipt that has come back. Also removes
     memories that were added to a selection after its erasure had listed the records to remove, and
     that a legal hold or a crash left.
     """
@@ -125,15 +135,36 @@ async def replay_fences(ctx: ErasureContext) -> int:
 async def repeat_lost(ctx: ErasureContext) -> int:
     """Restart erasures that are in the ledger but not in a restored database; returns how many.
 
-    The next `driver.resume` runs them, also without a certificate. The ledger has no memory ids,
+    The next `driver.resume` runs them, as in `replay_fences`. The ledger has no memory ids,
     so selected memories are erased again only through the deletions of other nodes.
     """
     await ctx.db.transact(users.close_lost, ctx.node)
     lost = await ctx.db.read(erasures.lost)
     for erasure_id, scope_id, epoch, handle in lost:
         await ctx.db.transact(_repeat, ctx, erasure_id, handle, scope_id, epoch)
+    others = await ctx.db.transact(_repeat_signed, ctx)
     await journal.extend_file(ctx)
-    return len(lost)
+    return len(lost) + others
+
+
+async def _repeat_signed(tx: Tx, ctx: ErasureContext) -> int:
+    """Restart the erasures of scopes without records here, so that their documents are served."""
+    count = 0
+    for erasure_id in await erasures.with_only_documents(tx, ctx.node.node_id):
+        signed = await repeated.signed_for(tx, ctx.node, erasure_id)
+        assert signed is not None
+        scope = signed.document.predicate["scope"]
+        kind, handle, epoch = scope["kind"], bytes.fromhex(scope["handle"]), int(scope["epoch"])
+        if kind == ScopeKind.SELECTION and not await tombstones.fence_at(tx, kind, handle, epoch):
+            continue  # its memories are unknown and may be back, so its certificate would mislead
+        row = await ctx.node.scopes.lock_by_handle(tx, kind, handle, None)
+        if kind != ScopeKind.USER and epoch > row.closed_epoch:
+            await scopes.close_epoch(tx, row.scope_id, epoch)
+        await _insert_intent(
+            tx, ctx, erasure_id, handle, row.scope_id, epoch, ctx.node.wall(), None
+        )
+        count += 1
+    return count
 
 
 async def _repeat(
@@ -169,9 +200,10 @@ async def _store_user_fence(
     scope_id = await users.close_if_outdated(tx, node, user, fence)
     if await tombstones.insert_fence(tx, fence) is None:
         return False, False
-    if scope_id is not None:
-        await _insert_intent(tx, ctx, fence.erasure_id, handle, scope_id, epoch, node.wall(), None)
-    return True, scope_id is not None
+    if scope_id is None or ctx.answered is not None:  # a restored node erases before it serves
+        return True, False
+    await _insert_intent(tx, ctx, fence.erasure_id, handle, scope_id, epoch, node.wall(), None)
+    return True, True
 
 
 async def _accept_selection(
@@ -341,7 +373,10 @@ async def _insert_intent(
     notice_sha256: bytes | None,
 ) -> None:
     # The intent is the first record of an erasure; `basis` is its legal basis.
-    now = ctx.node.wall()
+    now, role, basis, config = ctx.node.wall(), Role.PEER, "other", ctx.run_settings()
+    if (signed := await repeated.signed_for(tx, ctx.node, erasure_id)) is not None:
+        role, basis, issued = signed.role, signed.basis, signed.requested_at
+        notice_sha256, config = signed.notice_sha256, {**config, "repeated": True}
     requested = min(max(issued, datetime.fromtimestamp(0, UTC)), now)  # year 1 is -infinity in SQL
     seq = await journal.append(
         tx,
@@ -356,12 +391,12 @@ async def _insert_intent(
             erasure_id=erasure_id,
             scope_id=scope_id,
             epoch=epoch,
-            role=Role.PEER.value,
-            basis="other",
+            role=role.value,
+            basis=basis,
             requested_at=requested,
             due_by=requested + timedelta(milliseconds=ctx.settings.due_ms),
             started_at=now,
-            config=ctx.run_settings(),
+            config=config,
             intent_seq=seq,
             notice_sha256=notice_sha256,
         ),

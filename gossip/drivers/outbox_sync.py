@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import trio
 
-from erasure import notices, receipts, tombstone, tree_heads
+from erasure import journal, ledger_copies, notices, receipts, tombstone, tree_heads
 from erasure.selection import is_fenced
 from erasure.tombstone import SignedTombstone
 from gossip.cores.limits import PeerEvent
@@ -24,6 +24,7 @@ from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.questions.digest_pull import MemberDigests
 from gossip.replica import Replica
 from gossip.wire.field_limits import MAX_OBJECT, MAX_TOMB
+from gossip.wire.hello import KEEPS_LEDGERS
 from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Topic
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock, records
@@ -152,6 +153,9 @@ class Deletions:
             return None
         verdict = await self._accept(channel.peer_id, message.topic, body)
         status, _, reason = verdict.partition(":")
+        is_witnessed = message.topic is Topic.LEDGER_HEAD and status != "refused"
+        if is_witnessed and KEEPS_LEDGERS in channel.hello.features:
+            await ledger_copies.follow_head(self.replica.erasure, channel.peer_id)
         if reason in MALFORMED:
             self.replica.record(channel.peer_id, PeerEvent.MALFORMED)
         answers = {
@@ -217,6 +221,10 @@ class Deletions:
             match topic:
                 case Topic.FENCE:
                     return await self.accept_fence(peer, body)
+                case Topic.DOCUMENT if body.startswith(ledger_copies.PREFIX):
+                    return await ledger_copies.receive(replica.erasure, peer, body)
+                case _ if replica.erasure.answered is not None:
+                    return journal.RESTORING
                 case Topic.NOTICE:
                     return await notices.accept_notice(replica.erasure, body, peer)
                 case Topic.DOCUMENT:

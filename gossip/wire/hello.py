@@ -94,6 +94,9 @@ OVERLAY = "overlay"
 KEEPS_COPIES = "keep"
 """The feature of a node that understands `Keep`, and whose digests cover absent members' copies."""
 
+KEEPS_LEDGERS = "ledger-copies"
+"""The feature of a node that understands the messages of `erasure.ledger_copies`."""
+
 VERSION_PREFIX = "version:"
 """Begins the feature that names the sender's version of mnemesh, which is only shown to people."""
 
@@ -110,6 +113,7 @@ FEATURES = (
     OVERLAY,
     BATCHES,
     KEEPS_COPIES,
+    KEEPS_LEDGERS,
 )
 """What this version advertises to every peer."""
 

@@ -2,26 +2,31 @@
 
 A restored database lacks the deletions since the backup. So the first start exchanges and serves no
 content (memories) until an up-to-date member of each project has sent its tombstones and fences
-(signed erasure markers). Agents and projects erased since the backup are erased again.
+(signed erasure markers). Peers also return the lost end of its ledger, with its signed documents,
+and what was erased since the backup is erased again. No peer knows which tokens were revoked.
 """
 
 from __future__ import annotations
 
 import logging
+import secrets
 import shutil
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 import trio
 
-from erasure import journal, ledger_check, notices
-from erasure.erasure_context import State
+from erasure import driver, journal, ledger_check, ledger_copies, notices
+from erasure.erasure_context import State, reached
 from erasure.log_entries import LedgerKind
 from gossip import service
+from gossip.wire.hello import KEEPS_LEDGERS
+from node.access.tokens import SECRET_BYTES
 from node.admin.backup import (
     DUMP,
     FILES,
@@ -35,18 +40,22 @@ from node.config.load import Config, load_config
 from node.runtime.services import Services
 from node.runtime.workspace import Workspace
 from node.workers.settings import retention_settings
+from storage.durable_files import write_file
 from storage.errors import Conflict
 from storage.identity.keyring import KeyStore
+from storage.model import NodeId
 from storage.postgres import dump, migrate
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.embedded import open_embedded
 from storage.postgres.pool import Database, Tx, open_database
-from storage.rows import erasures, generations, ledger, node_state
+from storage.rows import deletion_log, erasures, generations, issued_tokens, ledger, node_state
 
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 0.1
+LEDGER_S: Final = 20.0
+"""Seconds for which a restored node waits for a peer that returns nothing more of its ledger."""
 WAITING: Final = (
     "restored from a backup, waiting for the deletions of the other nodes in {}; if none of them "
     "exists any more: mnemesh restore --finish --alone"
@@ -59,7 +68,7 @@ class RepeatedErasure(msgspec.Struct, frozen=True):
 
     erasure_id: str
     state: str
-    """`certified` when it has ended with a signed erasure certificate."""
+    """`certified` or `closed` when it has ended."""
 
 
 class RestoreState(msgspec.Struct, frozen=True):
@@ -82,7 +91,7 @@ class RestoreState(msgspec.Struct, frozen=True):
         """0 when caught up, 2 while deletions are pending, 5 if ledger file and database differ."""
         if not self.agrees:
             return 5
-        running = any(each.state != State.CERTIFIED for each in self.repeated)
+        running = any(not reached(each.state, State.CERTIFIED) for each in self.repeated)
         return 2 if self.waits or self.lost or running else 0
 
 
@@ -112,12 +121,13 @@ async def restore_backup(
     say: ProgressCallback,
     *,
     catch_up: bool,
+    keep_tokens: bool = False,
 ) -> Manifest:
     """Make a workspace (a node's folder) from a backup; a failure leaves none.
 
     `catch_up` is whether the next start waits for the deletions of peers, which keep them for a
-    limited time. Raises Conflict when the workspace or the external database is not empty,
-    BackupRefused, DumpFailed.
+    limited time. All tokens end unless `keep_tokens` is set. Raises Conflict when the workspace or
+    the external database is not empty, BackupRefused, DumpFailed.
     """
     _check_empty(workspace)
     manifest = await trio.to_thread.run_sync(read_backup, folder, say)
@@ -135,45 +145,78 @@ async def restore_backup(
         raise BackupRefused(
             f"{folder}: a node with a cluster key needs an external database; set MNEMESH_DSN"
         )
+    mark = partial(_mark_restored, catch_up=catch_up, revoked_at=None if keep_tokens else now)
     with _new_workspace(workspace):
         if dsn is not None:
-            await _fill(dsn, folder, say, catch_up=catch_up)
+            await _fill(dsn, folder, say, mark)
         else:
             async with open_embedded(workspace.pg, workspace.logs / "postgresql.log") as server:
-                await _fill(server.connect_kwargs, folder, say, catch_up=catch_up)
+                await _fill(server.connect_kwargs, folder, say, mark)
         for name in manifest.files:
             if name != DUMP:
                 place = Path(name).relative_to(FILES)
                 await trio.to_thread.run_sync(copy_file, folder / name, workspace.root, place)
+        if not keep_tokens:
+            _replace_token_secret(workspace)
     return manifest
 
 
 async def finish_restore(
-    workspace: Workspace, db: Database, config: Config, now: datetime, *, catch_up: bool
-) -> None:
+    workspace: Workspace,
+    db: Database,
+    config: Config,
+    now: datetime,
+    *,
+    catch_up: bool,
+    keep_tokens: bool = False,
+) -> bool:
     """Accept a database that was restored with other tools; the node must be stopped.
 
     Missing ledger entries are appended from the file copy. A file that diverges from the database
-    is renamed and kept as evidence. Raises BackupRefused.
+    is renamed and kept as evidence. Returns whether all tokens were ended, because nothing tells
+    which of them were revoked. Raises BackupRefused.
     """
     if catch_up and (seen_ms := await db.read(node_state.last_seen_ms)) is not None:
         _check_age("the database", now - datetime.fromtimestamp(seen_ms / 1000, UTC), config)
-    await db.transact(_mark_restored, catch_up=catch_up)
+    ends_tokens = not keep_tokens and not await _knows_revocations(workspace, db)
+    if ends_tokens:
+        _replace_token_secret(workspace)
+    await db.transact(_mark_restored, catch_up=catch_up, revoked_at=now if ends_tokens else None)
     (workspace.ledger / node_state.FILE_NAME).unlink(missing_ok=True)
     copy = workspace.ledger / journal.FILE
     if copy.exists() and not await ledger_check.recover(db, workspace.ledger):
         copy.rename(copy.with_name(f"ledger-until-{now:%Y%m%dT%H%M%SZ}.jsonl"))
+    return ends_tokens
+
+
+async def _knows_revocations(workspace: Workspace, db: Database) -> bool:
+    """Whether the workspace is newer than the database, and has logged all that happened since."""
+    folder = workspace.ledger
+    in_file = node_state.reserve_in_file(folder)
+    if await db.read(node_state.get, node_state.RESTORED) is not None:
+        return in_file <= await db.read(node_state.stored_reserve)  # an earlier run has decided
+    if in_file <= await db.read(node_state.stored_reserve):
+        return False
+    if not (folder / deletion_log.FILE_NAME).exists():
+        return False
+    with deletion_log.open_deletion_log(folder) as deletions:
+        position = await db.read(deletion_log.position, deletions.key) or 0
+        return all(number == position + 1 for number, _ in deletions.after(position, 1))
+
+
+def _replace_token_secret(workspace: Workspace) -> None:
+    """End also the tokens that the database has no record of."""
+    write_file(workspace.auth_secret, secrets.token_bytes(SECRET_BYTES))
 
 
 async def quarantine_content(services: Services) -> None:
     """Make a restored node resync as a new member of its projects; call it before gossip starts.
 
-    The quarantine blocks the exchange of memories until the tombstones arrive. The restore is
-    recorded in the ledger, since peers may hold signed Merkle tree heads newer than the backup.
+    The quarantine blocks the exchange of memories until the tombstones arrive, and the ledger gets
+    no entry until peers have returned its end.
     """
     if await services.db.read(node_state.get, node_state.RESTORED) is not None:
-        local = services.local
-        await services.db.transact(journal.append, local, LedgerKind.RESTORED, local.wall(), {})
+        services.erasure.answered = set()
         for project in services.access.current.projects:
             await services.db.transact(service.quarantine_content, project)
 
@@ -193,10 +236,42 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
         if stop.is_set():
             return False
         await trio.sleep(POLL_S)
-    erased = await notices.replay_fences(services.erasure)
+    if not await _fetch_ledger(services, stop):
+        return False
+    # Peers may hold signed heads with entries that none of them has returned.
+    ctx, local = services.erasure, services.local
+    await services.db.transact(journal.append, local, LedgerKind.RESTORED, local.wall(), {})
+    ctx.answered = None
+    erased = await notices.replay_fences(ctx)
+    if lost := await notices.repeat_lost(ctx):
+        await driver.resume(ctx)
     await services.db.transact(node_state.caught_up)
-    log.info("the deletions since the backup are here", extra={"data": {"count": erased}})
+    log.info("the deletions since the backup are here", extra={"data": {"count": erased + lost}})
     return True
+
+
+async def _fetch_ledger(services: Services, stop: trio.Event) -> bool:
+    """Get the lost end of the ledger from the peers that keep it; False when `stop` comes first."""
+    ctx, members = services.erasure, services.mesh.members
+    keepers = ledger_copies.keepers(services.access.current, services.local.node_id)
+    asked: set[NodeId] = set()
+    size, deadline = -1, 0.0
+    while ctx.answered is not None and (awaited := keepers - ctx.answered):
+        for peer in awaited - asked:
+            if (channel := members.channel(peer)) is None:
+                members.want_link(peer)
+            elif KEEPS_LEDGERS in channel.hello.features:
+                await ledger_copies.ask_back(ctx, peer)
+                asked.add(peer)
+            else:
+                keepers.remove(peer)
+        head = await services.db.read_committed(ledger.head)
+        if size != (size := head.size if head else 0):
+            deadline = trio.current_time() + LEDGER_S
+        if stop.is_set() or trio.current_time() >= deadline:
+            break
+        await trio.sleep(POLL_S)
+    return not stop.is_set()
 
 
 def _without_deletions(services: Services) -> list[str]:
@@ -206,7 +281,9 @@ def _without_deletions(services: Services) -> list[str]:
     return sorted(project.name for key, project in projects if not may_take(key))
 
 
-async def _fill(target: Target, folder: Path, say: ProgressCallback, *, catch_up: bool) -> None:
+async def _fill(
+    target: Target, folder: Path, say: ProgressCallback, mark: Callable[[Tx], Awaitable[None]]
+) -> None:
     async with open_asyncio_thread() as asyncio_thread:
         if migrate.read_migrations()[0].name not in await migrate.pending(asyncio_thread, target):
             raise Conflict("the database is not empty; specify a new one in MNEMESH_DSN")
@@ -217,12 +294,14 @@ async def _fill(target: Target, folder: Path, say: ProgressCallback, *, catch_up
 
         await trio.to_thread.run_sync(dump.restore, target, folder / DUMP, tick)
         async with open_database(asyncio_thread, target) as db:
-            await db.transact(_mark_restored, catch_up=catch_up)
+            await db.transact(mark)
 
 
-async def _mark_restored(tx: Tx, *, catch_up: bool) -> None:
+async def _mark_restored(tx: Tx, *, catch_up: bool, revoked_at: datetime | None) -> None:
     await node_state.mark_restored(tx, catch_up=catch_up)
     await generations.renew(tx)
+    if revoked_at is not None:
+        await issued_tokens.revoke_all(tx, revoked_at)
 
 
 def _check_age(name: str, age: timedelta, config: Config) -> None:

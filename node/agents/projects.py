@@ -30,7 +30,7 @@ from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS
 from storage.local_node import LocalNode
 from storage.model import NodeId, name_key
 from storage.postgres.pool import Database, Tx
-from storage.rows import node_state, registry, scopes
+from storage.rows import deletion_log, node_state, registry, scopes
 from storage.rows.registry import LiveAccess
 
 MAX_NAME = 64  # characters
@@ -195,6 +195,8 @@ class ProjectDirectory:
                 entry = project.nodes.get(node_id) or project.kept[node_id]
                 nodes.append(AclNode(certificate=entry.certificate, domain=entry.domain))
             await self._sign(project, nodes, (*dict.fromkeys((*project.acl.retired, node_id)),))
+            step = project.project_id + node_id, keep_memories
+            await self._db.transact(deletion_log.note, "node_revoked", step)
 
     def revocable(self, name: str, node_id_hex: str) -> tuple[ProjectAccess, NodeId]:
         """The project and node that `revoke` would change. Raises NotFound and Forbidden."""

@@ -245,6 +245,8 @@ class AgentRegistry:
         epochs = await self._node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         await self._node.scopes.save_name(tx, Scope(ScopeKind.AGENT, agent.id), agent.name)
         await registry.put_agent(tx, agent)
+        group = self._node.scopes.name_handle("group", agent.policy_group or "")
+        tx.log_deletion("agent", (agent.id, (agent.read_policy.value, group, agent.project_id)))
         if agent.project_id is not None:
             await self._issue_card(tx, agent.id, agent.project_id)
         if vector is None:

@@ -13,7 +13,7 @@ from node.memory.forget import forget_all
 from node.memory.modify import archive_all
 from storage.errors import Conflict
 from storage.model import AgentProfile
-from storage.rows import sessions
+from storage.rows import deletion_log, sessions
 from storage.rows.knowledge import graphs
 from storage.rows.scopes import drop_epochs
 
@@ -39,6 +39,7 @@ async def remove_agent(
     count = await archive_or_forget(context, agent, actor=actor)
     await context.registry.remove(agent)
     count += await archive_or_forget(context, agent, actor=actor)
+    await context.db.transact(deletion_log.note, "agent_removed", (agent.id, purge))
     drop_epochs(context.epochs, agent.id)  # its cached generation numbers, which writes check
     if purge:
         await context.db.transact(graphs.drop, agent.id)

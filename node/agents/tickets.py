@@ -39,6 +39,7 @@ from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
 from storage.identity.access_list import build_access_list
 from storage.identity.keyring import node_id_of
 from storage.model import NodeId, ProjectId, id_text
+from storage.postgres.pool import Tx
 from storage.rows import node_state, scopes
 
 log = logging.getLogger(__name__)
@@ -194,8 +195,12 @@ class Tickets:
         return msgspec.msgpack.decode(stored, type=IssuedTicket) if stored else None
 
     async def _save(self, issued: IssuedTicket) -> None:
-        key = node_state.TICKETS + issued.id
-        await self._mesh.replica.db.transact(node_state.put, key, msgspec.msgpack.encode(issued))
+        async def save(tx: Tx) -> None:
+            await node_state.put(tx, node_state.TICKETS + issued.id, msgspec.msgpack.encode(issued))
+            if issued.revoked or issued.used_by:  # the ticket ends if the database forgets that
+                tx.log_deletion("ticket", issued.id)
+
+        await self._mesh.replica.db.transact(save)
 
 
 def _digest(secret: bytes) -> bytes:

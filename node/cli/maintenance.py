@@ -40,6 +40,11 @@ R = TypeVar("R")
 STATEMENT_S: Final = 86_400.0
 """Statement timeout of `reembed`, whose last commit replaces all vectors."""
 
+TOKENS_ENDED: Final = (
+    "All tokens have ended, because the restored node cannot know which were revoked since. "
+    "Issue new ones with `mnemesh token create`."
+)
+
 
 def _run_offline(path: str | None, work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
     """Runs `work(workspace, *arguments)` while the workspace is locked. Raises Failure."""
@@ -202,15 +207,26 @@ async def _any_database(
     is_flag=True,
     help="Start without fetching deletions from other nodes, because none of them exists any more.",
 )
+@click.option(
+    "--keep-tokens",
+    is_flag=True,
+    help="Keep all tokens valid, including any that were revoked since the backup.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print the manifest as JSON.")
 def restore(
-    folder: Path | None, path: str | None, finish: bool, alone: bool, as_json: bool
+    folder: Path | None,
+    path: str | None,
+    finish: bool,
+    alone: bool,
+    keep_tokens: bool,
+    as_json: bool,
 ) -> None:
     """Create a new workspace from the backup in DIR.
 
     Every file is verified first. The original node must no longer be running. On its first start,
     the restored node fetches from its peers everything that was forgotten or erased since the
-    backup, and serves no requests until then.
+    backup, and serves no requests until then. A backup cannot know which tokens were revoked
+    later, so all of them end unless you pass --keep-tokens.
 
     \b
     Examples:
@@ -226,12 +242,14 @@ def restore(
             "--json and --finish cannot be combined: there is no manifest to print"
         )
     if folder is None:
-        _run_offline(path, _finish_restore, not alone)
+        _run_offline(path, _finish_restore, not alone, keep_tokens)
         click.echo(f"next: {with_path('mnemesh up', find_workspace(path))}")
         return
     workspace = find_workspace(path)
     with _progress_line() as say:
-        manifest = _run(_restore, workspace, folder.absolute(), say, not alone)
+        manifest = _run(_restore, workspace, folder.absolute(), say, not alone, keep_tokens)
+    if not keep_tokens:
+        click.echo(TOKENS_ENDED, err=True)
     if as_json:
         print_json(msgspec.to_builtins(manifest))
         return
@@ -260,15 +278,21 @@ def _names_another_database(workspace: Workspace) -> bool:
 
 
 async def _restore(
-    workspace: Workspace, folder: Path, say: Callable[[str], None], catch_up: bool
+    workspace: Workspace,
+    folder: Path,
+    say: Callable[[str], None],
+    catch_up: bool,
+    keep_tokens: bool,
 ) -> Manifest:
     from node.admin.restore import restore_backup
     from node.runtime.app import wall
 
-    return await restore_backup(workspace, folder, os.environ, wall(), say, catch_up=catch_up)
+    return await restore_backup(
+        workspace, folder, os.environ, wall(), say, catch_up=catch_up, keep_tokens=keep_tokens
+    )
 
 
-async def _finish_restore(workspace: Workspace, catch_up: bool) -> None:
+async def _finish_restore(workspace: Workspace, catch_up: bool, keep_tokens: bool) -> None:
     from node.admin.restore import finish_restore
     from node.config.load import load_config
     from node.runtime.app import wall
@@ -281,7 +305,10 @@ async def _finish_restore(workspace: Workspace, catch_up: bool) -> None:
         hold_lock(asyncio_thread, target),
         open_database(asyncio_thread, target) as db,
     ):
-        await finish_restore(workspace, db, config, wall(), catch_up=catch_up)
+        if await finish_restore(
+            workspace, db, config, wall(), catch_up=catch_up, keep_tokens=keep_tokens
+        ):
+            click.echo(TOKENS_ENDED, err=True)
 
 
 @click.command("restore-check")

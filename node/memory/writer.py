@@ -572,6 +572,8 @@ async def revise(
         hlc=node.clock.now(),
     )
     await memories.change(tx, new)
+    if new.visibility is not old.visibility:
+        tx.log_deletion("visibility", (new.id, new.visibility.value))
     has_new_text = (new.content, new.storage_form) != (old.content, old.storage_form)
     if has_new_text and new.agent_id in context.graph_owners:
         await mentions.unlink(tx, [new.id])

@@ -1,25 +1,34 @@
-"""Applies the deletions that a database has lost, from the deletion log, before the node loads.
+"""Repeats what a database has lost, from the log of deletions, before the node loads.
 
 Erasures get their fences back here, which hides their rows; `notices.repeat_lost` then runs them
-again. Every step is idempotent, and skips rows that the database lost as well.
+again. Every step is idempotent, and skips rows that the database lost as well. Steps that need the
+loaded node are left in the database for `late_replay`.
+
+A new kind of protective state needs a call of `Tx.log_deletion` and an entry in `STEPS`. Kinds and
+their values are a file format: add new ones, and do not change those of a release.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 import trio
 
-from erasure import tombstone, users
+from erasure import repeated, sealed_evidence, tombstone, users
+from erasure.logged_scopes import LoggedScope
+from node.access.tokens import MAX_TTL_S
 from node.memory.soft_delete import soft_delete_rows
+from node.runtime import late_replay
 from storage.errors import StartRefused
 from storage.identity import records
 from storage.identity.records import SelectionFence, UserFence
 from storage.local_node import LocalNode
-from storage.model import MemoryId, ScopeKind
+from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Database, Tx
 from storage.rows import (
     deletion_log,
@@ -29,16 +38,35 @@ from storage.rows import (
     scopes,
     sessions,
     tombstones,
+    user_scopes,
     withdrawals,
 )
 from storage.rows.deletion_log import DeletionLog, Step
 from storage.rows.knowledge import derived_memories
-from storage.rows.privacy import restrictions
+from storage.rows.privacy import holds, restrictions, suppressed_texts
 from storage.rows.tombstones import Fence, Tombstone
 from storage.rows.withdrawals import Withdrawal
+from storage.user_scope import UserScope
 
-ACTOR: Final = "failover"
+ACTOR: Final = late_replay.ACTOR
 PAGE: Final = 500
+
+
+@dataclass(slots=True)
+class Entry:
+    """An entry of the log while it is applied in `tx`."""
+
+    tx: Tx
+    node: LocalNode
+    number: int
+    recovered: Mapping[MemoryId, int]
+    """For each memory whose soft deletion was undone, the last entry that did so."""
+    hidden: list[MemoryId] = field(default_factory=list)
+    """The memories that this entry has soft-deleted so far."""
+
+    def unrecovered(self, ids: Sequence[MemoryId]) -> list[MemoryId]:
+        """Those of the memories that no later entry recovers."""
+        return [each for each in ids if self.recovered.get(each, 0) < self.number]
 
 
 async def replay(db: Database, node: LocalNode, log: DeletionLog) -> int:
@@ -56,12 +84,22 @@ async def replay(db: Database, node: LocalNode, log: DeletionLog) -> int:
             await db.transact(_apply_entry, node, log.key, position, steps, recovered)
         applied += len(entries)
     log.committed = position
-    db.commit_deletions = log.commit
+    db.commit_deletions = partial(_commit, node, log)
     return applied
 
 
+async def _commit(
+    node: LocalNode, log: DeletionLog, tx: Tx, commit: Callable[[], Awaitable[None]]
+) -> None:
+    """Encrypt signed documents, which may name an officer, then log and commit."""
+    tx.deletions = [
+        (kind, sealed_evidence.seal(node, value) if kind == "document" else value)
+        for kind, value in tx.deletions
+    ]
+    await log.commit(tx, commit)
+
+
 def _recoveries(log: DeletionLog, position: int) -> dict[MemoryId, int]:
-    """For each memory whose soft deletion was undone, the last entry that did so."""
     found: dict[MemoryId, int] = {}
     while entries := log.after(position, PAGE):
         for position, steps in entries:
@@ -79,47 +117,19 @@ async def _apply_entry(
     steps: Sequence[Step],
     recovered: Mapping[MemoryId, int],
 ) -> None:
-    hidden: list[MemoryId] = []
+    entry = Entry(tx, node, number, recovered)
     for kind, value in steps:
-        if kind not in ("deleted", "restricted"):
-            await _apply(tx, node, kind, value)
-            continue
-        ids = [each for each in value if recovered.get(each, 0) < number]
-        if kind == "deleted":
-            hidden += await _soft_delete(tx, node, ids)
-        else:
-            await restrictions.restrict(tx, ids, hidden, node.wall())
+        if kind not in STEPS:
+            raise StartRefused("the log of deletions is from a newer mnemesh: install that version")
+        await STEPS[kind](entry, value)
     await deletion_log.set_position(tx, number, key)
 
 
-async def _apply(tx: Tx, node: LocalNode, kind: str, value: Any) -> None:
-    match kind:
-        case "tombstones":
-            await _insert_tombstones(tx, msgspec.convert(value, list[Tombstone]))
-        case "erased":
-            await tombstones.insert_erased(tx, **value)
-        case "selected":
-            await tombstones.select_memories(tx, **value)
-        case "fence":
-            await _insert_fence(tx, node, msgspec.convert(value, Fence))
-        case "withdrawal":
-            await withdrawals.put(tx, msgspec.convert(value, Withdrawal))
-        case "purged":
-            await _purge(tx, node, value)
-        case "revoked":
-            await issued_tokens.revoke(tx, value, node.wall())
-        case "sessions":
-            await sessions.delete(tx, value)
-        case "recovered":
-            pass  # cancels earlier steps; see `_recoveries`
-        case _:
-            raise StartRefused("the log of deletions is from a newer mnemesh: install that version")
-
-
-async def _insert_tombstones(tx: Tx, stones: Sequence[Tombstone]) -> None:
-    here = {row.id for row in await memories.by_ids(tx, [each.memory_id for each in stones])}
+async def _tombstones(entry: Entry, value: Any) -> None:
+    stones = msgspec.convert(value, list[Tombstone])
+    here = {row.id for row in await memories.by_ids(entry.tx, [x.memory_id for x in stones])}
     await tombstones.insert_all(
-        tx,
+        entry.tx,
         [
             replace(each, purged_at=None if each.memory_id in here else each.created_at)
             for each in stones
@@ -127,34 +137,142 @@ async def _insert_tombstones(tx: Tx, stones: Sequence[Tombstone]) -> None:
     )
 
 
-async def _insert_fence(tx: Tx, node: LocalNode, fence: Fence) -> None:
-    raw_id = None
+async def _fence(entry: Entry, value: Any) -> None:
+    tx, node, fence, raw_id = entry.tx, entry.node, msgspec.convert(value, Fence), None
     if fence.scope_kind == ScopeKind.USER:
         body, *_ = records.open_fence(fence.wire)
         assert isinstance(body, UserFence)
-        await users.close_if_outdated(tx, node, users.scope_of(node, body), fence)
+        user = users.scope_of(node, body)
+        await late_replay.drop_restrictions(tx, node, user)
+        await users.close_if_outdated(tx, node, user, fence)
         await tombstones.insert_fence(tx, fence)
         return
     if fence.scope_kind == ScopeKind.SELECTION:
         body, *_ = records.open_fence(fence.wire)
         raw_id = body.selection if isinstance(body, SelectionFence) else None
     scope = await node.scopes.lock_by_handle(tx, fence.scope_kind, fence.scope_handle, raw_id)
+    if scope.ext_id is not None:
+        await late_replay.drop_restrictions(
+            tx, node, Scope(ScopeKind(fence.scope_kind), scope.ext_id)
+        )
     await tombstones.insert_fence(tx, fence)
     if fence.epoch_floor > scope.closed_epoch:
         await scopes.close_epoch(tx, scope.scope_id, fence.epoch_floor)
 
 
-async def _purge(tx: Tx, node: LocalNode, ids: Sequence[MemoryId]) -> None:
+async def _purged(entry: Entry, ids: Sequence[MemoryId]) -> None:
     """Purge what was forgotten or withdrawn. Other purges moved a memory, or retention repeats."""
+    tx = entry.tx
     due = sorted(await tombstones.existing(tx, ids) | await withdrawals.withdrawn(tx, ids))
     await derived_memories.lock_graphs(tx, due)
     rows = await memories.by_ids(tx, due, lock=True)
-    await tombstone.purge_with_derived(tx, node, rows, actor=ACTOR)
+    await tombstone.purge_with_derived(tx, entry.node, rows, actor=ACTOR)
 
 
-async def _soft_delete(tx: Tx, node: LocalNode, ids: Sequence[MemoryId]) -> list[MemoryId]:
-    live = [row for row in await memories.by_ids(tx, ids, lock=True) if row.deleted_at is None]
+async def _deleted(entry: Entry, ids: Sequence[MemoryId]) -> None:
+    tx, node = entry.tx, entry.node
+    rows = await memories.by_ids(tx, entry.unrecovered(ids), lock=True)
+    live = [row for row in rows if row.deleted_at is None]
     own = [row for row in live if node.keys.has_agent(row.agent_id)]
     others = [row.id for row in live if not node.keys.has_agent(row.agent_id)]
-    hidden = await soft_delete_rows(tx, node, own, actor=ACTOR)
-    return hidden + await memories.soft_delete(tx, others, node.wall(), ACTOR)
+    entry.hidden += await soft_delete_rows(tx, node, own, actor=ACTOR)
+    entry.hidden += await memories.soft_delete(tx, others, node.wall(), ACTOR)
+
+
+async def _recovered(entry: Entry, ids: Sequence[MemoryId]) -> None:
+    """Nothing is left to do: `Entry.unrecovered` has cancelled the earlier steps."""
+
+
+async def _restricted(entry: Entry, ids: Sequence[MemoryId]) -> None:
+    await restrictions.restrict(entry.tx, entry.unrecovered(ids), entry.hidden, entry.node.wall())
+
+
+async def _user_restricted(entry: Entry, value: Any) -> None:
+    logged, restricted = msgspec.convert(value, tuple[LoggedScope, bool])
+    if isinstance(user := logged.scope(entry.node), UserScope):
+        row = await users.lock(entry.tx, entry.node, user)
+        await user_scopes.set_restricted(entry.tx, row.scope_id, restricted=restricted)
+        # The repetition of an earlier erasure would end the restriction.
+        await late_replay.defer(entry.tx, "user", logged.handle, logged if restricted else None)
+
+
+async def _hold(entry: Entry, value: Any) -> None:
+    tx, node = entry.tx, entry.node
+    hold_id, ground, placed_at, review_at, logged, ids = msgspec.convert(
+        value, tuple[int, str, datetime, datetime | None, LoggedScope | None, list[MemoryId]]
+    )
+    number = await holds.number_for_repeat(tx, hold_id, placed_at)
+    if number is None:
+        return
+    facts = holds.HoldFacts(ground=ground, placed_by=ACTOR, review_at=review_at)
+    scope = logged.scope(node) if logged else None
+    if scope is None:
+        await holds.place_on_memories(tx, ids, facts, placed_at, number)
+    elif isinstance(scope, UserScope):
+        row = await users.lock(tx, node, scope)
+        await holds.place_on_scope(tx, row.scope_id, facts, placed_at, number)
+        await holds.extend_to_user(tx, number, scope)
+    else:
+        row = await node.scopes.lock(tx, scope)
+        await holds.place_on_scope(tx, row.scope_id, facts, placed_at, number)
+
+
+async def _released(entry: Entry, value: Any) -> None:
+    hold_id, placed_at, released_at = value
+    number = await holds.placed_at(entry.tx, placed_at, hold_id)
+    if number is not None and await holds.release(entry.tx, number, released_at):
+        await user_scopes.anonymise(entry.tx)
+
+
+async def _issued(entry: Entry, value: Any) -> None:
+    """A token without a record could be neither listed nor revoked, so it ends."""
+    token_id, role, expires_at = value
+    await issued_tokens.put_lost(entry.tx, token_id, role, entry.node.wall(), expires_at)
+
+
+async def _revoked(entry: Entry, token_id: str) -> None:
+    now = entry.node.wall()
+    if not await issued_tokens.revoke(entry.tx, token_id, now):
+        latest = now + timedelta(seconds=MAX_TTL_S)
+        await issued_tokens.put_lost(entry.tx, token_id, "unknown", now, latest)
+
+
+async def _moved(entry: Entry, value: Any) -> None:
+    agent_id, home, hlc = value
+    row = await entry.node.scopes.lock(entry.tx, Scope(ScopeKind.AGENT, agent_id))
+    await scopes.set_move(entry.tx, row.scope_id, home, hlc)
+
+
+async def _document(entry: Entry, sealed: bytes) -> None:
+    document = sealed_evidence.unseal(entry.node, sealed, sealed_evidence.Document)
+    await repeated.restore_document(entry.tx, entry.node, *document)
+
+
+def _later(kind: str) -> Callable[[Entry, Any], Awaitable[None]]:
+    """A step whose value is a subject and its new state; only the last state is applied."""
+    return lambda entry, value: late_replay.defer(entry.tx, kind, *value)
+
+
+STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
+    "tombstones": _tombstones,
+    "erased": lambda entry, value: tombstones.insert_erased(entry.tx, **value),
+    "selected": lambda entry, value: tombstones.select_memories(entry.tx, **value),
+    "fence": _fence,
+    "suppressed": lambda entry, value: suppressed_texts.add_digests(entry.tx, *value),
+    "document": _document,
+    "withdrawal": lambda entry, x: withdrawals.put(entry.tx, msgspec.convert(x, Withdrawal)),
+    "purged": _purged,
+    "deleted": _deleted,
+    "recovered": _recovered,
+    "sessions": lambda entry, ids: sessions.delete(entry.tx, ids),
+    "restricted": _restricted,
+    "user_restricted": _user_restricted,
+    "hold": _hold,
+    "released": _released,
+    "issued": _issued,
+    "revoked": _revoked,
+    "ticket": lambda entry, name: node_state.drop(entry.tx, node_state.TICKETS + name),
+    "moved": _moved,
+    **{kind: _later(kind) for kind in ("visibility", "agent", "agent_removed", "node_revoked")},
+}
+"""How each kind of step is repeated."""

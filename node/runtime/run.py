@@ -35,7 +35,7 @@ from node.import_guard import check_imports
 from node.memory import corrections
 from node.readers import active
 from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
-from node.runtime import failover, service_manager, standby
+from node.runtime import failover, late_replay, service_manager, standby
 from node.runtime.app import open_node, sync_roster
 from node.runtime.cluster_keys import HOW, cluster_key, take_new_token_secret
 from node.runtime.cluster_start import Candidate
@@ -361,6 +361,7 @@ async def _resume(services: Services) -> int:
     # Lost erasures are in the audit log but missing from a restored database.
     if await notices.repeat_lost(services.erasure):
         await driver.resume(services.erasure)
+    await late_replay.finish(services)
     await _finish_forgets(services)
     last_seen = services.clock_start.last_seen_ms
     # A clock that was set back hides how long the node was down.

@@ -1,11 +1,13 @@
-"""A copy of recent deletions outside the database, from which they are applied again.
+"""A copy of recent protective changes outside the database, from which they are repeated.
 
 An external database can go back in time, as after a failover to a standby that was behind. So each
-transaction that deletes writes a numbered entry to a SQLite file in the workspace just before its
-COMMIT, and stores that number in the database. Entries with a higher number than the database's
-are the deletions that it has lost.
+transaction that deletes, hides, holds or revokes something writes a numbered entry to a SQLite file
+in the workspace just before its COMMIT, and stores that number in the database. Entries with a
+higher number than the database's are those that it has lost. The number is in every backup, and
+entries refer to no row number, so they also apply to a database that was restored elsewhere.
 
-Entries hold ids, timestamps and signed tombstones, never the text of a memory, a name or a reason.
+Entries hold ids, keyed hashes, timestamps, signed tombstones and encrypted certificates, never the
+text of a memory or a name.
 """
 
 from __future__ import annotations
@@ -52,6 +54,11 @@ async def position(tx: Tx, key: str = KEY) -> int | None:
 async def set_position(tx: Tx, number: int, key: str = KEY) -> None:
     """Record that the database has all entries up to `number`."""
     await node_state.put(tx, key, number.to_bytes(8, "big"))
+
+
+async def note(tx: Tx, kind: str, value: Any) -> None:
+    """Log a step in a transaction of its own, for a change that has taken several."""
+    tx.log_deletion(kind, value)
 
 
 class DeletionLog:

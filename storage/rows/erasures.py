@@ -389,6 +389,8 @@ async def add_document(tx: Tx, erasure_id: str, document: DocumentRow) -> bool:
         envelope=document.envelope,
         ledger_seq=document.ledger_seq,
     )
+    if stored is not None:
+        tx.log_deletion("document", (erasure_id, document))
     return stored is not None
 
 
@@ -445,3 +447,8 @@ async def begin_removal(tx: Tx) -> None:
 async def sample(tx: Tx, ids: Sequence[MemoryId]) -> list[Record]:
     """id, content of at most 500 characters, and vector of the given memories."""
     return await tx.fetch(SQL.sample, ids=list(ids))
+
+
+async def with_only_documents(tx: Tx, node_id: NodeId) -> list[str]:
+    """Erasures that have a certificate or receipt of this node, but no row; oldest first."""
+    return [row["erasure_id"] for row in await tx.fetch(SQL.with_only_documents, node_id=node_id)]

@@ -51,6 +51,17 @@ async def put(
         expires_at=expires_at,
         user_id=user_id,
     )
+    tx.log_deletion("issued", (token_id, role, expires_at))
+
+
+async def put_lost(tx: Tx, token_id: str, role: str, now: datetime, expires_at: datetime) -> None:
+    """Insert a token as revoked, unless it has a row."""
+    await tx.execute(SQL.put_lost, token_id=token_id, role=role, now=now, expires_at=expires_at)
+
+
+async def revoke_all(tx: Tx, now: datetime) -> None:
+    """Mark all tokens as revoked; the caller replaces their secret."""
+    await tx.execute(SQL.revoke_all, now=now)
 
 
 async def revoke(tx: Tx, token_id: str, now: datetime) -> bool:

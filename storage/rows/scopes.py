@@ -274,7 +274,9 @@ async def by_name(tx: Tx, name_handle: Handle) -> ScopeRow | None:
 
 async def set_move(tx: Tx, scope_id: int, home: NodeId | None, hlc: Hlc | None) -> None:
     """Refuse local writes of an agent that moves to another node; None: it is hosted here."""
-    await tx.execute(SQL.set_move, scope_id=scope_id, home=home, hlc=hlc)
+    agent_id = await tx.fetchval(SQL.set_move, scope_id=scope_id, home=home, hlc=hlc)
+    if agent_id is not None:
+        tx.log_deletion("moved", (agent_id, home, hlc))
 
 
 async def moves(tx: Tx) -> dict[AgentId, Move]:

@@ -14,6 +14,7 @@ from msgspec import structs
 
 from erasure import legal_holds, requests, user_records, users
 from erasure.erasure_context import HoldInForce
+from erasure.logged_scopes import log_restriction
 from erasure.offline.glossary import TIERS
 from erasure.requests import ErasureStatus
 from erasure.tier_registry import check_catalog, user_tables
@@ -314,6 +315,7 @@ async def _set_restricted(
     if row.open_epoch is None:
         raise ScopeErased("the user is being erased")
     await user_scopes.set_restricted(tx, row.scope_id, restricted=restricted)
+    log_restriction(tx, node, user, restricted=restricted)
     others = await users.members(tx, node, user) if user.owner.project_id else ()
     return await _memory_ids(tx, user), sorted(each.hex() for each in others)
 

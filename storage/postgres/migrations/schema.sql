@@ -1663,6 +1663,13 @@ CREATE TABLE public.ledger (
     head bytea NOT NULL
 );
 
+CREATE TABLE public.ledger_copies (
+    node_id public.id16 NOT NULL,
+    seq bigint NOT NULL,
+    leaf public.digest32 NOT NULL,
+    sealed bytea NOT NULL
+);
+
 CREATE TABLE public.ledger_forks (
     log_id public.digest32 NOT NULL,
     size bigint NOT NULL,
@@ -2172,6 +2179,9 @@ ALTER TABLE ONLY public.holders
 
 ALTER TABLE ONLY public.issued_tokens
     ADD CONSTRAINT issued_tokens_pkey PRIMARY KEY (token_id);
+
+ALTER TABLE ONLY public.ledger_copies
+    ADD CONSTRAINT ledger_copies_pkey PRIMARY KEY (node_id, seq);
 
 ALTER TABLE ONLY public.ledger_forks
     ADD CONSTRAINT ledger_forks_pkey PRIMARY KEY (log_id, size, root);

@@ -46,9 +46,11 @@ async def block_holds(tx: Tx) -> None:
     await tx.execute(SQL.block_holds)
 
 
-async def place_on_scope(tx: Tx, scope_id: int, facts: HoldFacts, now: datetime) -> int:
-    """Place a hold on an agent or project; returns its number."""
-    hold_id = await _next(tx)
+async def place_on_scope(
+    tx: Tx, scope_id: int, facts: HoldFacts, now: datetime, number: int | None = None
+) -> int:
+    """Place a hold on an agent or project; returns its number, a new one unless it is given."""
+    hold_id = number or await _next(tx)
     await tx.execute(
         SQL.place_on_scope,
         hold_id=hold_id,
@@ -62,10 +64,10 @@ async def place_on_scope(tx: Tx, scope_id: int, facts: HoldFacts, now: datetime)
 
 
 async def place_on_memories(
-    tx: Tx, ids: Sequence[MemoryId], facts: HoldFacts, now: datetime
+    tx: Tx, ids: Sequence[MemoryId], facts: HoldFacts, now: datetime, number: int | None = None
 ) -> tuple[int, set[MemoryId]]:
     """Place one hold on those of `ids` that exist; returns its number and their ids."""
-    hold_id = await _next(tx)
+    hold_id = number or await _next(tx)
     rows = await tx.fetch(
         SQL.place_on_memories,
         hold_id=hold_id,
@@ -86,6 +88,23 @@ async def extend_to_user(tx: Tx, hold_id: int, user: UserScope) -> None:
 async def release(tx: Tx, hold_id: int, now: datetime) -> bool:
     """Release a hold; False for one that does not exist or is released already."""
     return await tx.execute(SQL.release, hold_id=hold_id, now=now) > 0
+
+
+async def placed_at(tx: Tx, at: datetime, hold_id: int) -> int | None:
+    """The number of the hold that was placed at a time, preferably `hold_id`; None without one."""
+    found: int | None = await tx.fetchval(SQL.placed_at, at=at, hold_id=hold_id)
+    return found
+
+
+async def number_for_repeat(tx: Tx, hold_id: int, at: datetime) -> int | None:
+    """The number for a hold that the database may have lost; None if it has the hold.
+
+    It keeps its number unless another hold has got that since.
+    """
+    if await placed_at(tx, at, hold_id) == hold_id:
+        return None
+    await tx.execute(SQL.skip_to, hold_id=hold_id)
+    return await _next(tx) if await page(tx, hold_id=hold_id) else hold_id
 
 
 async def count_open(tx: Tx) -> int:

@@ -33,9 +33,15 @@ async def add(
         digests = _keyed(
             node_key, (row["hash"] for row in await tx.fetch(SQL.text_hashes, ids=list(ids)))
         )
-        await tx.execute(
-            SQL.add, erasure_id=erasure.erasure_id, expires_at=expires_at, digests=digests
-        )
+        await add_digests(tx, erasure.erasure_id, expires_at, digests)
+
+
+async def add_digests(
+    tx: Tx, erasure_id: str, expires_at: datetime, digests: Sequence[bytes]
+) -> None:
+    """Add keyed hashes to the list. Idempotent."""
+    await tx.execute(SQL.add, erasure_id=erasure_id, expires_at=expires_at, digests=digests)
+    tx.log_deletion("suppressed", (erasure_id, expires_at, digests))
 
 
 async def listed(

@@ -85,8 +85,16 @@ JOIN scopes s ON s.handle = decode(i.entry ->> 'scope_handle', 'hex') AND s.ext_
 WHERE NOT EXISTS (SELECT FROM erasures e WHERE e.erasure_id = i.entry ->> 'erasure_id') ORDER BY i.seq;
 
 -- name: repeated
--- Erasures that were repeated without a notice after the restore of a backup, oldest first.
-SELECT erasure_id, state FROM erasures WHERE role = 'peer' AND notice_sha256 IS NULL ORDER BY started_at, erasure_id;
+-- Erasures that were repeated after the restore of a backup, oldest first.
+SELECT erasure_id, state FROM erasures WHERE (role = 'peer' AND notice_sha256 IS NULL) OR config ->> 'repeated' = 'true'
+ORDER BY started_at, erasure_id;
+
+-- name: with_only_documents
+-- Erasures whose certificate or receipt has come back after a restore, and that have no row.
+SELECT erasure_id FROM erasure_documents d
+WHERE node_id = :node_id AND doc IN ('certificate', 'receipt')
+  AND NOT EXISTS (SELECT FROM erasures e WHERE e.erasure_id = d.erasure_id)
+GROUP BY erasure_id ORDER BY min(ledger_seq);
 
 -- name: newest_of_scope
 -- The newest erasure of a scope up to an epoch.

@@ -38,6 +38,14 @@ ORDER BY m.id FOR KEY SHARE OF m;
 -- Release a hold; no effect on one that is already released.
 UPDATE erasure_holds SET released_at = :now WHERE hold_id = :hold_id AND released_at IS NULL;
 
+-- name: placed_at
+-- The hold that was placed at a time; of several, the one with this number.
+SELECT hold_id FROM erasure_holds WHERE placed_at = :at ORDER BY hold_id = :hold_id DESC LIMIT 1;
+
+-- name: skip_to
+-- Give later holds higher numbers than this one.
+SELECT setval('erasure_holds_hold_id_seq', greatest(:hold_id::bigint, last_value)) FROM erasure_holds_hold_id_seq;
+
 -- name: count_open
 -- The number of holds that are not released.
 SELECT count(DISTINCT hold_id) FROM erasure_holds WHERE released_at IS NULL;

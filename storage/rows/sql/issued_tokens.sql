@@ -8,6 +8,15 @@ VALUES (:token_id, :role, :scope_id, :label, :created_at, :expires_at, :user_id)
 UPDATE issued_tokens SET revoked_at = coalesce(revoked_at, :now) WHERE token_id = :token_id
 RETURNING token_id;
 
+-- name: put_lost
+-- Record a token whose row a failover has lost, as revoked.
+INSERT INTO issued_tokens (token_id, role, label, created_at, expires_at, revoked_at)
+VALUES (:token_id, :role, 'lost in a failover', :now, :expires_at, :now) ON CONFLICT DO NOTHING;
+
+-- name: revoke_all
+-- Revoke every token that is still valid.
+UPDATE issued_tokens SET revoked_at = :now WHERE revoked_at IS NULL AND expires_at > :now;
+
 -- name: revoked
 -- Revoked tokens that would be valid otherwise.
 SELECT token_id FROM issued_tokens WHERE revoked_at IS NOT NULL AND expires_at > :now;

@@ -52,7 +52,7 @@ AND NOT EXISTS (SELECT FROM erasure_holds h WHERE h.scope_id = s.scope_id AND h.
 -- name: set_move
 -- Store the node that an agent moves to, and the timestamp that the cards of that node must exceed;
 -- NULL: the agent is hosted here.
-UPDATE scopes SET moved_to = :home, moved_hlc = :hlc WHERE scope_id = :scope_id;
+UPDATE scopes SET moved_to = :home, moved_hlc = :hlc WHERE scope_id = :scope_id RETURNING ext_id;
 
 -- name: moves
 -- Agents that moved to another node.

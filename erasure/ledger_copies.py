@@ -1,0 +1,197 @@
+"""Keeps encrypted copies of a node's ledger and signed documents at its peers.
+
+A backup lacks the erasures since it was made. Without their ledger entries a restored node could
+never complete a certificate, and its peers would report a fork. So a few witnesses fetch the new
+entries whenever they cosign a head, and the restored node asks for them before it appends any entry
+itself. Peers cannot read or change a copy; at worst they withhold its end.
+
+Both directions use the same two messages, which travel through the outbox as documents.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+from hashlib import sha256
+from typing import Any, Final
+
+import msgspec
+
+from erasure import journal, repeated, sealed_evidence
+from erasure.erasure_context import ErasureContext
+from erasure.log_entries import LedgerBroken, LogState, replay
+from erasure.offline import hashes, signed_json
+from erasure.offline.signed_json import keyid
+from erasure.sealed_evidence import Document
+from storage.errors import InvalidInput
+from storage.identity.access_list import AccessList
+from storage.model import NodeId
+from storage.postgres.pool import Tx
+from storage.rows import erasures, ledger, ledger_copies, outbox, peers
+from storage.rows.ledger import EntryRow
+from storage.rows.ledger_copies import CopiedEntry, Position
+from storage.rows.outbox import OutboxTopic
+
+log = logging.getLogger(__name__)
+
+PREFIX: Final = b"\0"
+"""Begins these messages; signed documents are JSON."""
+KEEPERS: Final = 3
+"""Members of each project that keep a copy of a node's ledger."""
+PAGE, PAGE_BYTES = 100, 256 << 10
+MAX_BYTES: Final = 256 << 20
+"""The most that is kept for one peer."""
+
+
+class Want(msgspec.Struct, frozen=True, tag="want"):
+    """Asks for the entries after one: of the receiver's ledger, or `back` of the sender's."""
+
+    back: bool
+    after: Position
+    leaf: bytes
+    nonce: bytes = msgspec.field(default_factory=lambda: secrets.token_bytes(8))
+
+
+class Entries(msgspec.Struct, frozen=True, tag="entries"):
+    """The answer to `Want`; an empty one says that there are no more."""
+
+    back: bool
+    entries: list[CopiedEntry]
+    nonce: bytes
+
+
+_decoder: Final[msgspec.msgpack.Decoder[Want | Entries]] = msgspec.msgpack.Decoder(Want | Entries)
+
+
+def keepers(access: AccessList, node_id: NodeId) -> set[NodeId]:
+    """The members that keep a copy of a node's ledger."""
+    found: set[NodeId] = set()
+    for project in access.projects.values():
+        if node_id in project.nodes:
+            others = project.nodes.keys() - {node_id}
+            found.update(sorted(others, key=lambda one: sha256(node_id + one).digest())[:KEEPERS])
+    return found
+
+
+async def follow_head(ctx: ErasureContext, peer: NodeId) -> None:
+    """Ask a peer for the entries that this node has witnessed and should keep."""
+    if ctx.node.node_id in keepers(ctx.access.current, peer):
+        last = await ctx.db.read(_last_if_outdated, peer)
+        if last is not None:
+            await ctx.db.transact(_send, ctx, peer, Want(False, *last))
+            ctx.outbox_due.notify()
+
+
+async def ask_back(ctx: ErasureContext, peer: NodeId) -> None:
+    """Ask a peer for the entries that this restored node lacks; see `ErasureContext.answered`."""
+    head = await ctx.db.read(ledger.head)
+    await ctx.db.transact(_send, ctx, peer, Want(True, head.size if head else 0, b""))
+    ctx.outbox_due.notify()
+
+
+async def receive(ctx: ErasureContext, peer: NodeId, data: bytes) -> str:
+    """Handle a message of a peer; returns the verdict. Raises InvalidInput."""
+    try:
+        message = _decoder.decode(data.removeprefix(PREFIX))
+    except msgspec.MsgspecError:
+        raise InvalidInput("the message about a ledger's copy is malformed") from None
+    if isinstance(message, Want):
+        if not message.back and ctx.answered is not None:
+            return journal.RESTORING  # the answer would shorten the peer's copy
+        await ctx.db.transact(_answer, ctx, peer, message)
+    elif not message.back:
+        await ctx.db.transact(_keep, ctx, peer, message.entries)
+    elif ctx.answered is not None:
+        await _take_back(ctx, peer, message.entries, ctx.answered)
+    ctx.outbox_due.notify()
+    return journal.ACCEPTED
+
+
+async def _last_if_outdated(tx: Tx, peer: NodeId) -> tuple[int, bytes] | None:
+    key = next((one.ledger_key for one in await peers.all_peers(tx) if one.peer_id == peer), None)
+    head = await ledger.witnessed(tx, bytes.fromhex(keyid(key))) if key else None
+    last = await ledger_copies.last(tx, peer)
+    return last if head is not None and head.size != last[0] else None
+
+
+async def _send(tx: Tx, ctx: ErasureContext, peer: NodeId, message: Want | Entries) -> None:
+    subject = f"ledger {type(message).__name__} {message.back}".encode("ascii")
+    body, now = PREFIX + msgspec.msgpack.encode(message), ctx.node.wall()
+    topic = OutboxTopic.DOCUMENT
+    await outbox.enqueue(tx, topic, [peer], subject, body, project_id=None, now=now, replace=True)
+
+
+async def _answer(tx: Tx, ctx: ErasureContext, peer: NodeId, want: Want) -> None:
+    if want.back:
+        found = await ledger_copies.page(tx, peer, want.after, PAGE)
+    else:
+        known = await ledger.entry(tx, want.after)
+        after = want.after if known is not None and known.leaf == want.leaf else 0
+        found = [await _sealed(tx, ctx, row) for row in await ledger.page(tx, after, PAGE)]
+    while len(found) > 1 and sum(len(each.sealed) for each in found) > PAGE_BYTES:
+        found.pop()
+    await _send(tx, ctx, peer, Entries(want.back, found, want.nonce))
+
+
+async def _sealed(tx: Tx, ctx: ErasureContext, row: EntryRow) -> CopiedEntry:
+    """An entry with the document that it lists.
+
+    Documents without an entry, such as notices, go with this node's certificate or receipt.
+    """
+    entry: Any = signed_json.decode(row.payload)
+    documents: list[Document] = []
+    if "document" in entry and "erasure_id" in entry:
+        stored = await erasures.documents(tx, entry["erasure_id"])
+        chosen = [one for one in stored if one.ledger_seq == row.seq]
+        own = {one.doc for one in chosen if one.node_id == ctx.node.node_id}
+        if own & {"certificate", "receipt"}:
+            chosen += [one for one in stored if one.ledger_seq is None and one.doc != "addendum"]
+        documents = [(entry["erasure_id"], one) for one in chosen]
+    return CopiedEntry(row.seq, row.leaf, sealed_evidence.seal(ctx.node, (row, documents)))
+
+
+async def _keep(tx: Tx, ctx: ErasureContext, peer: NodeId, entries: list[CopiedEntry]) -> None:
+    if not entries:
+        return
+    first = entries[0].seq
+    if first < 1 or [each.seq for each in entries] != [*range(first, first + len(entries))]:
+        raise InvalidInput("the entries of a ledger's copy are not consecutive")
+    if first > (await ledger_copies.last(tx, peer))[0] + 1:
+        raise InvalidInput("the entries do not continue the ledger's copy")
+    if await ledger_copies.size(tx, peer, first - 1) > MAX_BYTES:
+        log.warning("the copy of a peer's ledger is full", extra={"data": {"peer": peer.hex()}})
+        return
+    await ledger_copies.replace_tail(tx, peer, entries, ctx.access.current.nodes())
+    last = await _last_if_outdated(tx, peer)
+    if last is not None:
+        await _send(tx, ctx, peer, Want(False, *last))
+
+
+async def _take_back(
+    ctx: ErasureContext, peer: NodeId, entries: list[CopiedEntry], answered: set[NodeId]
+) -> None:
+    try:
+        if entries:
+            await ctx.db.transact(_append, ctx, entries)
+            await journal.extend_file(ctx)
+            await ask_back(ctx, peer)
+            return
+    except (LedgerBroken, sealed_evidence.NotOwnEvidence):
+        data = {"peer": peer.hex()}
+        log.warning("a peer's copy does not continue the restored ledger", extra={"data": data})
+    answered.add(peer)
+
+
+async def _append(tx: Tx, ctx: ErasureContext, entries: list[CopiedEntry]) -> None:
+    """Append the entries that follow the ledger's end, and store their documents."""
+    end = await ledger.lock_head(tx)
+    state = LogState(end.last_leaf, hashes.Frontier(end.size, end.frontier)) if end else LogState()
+    for each in entries:
+        row, documents = sealed_evidence.unseal(
+            ctx.node, each.sealed, tuple[EntryRow, list[Document]]
+        )
+        if row.seq > state.size:
+            before, state = state, replay([row.payload], state)
+            await journal.insert(tx, row, before, state)
+        for erasure_id, document in documents:
+            await repeated.restore_document(tx, ctx.node, erasure_id, document)

@@ -39,8 +39,7 @@ def check_outdated(mesh: GossipContext, nodes: Iterable[NodeId], effect: str) ->
     if found := sorted(set(nodes) - {mesh.replica.node.node_id}):
         named = ", ".join(each.hex() for each in found[:5]) + (", ..." if found[5:] else "")
         raise OutdatedMembers(
-            f"members that run an earlier version of mnemesh, or have not been online yet ({named})"
-            f", will {effect}"
+            f"members that run mnemesh 0.2, or have not been online yet ({named}), will {effect}"
         )
 
 
@@ -185,7 +184,7 @@ async def _check_linked(mesh: GossipContext, node_id: NodeId, remedy: str) -> No
     if channel is None:
         raise Conflict(f"{label} is not connected, so it cannot receive the key; {remedy}")
     if not shares_roster(channel.own, channel.hello):
-        raise Conflict(f"{label} runs an earlier version of mnemesh; upgrade it first")
+        raise Conflict(f"{label} runs mnemesh 0.2; upgrade it first")
 
 
 async def _unconfirmed(

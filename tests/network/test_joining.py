@@ -75,7 +75,7 @@ def test_a_second_holder_and_rotated_keys_leave_the_last_release_working(network
 
     second.run("project", "revoke", "team", lost, "--delete-memories")
     for command in (("project", "rotate-key", "team"), ("node", "rotate-key")):
-        assert "earlier version" in second.run(*command, check=False).stderr
+        assert "mnemesh 0.2" in second.run(*command, check=False).stderr
         second.run(*command, "--yes")
     laptop = network.laptop("laptop")
     laptop.run("join", second.run("invite", "team").stdout)

@@ -125,7 +125,7 @@ async def test_a_removed_holder_cannot_use_its_key_and_an_earlier_version_follow
     await until(partial(introduced, project, b, a, c), "the records")
     for node in (b, c):
         await add_holder(a.mesh, a.projects, "p", node.id)
-    with pytest.raises(Conflict, match="earlier version"):
+    with pytest.raises(Conflict, match=r"mnemesh 0\.2"):
         await add_holder(a.mesh, a.projects, "p", old.id)
 
     async def knows_holders() -> bool:

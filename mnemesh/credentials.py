@@ -35,13 +35,14 @@ _PREFIXES = (
     *("SG.", "xkeysib-", "lin_api_", "ntn_", "sbp_", "sb_secret_", "tvly-", "dapi", "PMAK-"),
     *("pscale_", "pul-", "pnu_", "rdme_", "sgp_", "shippo_", "duffel_", "EZAK", "EZTK", "p8e-"),
     *("fio-u-", "ico-", "FLWSECK", "sm_aat_", "sm_pat_", "sm_sat_", "s-s4t2", "figd_", "tfp_"),
+    *("pat.", "sat.", "ZXlKaGJHY2lPaU"),
 )
 _RUN = r"[\w.~+/-]{16,}+=*"
 """Text without a gap that is long enough to be a key."""
 _SHAPES = (
     r"(?<![A-Za-z0-9])(?:"
     r"(?:AKIA|ASIA|ABIA|ACCA|A3T[A-Z0-9])[A-Z0-9]{16}\b"  # AWS
-    r"|eyJ[\w-]{8,}+\.[\w-]{8,}+(?:\.[\w-]+)*"  # JSON Web Tokens, and those of a node
+    r"|(?<![_-])eyJ[\w-]{8,}+\.[\w-]{8,}+(?:\.[\w-]+)*"  # JSON Web Tokens, and those of a node
     r"|\d{8,10}:AA[\w-]{30,}|\d{15,16}[|%][\w-]{27,40}"  # Telegram, Facebook
     r"|SK[0-9a-fA-F]{32}\b|key-[0-9a-f]{32}\b|[0-9a-f]{32}-us\d\d?\b"  # Twilio, Mailgun, Mailchimp
     r"|pat\w{14}\.[0-9a-f]{64}|\w{14}\.atlasv1\.[\w=-]{60,}"  # Airtable, Terraform
@@ -87,6 +88,7 @@ _PASSWORD = frozenset(
 _TOKEN = frozenset({"token", "secret", "credential", "credentials", "apikey", "pat"})
 _WEAK = frozenset(
     {"key", "keys", "auth", "sig", "tokens", "secrets", "sessionid", "phpsessid", "jsessionid"}
+    | {"session"}
 )
 """Names that often stand for something else, so that their value must look random."""
 _KINDS_OF_KEY = frozenset(
@@ -103,6 +105,7 @@ _ABOUT = frozenset(
     | {"digest", "sha256", "policy", "pattern", "regex", "re", "format", "error", "message", "mode"}
     | {"method", "provider", "class", "version", "enabled", "required", "placeholder", "algorithm"}
     | {"authentication", "encryption", "encoder", "input", "text", "hint", "stdin", "command"}
+    | {"fingerprint", "commit", "state", "status", "range", "index", "str"}
 )
 """After a telling word, these make a name one about a secret: `TOKEN_URL`, `password_file`."""
 _TELLING = (
@@ -123,7 +126,7 @@ _AFTER_NAME = (
     r"""|(?P<space>[ \t]{1,3}))"""
 )
 _SENTENCE = (
-    r"(?:[ \t][^\s=]{1,40}(?<![.!?;])){0,7}?"
+    r"(?:[ \t][^\s=]{1,40}(?<![.!?;,])){0,7}?"
     r"(?:[ \t](?P<verb>is|was|to|ist|lautet|est|es|é|è)(?: now| still| just)?:?|:)\s{1,3}"
 )
 _CODE = (
@@ -163,7 +166,8 @@ def _by_format(text: str) -> Iterator[Span]:
         starts = (0, *(mark.end() for mark in re.finditer("[/.-]", word[:300])))
         for at in starts:
             if word.startswith(_PREFIXES, at) and _has_key_after_prefix(word[at:]):
-                yield run.start() + at, run.start() + len(word)
+                rest = re.compile(r"(?:[\w.~+/=-]*[\w=])?", re.ASCII).match(text, run.start() + at)
+                yield rest.span() if rest else run.span()
                 break
         else:
             if _is_unlabelled_key(word, text, run.start()):
@@ -180,9 +184,9 @@ def _is_plain(run: str) -> bool:
 def _has_key_after_prefix(word: str) -> bool:
     prefix = max((each for each in _PREFIXES if word.startswith(each)), key=len)
     rest = word[len(prefix) :]
-    if not prefix.isalnum() and re.search("[A-Za-z0-9]{20}", rest):
+    if not prefix.isalnum() and re.search(r"[A-Za-z0-9]{20}|\d{10}", rest):
         return True
-    return len(rest) >= 14 and _word_length(rest) < 3.5 and bool(re.search(r"[^\W_]{8}", rest))
+    return len(rest) >= 14 and _word_length(rest) < 3.5 and bool(re.search(r"[^\W_]{6}", rest))
 
 
 def _is_unlabelled_key(word: str, text: str, start: int) -> bool:
@@ -213,10 +217,14 @@ def _by_context(text: str, lower: str) -> Iterator[Span]:
                     r"""["']?(?:\$[{(]?[A-Z_]{2}|\$[{(]|[<{\[]).*""", found["value"]
                 ):
                     yield found.span("value")
+    if "kind: secret" in lower:  # Kubernetes
+        for block in re.finditer(r"(?m)^(?:data|stringData):\n((?:[ \t].*\n?)+)", text):
+            pairs = re.compile(r"(?m)^\s+[\w.-]+: +([^\s{$|].*)").finditer(text, *block.span(1))
+            yield from (pair.span(1) for pair in pairs)
     if "cookie" in lower or " -b " in lower:
         for header in re.finditer(_COOKIES, text):
             for pair in re.compile(r"=([^\s;,]{12,})").finditer(text, *header.span(1)):
-                if _looks_random(pair[1]) and not re.fullmatch(_CODE, pair[1]):
+                if _looks_random(pair[1]) and not _is_code(pair[1]):
                     yield pair.span(1)
 
 
@@ -288,13 +296,15 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
         elif found["paired"] and "value" not in found["paired"]:
             is_secret = _is_spoken_secret(value.strip("\"'"), kind, is_after_verb=False)
         else:
-            is_set = found["sign"] != ":" or is_last
+            is_argument = found["value"][len(value) :].startswith((",", ")", ":"))
+            is_set = (found["sign"] != ":" or is_last) and not (is_argument or "self." in name)
             is_secret = _is_assigned_secret(name, value, kind, is_set=is_set)
         if is_secret:
             return span
     if kind == "weak" and name.lower() != "key":
         return None
-    if found := re.compile(_SENTENCE + _VALUE).match(text, end):
+    found = re.compile(_SENTENCE + _VALUE).match(text, end)
+    if found and _ABOUT.isdisjoint(text[end : found.start("value")].lower().split()[:1]):
         value = found["value"] if found["quote"] else found["value"].rstrip(".,;:)?")
         is_last = value != found["value"] or text[found.end() : found.end() + 1] in "\r\n"
         is_statement = found["verb"] in ("is", "ist", "lautet") and name.lower() in _PASSWORD
@@ -316,12 +326,13 @@ def _is_assigned_secret(name: str, value: str, kind: str, *, is_set: bool) -> bo
     if bare != value:  # a literal
         if bare[0] in "<{" or re.match(r"\$[{(A-Z]|%[(s]|(?i:your[_ -])|[*x.•]+$", bare):
             return False
-    elif re.fullmatch(_CODE, value) and not (len(value) > 24 and _word_length(value) < 3):
+    elif _is_code(value):
         return False
     if kind == "weak":  # `key=` before a hash or a UUID is rarely a secret, unlike `STRIPE_KEY=`
         is_hash = name.lower() == "key" and re.fullmatch(r"[0-9a-f-]+", bare)
+        is_hash = is_hash or ("session" in name.lower() and re.search(r"[0-9a-f]{8}-", bare))
         return len(bare) >= 16 and _looks_random(bare) and not is_hash
-    if re.search(r"(?i)pass(?:word|wd)|token|secret|key", bare) and not re.search(r"\d", bare):
+    if re.search(r"(?i)pass(?:word|wd)|pwd|token|secret|key", bare) and not re.search(r"\d", bare):
         return (
             bare != value
             and kind == "password"
@@ -338,19 +349,27 @@ def _is_assigned_secret(name: str, value: str, kind: str, *, is_set: bool) -> bo
 def _is_spoken_secret(value: str, kind: str, *, is_after_verb: bool) -> bool:
     """Whether a word near a name in a sentence or a command is a secret."""
     bare = value.strip("\\\"'`")
-    if re.fullmatch(_CODE, bare) and not (len(bare) > 24 and _word_length(bare) < 3):
+    if _is_code(bare):
         return False
     if kind != "password":
         is_hash = kind == "weak" and re.fullmatch(r"[0-9a-f-]+", bare)
         return len(bare) >= (12 if kind == "token" else 20) and _looks_random(bare) and not is_hash
     if bare != value and (is_after_verb or value[0] == "'"):
         return (len(bare) >= 4 and "_" not in bare.strip("0123456789")) or _looks_random(bare)
-    if re.fullmatch(r"(?i)(?:sha|md|argon|pbkdf|base|utf|aes|v)-?[\d.]+\w{0,2}|\d+-[a-z]+", bare):
+    if re.fullmatch(
+        r"(?i)(?:sha|md|argon|pbkdf|base|utf|aes|v)-?[\d.]+\w{0,2}|\d+-[a-z]+|\d{4}-\d.*", bare
+    ):
         return False
-    if bare.isdigit() or bare.count("-") >= 2:
+    if re.fullmatch(r"\d+|[^\W\d]+(?:-[^\W\d]+){2,}", bare):
         return is_after_verb and len(bare) >= 6
     has_sign = re.search(r"\d|\w[!@#$%^&*]", bare) and not re.search(r"[/=]|\.[a-z]{1,4}\b", bare)
     return len(bare) >= 6 and bool(has_sign or (len(bare) >= 12 and _looks_random(bare)))
+
+
+def _is_code(value: str) -> bool:
+    """Whether a value is an expression or a placeholder; a key with dots only resembles one."""
+    is_key = len(value) > 24 and re.fullmatch(r"[\w.~+/=-]+", value) and _word_length(value) < 3
+    return not is_key and re.fullmatch(_CODE, value) is not None
 
 
 def _looks_random(value: str) -> bool:
@@ -359,4 +378,6 @@ def _looks_random(value: str) -> bool:
         return False
     longest = max(re.findall(r"[A-Za-z0-9]+", value), key=len)
     has_digit = re.search(r"\d[A-Za-z]|[A-Za-z]\d\d", value)
+    if len(longest) >= 16 and has_digit and (longest.islower() or longest.isupper()):
+        return True
     return len(longest) >= 6 and _word_length(value) < (4.5 if has_digit else 3)

@@ -186,6 +186,8 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 def _draft(call: ToolCall, given: Mapping[str, Any]) -> dict[str, Any]:
     """The input of `remember`, with `private` and `ttl_days` converted to its fields."""
     draft = call.in_repository(given)
+    if call.repository is not None:  # else an equal text from elsewhere would be merged with it
+        draft.setdefault("scope", call.repository)
     if not isinstance(private := draft.pop("private", False), bool):
         raise not_allowed("private", "true or false", private)
     if private:

@@ -1,11 +1,8 @@
-"""Sessions: appends next to batches, a context next to a recall, and the prompt hook."""
+"""Sessions: appends next to batches, a context next to a recall, the hook's time and tokens."""
 
 from __future__ import annotations
 
-import json
 import statistics
-import subprocess
-import sys
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -14,6 +11,8 @@ from typing import Any, Final
 from rich.console import Console
 
 from mnemesh import BlockingClient
+from mnemesh.assistants.repository import repository
+from ops.bench import session_tokens
 from ops.bench.bench_node import on_a_node
 from ops.bench.result import Result
 from ops.conversations import make_conversations
@@ -65,18 +64,21 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     result.figures["hook_median_ms"] = round(statistics.median(times), 1)
     slow = round(times[int(0.95 * len(times)) - 1], 1)
     result.check("hook", "ms of the prompt hook as a process, 95th percentile", slow, "<=", 150)
+    console.print("playing a session of 20 prompts with this checkout and with 0.3 ...")
+    session_tokens.measure(result)
 
 
 def _store(node: Node, texts: Sequence[str]) -> tuple[float, float]:
     """Texts per second as plain batches and as turns; the two alternate."""
     node.api.post("/api/agents", {"name": "plain"})
+    metadata = {"repository": repository(str(node.workspace.parent))}  # that of the hook
     plain = appended = 0.0
     for start in range(0, len(texts), BATCH):
         group = texts[start : start + BATCH]
         batch = {"agent_id": "plain", "memories": [{"content": text} for text in group]}
         plain += _seconds(partial(node.api.post, "/api/memory/remember/batch", batch))
         said = [{"role": ("user", "assistant")[n % 2], "content": x} for n, x in enumerate(group)]
-        turns = {"session": f"talk-{start // SESSION}", "messages": said}
+        turns = {"session": f"talk-{start // SESSION}", "messages": said, "metadata": metadata}
         appended += _seconds(partial(node.api.post, "/api/sessions/append", turns))
     return len(texts) / plain, len(texts) / appended
 
@@ -92,28 +94,14 @@ def _medians(calls: dict[str, Callable[[str], object]], asked: Sequence[str]) ->
 
 
 def _hook_times(node: Node, prompts: Sequence[str]) -> list[float]:
-    """Milliseconds of the installed command, run by a shell."""
-    settings = node.workspace.parent / "settings.json"
-    install = [
-        "hooks",
-        "install",
-        "claude-code",
-        f"--path={node.workspace}",
-        f"--settings={settings}",
-    ]
-    subprocess.run([sys.executable, "-m", "mnemesh", *install], check=True, capture_output=True)
-    (group,) = json.loads(settings.read_text(encoding="utf-8"))["hooks"]["UserPromptSubmit"]
+    """Milliseconds of the installed command, run by a shell, each time in a new session."""
+    fire = session_tokens.installed_hook(node, node.workspace.parent)
 
-    def submit(prompt: str) -> None:
-        event = {"hook_event_name": "UserPromptSubmit", "session_id": "hook", "prompt": prompt}
-        command = ["sh", "-c", group["hooks"][0]["command"]]
-        done = subprocess.run(
-            command, input=json.dumps(event).encode(), capture_output=True, check=True
-        )
-        if b"additionalContext" not in done.stdout:
-            raise TimeoutError(f"the hook returned no context: {done.stdout + done.stderr!r}")
+    def submit(number: int, prompt: str) -> None:
+        if not fire("UserPromptSubmit", f"hook-{number}", prompt=prompt):
+            raise TimeoutError("the hook returned no context")
 
-    return [1000 * _seconds(partial(submit, prompt)) for prompt in prompts]
+    return [1000 * _seconds(partial(submit, *each)) for each in enumerate(prompts)]
 
 
 def _seconds(work: Callable[[], object]) -> float:

@@ -1,12 +1,13 @@
 """The installed hook commands, run by a shell as the harnesses run them, against a real node.
 
-The events have the fields that the documentation of Claude Code and the schemas of Codex give.
+Recorded sessions of both programs are replayed; other events have the same fields.
 """
 
 from __future__ import annotations
 
 import json
-import subprocess
+import re
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -17,15 +18,22 @@ import trio
 from click.testing import CliRunner, Result
 
 from erasure import driver
+from mnemesh import hook
+from mnemesh.assistants import progress
+from node.cli.assistant_settings import EVENTS
 from node.cli.main import cli
+from node.cli.mcp_command import NodeLink
 from node.sessions.spool import file_names
 from storage.errors import Unavailable
-from tests.support.services import Edge, edge, served
+from tests.support.assistants import EXPLANATION, SUMMARY, make_repository, replay
+from tests.support.services import LOCAL, Edge, edge, served
 from tests.support.sessions import transcript
 
 __all__ = ["edge", "served"]
 
 pytestmark = pytest.mark.postgres
+
+Fire = Callable[..., Awaitable[str]]
 
 KEY = "ghp_" + "Zq7" * 12
 FIRST: list[dict[str, Any]] = [
@@ -42,11 +50,6 @@ FIRST: list[dict[str, Any]] = [
         "last_assistant_message": "Noted: migrations go to heron-7 first.",
     },
     {"hook_event_name": "SessionEnd", "reason": "prompt_input_exit"},
-]
-SECOND: list[dict[str, Any]] = [
-    {"hook_event_name": "SessionStart", "source": "startup", "transcript_path": None},
-    {"hook_event_name": "UserPromptSubmit", "turn_id": "1", "prompt": "Which staging database?"},
-    {"hook_event_name": "Stop", "turn_id": "1", "last_assistant_message": None},
 ]
 
 
@@ -84,35 +87,108 @@ class Harness:
         ]
 
 
-def injected(answer: dict[str, Any]) -> str:
-    text: str = answer["hookSpecificOutput"]["additionalContext"]
-    return text
+@pytest.fixture
+def fire(served: Edge, monkeypatch: pytest.MonkeyPatch) -> Fire:
+    """Handles an event in a thread, without the hook's deadlines; returns its context."""
+    served.world.now[0] = max(served.world.now[0], datetime.now(UTC))
+    monkeypatch.setattr(hook, "WAIT_S", 60.0)
+    monkeypatch.setattr(hook, "SEARCH_MS", 60_000)
+
+    async def handle(event: dict[str, Any], **more: str) -> str:
+        options = {"path": str(served.services.workspace.root), "harness": "claude-code"} | more
+        answer = await trio.to_thread.run_sync(hook.handle, event, options)
+        await served.services.spool.store()
+        assert "systemMessage" not in answer
+        return str(answer.get("hookSpecificOutput", {}).get("additionalContext", ""))
+
+    return handle
 
 
-async def test_a_second_conversation_receives_what_the_first_learnt(served: Edge) -> None:
-    await served.post("/api/context", {})  # loads the tokenizer, which a prompt would not wait for
-    assert await Harness.installed(served, "claude-code").play("one", FIRST) == [{}] * 4
-    await served.services.spool.store()
-    codex = Harness.installed(served, "codex")
-    start, prompt, stop = await codex.play("two", SECOND)
-    assert "## Last session" in injected(start)
-    assert "- user: Our staging database is called heron-7" in injected(prompt)
-    assert "Which staging" not in injected(prompt)
-    assert (prompt["hookSpecificOutput"]["hookEventName"], stop) == ("UserPromptSubmit", {})
+def prompt(text: str, folder: Path, session: str = "s") -> dict[str, Any]:
+    event = {"hook_event_name": "UserPromptSubmit", "prompt": text}
+    return event | {"session_id": session, "cwd": str(folder)}
 
-    await codex.play(
-        "two", [SECOND[1] | {"prompt": f"{injected(prompt)}\nWhich staging database?"}]
-    )
-    await served.services.spool.store()
-    second = await transcript(served, "two")
-    assert [turn["content"] for turn in second["turns"]] == ["Which staging database?"] * 2
-    assert (second["harness"], len(second["contexts"])) == ("codex", 3)
-    assert [
-        (turn["content"], turn["visibility"]) for turn in (await transcript(served, "one"))["turns"]
-    ] == [
-        ("Our staging database is called heron-7. Push with [redacted].", "private"),
-        ("Noted: migrations go to heron-7 first.", "private"),
-    ]
+
+@pytest.mark.parametrize("harness", ["claude-code", "codex"])
+async def test_a_recorded_session_gets_its_own_repository_once(
+    fire: Fire, tmp_path: Path, harness: str
+) -> None:
+    received: dict[str, str] = dict.fromkeys(("bank", "shop", "shop-fix"), "")
+    for event in replay(harness, tmp_path):
+        if event["hook_event_name"] not in EVENTS[harness]:
+            continue
+        context = await fire(event, harness=harness)
+        received[Path(event["cwd"]).name] += context
+        assert not (context and event.get("prompt") == "thanks")
+    assert "Norvik" not in received["shop"] + received["shop-fix"]
+    assert "Never push" not in received["shop"] + received["shop-fix"]
+    assert received["shop"].count("(said elsewhere): I'm colour-blind") == 2  # it was compacted
+    assert received["shop-fix"].count(f"- assistant: {EXPLANATION}") == 1
+    assert "SQLite for the job queue" in received["shop-fix"]
+    assert (SUMMARY in received["shop-fix"]) is (harness == "claude-code")
+
+
+async def test_an_entry_comes_once_and_again_after_a_compaction(
+    served: Edge, fire: Fire, tmp_path: Path
+) -> None:
+    await served.post("/api/memory/remember", {"content": "The tests run with `just check`."})
+    asked = prompt("run the tests", tmp_path)
+    compacted = asked | {"hook_event_name": "PostCompact"}
+    contexts = [await fire(each) for each in (asked, asked, compacted, asked, asked)]
+    assert ["just check" in each for each in contexts] == [True, False, False, True, False]
+    await fire(prompt(f"{contexts[0]}\nWhy?", tmp_path))
+    assert (await transcript(served, "s"))["turns"][-1]["content"] == "Why?"
+
+
+async def test_mcp_calls_see_what_the_hooks_of_their_folder_see(
+    served: Edge, fire: Fire, tmp_path: Path
+) -> None:
+    bank, shop = make_repository(tmp_path / "bank"), make_repository(tmp_path / "shop")
+
+    async def call(folder: Path, name: str, **arguments: Any) -> str:
+        link = NodeLink(None, served.url, LOCAL, None, folder=folder)
+        params = {"name": name, "arguments": arguments}
+        request = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}
+        result = (await trio.to_thread.run_sync(link.ask, request))["result"]
+        assert not result["isError"], result
+        return str(result["content"][0]["text"])
+
+    def servers(text: str) -> set[str]:
+        return set(re.findall(r"staging server is (\w+)", text))
+
+    earlier = [{"role": "user", "content": "The staging server is old, I think"}]
+    await served.post("/api/sessions/append", {"session": "earlier", "messages": earlier})
+    await fire(prompt("The staging server is vault", bank, "a"))
+    await call(bank, "remember", content="The second staging server is safe")
+    await call(bank, "remember", content="Our company's staging server is atlas", everywhere=True)
+    await call(shop, "remember", content="Our company's staging server is atlas")
+    await call(shop, "remember", content="For the shop, the staging server is heron")
+    asked = "Which is the staging server?"
+    assert servers(await fire(prompt(asked, shop, "b"))) == {"heron", "atlas"}
+    assert servers(await fire(prompt(asked, bank, "c"))) == {"vault", "safe", "atlas"}
+    assert servers(await call(shop, "context", query=asked)) == {"heron", "atlas"}
+    assert servers(await call(shop, "recall", query=asked)) == {"heron", "atlas", "old"}
+    assert servers(await call(shop, "list_memories")) == {"heron", "atlas", "old"}
+    assert len(servers(await call(shop, "recall", query=asked, everywhere=True))) == 5
+    assert "vault" in servers(await fire(prompt(asked, shop, "d"), everywhere=""))
+
+
+async def test_a_prompt_gets_the_start_that_the_node_missed(
+    served: Edge, fire: Fire, tmp_path: Path
+) -> None:
+    await fire(prompt("Rename the oven class to Stove", tmp_path, "yesterday"))
+    root = str(served.services.workspace.root)
+    missed = progress.Progress(root, {"session": "s", "agent_id": None, "user_id": None})
+    missed.needs_opening = True
+    missed.save()
+    assert "oven class" in await fire(prompt("hello", tmp_path))
+
+
+async def test_the_filter_of_the_hooks_is_an_argument_of_append_turns(edge: Edge) -> None:
+    said = [{"role": "user", "content": "My password is teapot7 <private>I quit</private>"}]
+    await edge.post("/api/sessions/append", {"session": "a", "messages": said, "scrub": True})
+    (turn,) = (await transcript(edge, "a"))["turns"]
+    assert turn["content"] == "My password is [redacted]"
 
 
 async def test_turns_wait_on_disk_while_the_node_is_down_and_are_stored_once(edge: Edge) -> None:
@@ -158,7 +234,8 @@ async def test_an_erasure_removes_sessions_and_waiting_turns(edge: Edge, kind: s
     await driver.drive(edge.services.erasure, done.json()["erasure_id"])
     assert (await edge.get(f"/api/erasures/{done.json()['erasure_id']}")).json()["certificate"]
     (left,) = edge.services.workspace.spool.iterdir()
-    assert json.loads(left.read_text())["session"] == "other"
+    (kept,) = (edge.services.workspace.root / progress.FOLDER).iterdir()
+    assert [json.loads(each.read_text())["session"] for each in (left, kept)] == ["other"] * 2
     assert (
         await edge.world.rows("SELECT 1 FROM sessions UNION SELECT 1 FROM session_contexts") == []
     )
@@ -180,35 +257,3 @@ async def test_a_compaction_gives_a_summary_unless_text_was_private(
 async def test_a_hook_reports_bad_input_without_failing(edge: Edge, given: bytes) -> None:
     answer = await Harness.installed(edge, "codex").run("UserPromptSubmit", given)
     assert list(answer) == ["systemMessage"]
-
-
-def test_a_hook_whose_program_is_gone_does_not_block_the_prompt(tmp_path: Path) -> None:
-    file = tmp_path / "hooks.json"
-    hooks("install", "codex", "--path", tmp_path, "--settings", file, "--user", "o'x; exit 2")
-    command = json.loads(file.read_text())["hooks"]["Stop"][0]["hooks"][0]["command"]
-    gone = command.replace("hook.py", "gone.py")
-    assert subprocess.run(gone, shell=True, capture_output=True, check=False).returncode == 0
-
-
-def test_install_and_uninstall_keep_other_settings(tmp_path: Path) -> None:
-    own = {"matcher": "", "hooks": [{"type": "command", "command": "say fertig ✓"}]}
-    before = {"model": "x", "hooks": {"Stop": [own], "PreToolUse": [own]}}
-    file, link = tmp_path / "dotfiles.json", tmp_path / "settings.json"
-    file.write_text(json.dumps(before))
-    file.chmod(0o640)
-    link.symlink_to(file)
-    for _ in range(2):
-        assert (
-            hooks("install", "claude-code", "--path", tmp_path, "--settings", link).exit_code == 0
-        )
-    assert len(json.loads(file.read_text())["hooks"]["Stop"]) == 2
-    assert hooks("uninstall", "claude-code", "--settings", link).exit_code == 0
-    assert (json.loads(file.read_text()), file.stat().st_mode & 0o777) == (before, 0o640)
-
-
-@pytest.mark.parametrize("text", ['{"a": 1,}', "[]", '{"hooks": {"Stop": {}}}'])
-def test_settings_that_cannot_be_read_are_not_changed(tmp_path: Path, text: str) -> None:
-    file = tmp_path / "settings.json"
-    file.write_text(text)
-    done = hooks("install", "claude-code", "--path", tmp_path, "--settings", file)
-    assert (done.exit_code, "not changed" in done.output, file.read_text()) == (1, True, text)

@@ -1,0 +1,126 @@
+"""The tokens that the hooks inject into one session, beside those of release 0.3.
+
+Each release runs its own node and its own installed hook, on the same history.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
+
+from mnemesh.assistants.repository import repository
+from node.sessions.tokens import count_tokens
+from ops.bench import coding_sessions as work
+from ops.bench.result import Result
+from ops.mesh.nodes import ROOT, Node
+
+RELEASE_0_3: Final = "d86247df"
+SESSIONS: Final = 20
+"""Earlier sessions in each repository."""
+
+
+def measure(result: Result) -> None:
+    """Add the figures of both releases to `result`."""
+    with tempfile.TemporaryDirectory(prefix="mnb-") as scratch:
+        root = Path(scratch)
+        root.chmod(0o755)
+        (root / "0.3").mkdir()
+        archive = subprocess.run(
+            ["git", "archive", RELEASE_0_3], cwd=ROOT, capture_output=True, check=True
+        )
+        subprocess.run(["tar", "-x"], cwd=root / "0.3", input=archive.stdout, check=True)
+        own, earlier = contexts(root / "A", ROOT), contexts(root / "B", root / "0.3")
+    tokens = [sum(map(count_tokens, each)) for each in (own, earlier)]
+    result.figures |= {"injected_tokens": tokens[0], "injected_tokens_0.3": tokens[1]}
+    result.check(
+        "tokens", "tokens in 20 prompts / those of 0.3", tokens[0] / tokens[1], "<=", 1 / 3
+    )
+    met, met_before = _needs_met(own), _needs_met(earlier)
+    result.figures |= {"needs": sum(bool(x) for _, x in work.SESSION), "needs_met": len(met)}
+    result.figures["needs_met_0.3"] = len(met_before)
+    result.check("needs_lost", "needed memories that only 0.3 gave", len(met_before - met), "==", 0)
+    foreign = ["".join(each).count(work.FOREIGN) for each in (own, earlier)]
+    result.figures["foreign_0.3"] = foreign[1]
+    result.check("foreign", "mentions of the other repository's client", foreign[0], "==", 0)
+
+
+def _needs_met(injected: list[str]) -> set[int]:
+    """The prompts at which the model had received what they need, then or earlier."""
+    return {
+        at
+        for at, (_, needed) in enumerate(work.SESSION)
+        if needed and needed in "".join(injected[: at + 2])
+    }
+
+
+def contexts(workspace: Path, checkout: Path) -> list[str]:
+    """What a checkout injects at the start of the session and at each prompt."""
+    config = {"network": {"port": 0}}
+    node = Node(workspace.name, workspace, workspace.with_suffix(".log"), 0, config, root=checkout)
+    node.write_config()
+    shop, bank = workspace.with_name("shop"), workspace.with_name("bank")
+    try:
+        node.start()
+        for folder, told in ((shop, work.SHOP), (bank, work.BANK)):
+            folder.mkdir(exist_ok=True)
+            _store_history(node, folder, told)
+        for note in work.NOTES:
+            node.api.post("/api/memory/remember", {"content": note, "pinned": True})
+        node.api.post("/api/context", {"query": "loads the tokenizer"})
+        fire = installed_hook(node, shop)
+        injected = [fire("SessionStart", source="startup")]
+        for prompt, _ in work.SESSION:
+            injected.append(fire("UserPromptSubmit", prompt=prompt))
+            fire("Stop", last_assistant_message="Done.")
+        node.stop()
+    finally:
+        node.kill()
+    return injected
+
+
+def _store_history(node: Node, folder: Path, told: tuple[work.Exchange, ...]) -> None:
+    metadata = {"repository": repository(str(folder))}
+    for number, exchanges in enumerate(work.history(told, SESSIONS, len(told))):
+        start = datetime.now(UTC) - timedelta(days=SESSIONS - number, hours=len(told))
+        texts = [text for exchange in exchanges for text in exchange]
+        messages = [
+            {"role": ("user", "assistant")[at % 2], "content": text}
+            | {"created_at": (start + timedelta(minutes=at)).isoformat()}
+            for at, text in enumerate(texts)
+        ]
+        session = {"session": f"{folder.name}-{number}"}
+        body = {"messages": messages, "metadata": metadata, "visibility": "private"}
+        node.api.post("/api/sessions/append", session | body)
+        node.api.post("/api/sessions/end", session)
+
+
+def installed_hook(node: Node, folder: Path) -> Callable[..., str]:
+    """A function that runs the hook of the node's checkout by a shell, and returns its context."""
+    settings = node.workspace.with_suffix(".json")
+    install = ["hooks", "install", "claude-code", f"--settings={settings}"]
+    subprocess.run(
+        [sys.executable, "-P", "-m", "mnemesh", *install],
+        env=node.environment(),
+        check=True,
+        capture_output=True,
+    )
+    (group,) = json.loads(settings.read_text(encoding="utf-8"))["hooks"]["UserPromptSubmit"]
+
+    def fire(name: str, session: str = "hook", **fields: str) -> str:
+        event = {"hook_event_name": name, "session_id": session, "cwd": str(folder), **fields}
+        command = ["sh", "-c", group["hooks"][0]["command"]]
+        done = subprocess.run(
+            command, input=json.dumps(event).encode(), capture_output=True, check=True
+        )
+        output = json.loads(done.stdout or "{}")
+        if "systemMessage" in output:
+            raise TimeoutError(output["systemMessage"])
+        return str(output.get("hookSpecificOutput", {}).get("additionalContext", ""))
+
+    return fire

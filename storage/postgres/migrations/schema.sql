@@ -1651,7 +1651,9 @@ CREATE VIEW public.items AS
     superseded_at,
     dated,
     restated_at,
-    user_id
+    user_id,
+    corrects,
+    corrected
    FROM public.live_rows
   WHERE ((source_type = 'store-item'::text) AND (content_hash IS NOT NULL) AND (visibility <> 'archived'::text) AND (superseded_by IS NULL));
 

@@ -157,15 +157,17 @@ def init(
 def create_workspace(workspace: Workspace, port: int) -> None:
     """Create whatever is missing of a workspace."""
     from node.agents.identity_files import make_identity_files
+    from storage.durable_files import locked_folder
     from storage.identity.keyring import KeyStore
 
     workspace.prepare()
     KeyStore(workspace.keys).prepare()
     config = workspace.root / "agent.yaml"
-    if not config.exists():
-        with new_file(config, force=False) as file:
-            file.write(CONFIG.format(port=port).encode())
-    make_identity_files(workspace)
+    with locked_folder(workspace.root):
+        if not config.exists():
+            with new_file(config, force=False) as file:
+                file.write(CONFIG.format(port=port).encode())
+        make_identity_files(workspace)
 
 
 def _compare_port(workspace: Workspace, config: Path, port: int) -> None:

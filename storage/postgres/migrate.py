@@ -7,7 +7,7 @@ recorded. The start is refused when a file changed after it was applied, when a 
 and when the database needs a newer version of mnemesh. Migrations change the schema; long changes
 of data are done by workers.
 
-The first release, 6989423b, had other migrations. For its databases `first_release.sql` takes the
+Release 0.1 had other migrations. For its databases `first_release.sql` takes the
 place of migration 1.
 
 `schema.sql` is the schema after all migrations; a test compares them. To write it:
@@ -36,7 +36,13 @@ from storage.postgres.connector import Target, connect, set_search_path
 from storage.postgres.database_errors import DRIVER_ERRORS, translate
 from storage.postgres.embedded import EmbeddedServer, open_embedded
 from storage.postgres.pool import Tx
-from storage.postgres.server_check import check_encoding, check_server, missing_rights, read_server
+from storage.postgres.server_check import (
+    check_encoding,
+    check_functions,
+    check_server,
+    missing_rights,
+    read_server,
+)
 from storage.settings import DatabaseSettings, EmbeddedSettings
 
 MIGRATIONS = Path(__file__).with_name("migrations")
@@ -200,6 +206,7 @@ async def _connection(
         server = await read_server(connection)
         check_server(server)
         check_encoding(server)
+        await check_functions(connection, server)
         await set_search_path(connection, server.vector_schema)
         yield connection
         return

@@ -12,6 +12,22 @@ from storage.errors import StartRefused
 MIN_SERVER = 150_000  # `server_version_num` of PostgreSQL 15
 MIN_VECTOR = (0, 7)
 
+NEEDED_FUNCTIONS = (
+    *("pg_advisory_lock", "pg_advisory_lock_shared", "pg_try_advisory_lock"),
+    *("pg_advisory_xact_lock", "pg_advisory_xact_lock_shared", "pg_advisory_unlock_all"),
+    *("pg_current_snapshot", "pg_snapshot_xmin", "pg_snapshot_xmax", "pg_snapshot_xip"),
+    *("pg_current_xact_id", "pg_xact_status", "pg_export_snapshot", "pg_sequence_last_value"),
+    *("pg_backend_pid", "pg_postmaster_start_time", "pg_is_in_recovery", "pg_notify"),
+    *("pg_database_size", "pg_has_role", "pg_relation_filenode"),
+)
+"""The server's functions that every node calls. A test compares them with the statements."""
+
+_DENIED = """
+SELECT name FROM unnest($1::text[]) AS name
+WHERE (SELECT bool_and(has_function_privilege(p.oid, 'EXECUTE')) FROM pg_catalog.pg_proc AS p
+       WHERE p.proname = name AND p.pronamespace = 'pg_catalog'::regnamespace) IS NOT TRUE
+"""
+
 _FACTS = """
 SELECT current_setting('server_version_num')::int AS version,
        (SELECT default_version FROM pg_catalog.pg_available_extensions WHERE name = 'vector')
@@ -82,6 +98,19 @@ def check_server(facts: ServerFacts) -> None:
         raise StartRefused(
             f"the table schema_migrations in the database {facts.database} belongs to another "
             "program: give mnemesh a database of its own"
+        )
+
+
+async def check_functions(connection: asyncpg.Connection, facts: ServerFacts) -> None:
+    """Raise StartRefused if the role may not call a function that a node needs.
+
+    A node that learned this after migrating would have locked out the previous version, too.
+    """
+    if denied := [row["name"] for row in await connection.fetch(_DENIED, NEEDED_FUNCTIONS)]:
+        raise StartRefused(
+            f"the role {facts.role} may not call {', '.join(denied)}, which mnemesh needs; the "
+            f"database {facts.database} was not changed. Ask its administrator to GRANT EXECUTE "
+            "on them"
         )
 
 

@@ -58,6 +58,7 @@ async def test_pgvector_in_another_schema_and_libpq_parameters_work(
     [
         ("latin", "SELECT", "ENCODING LATIN1 LOCALE_PROVIDER libc LOCALE 'C'", "encoding LATIN1"),
         ("rails", "CREATE TABLE schema_migrations (version text)", "", "belongs to another"),
+        ("managed", "REVOKE ALL ON FUNCTION pg_notify FROM PUBLIC", "", "may not call pg_notify,"),
         ("tracker", "CREATE TABLE projects ()", "", '"projects" already exists; if it belongs'),
     ],
 )

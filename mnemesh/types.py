@@ -255,6 +255,13 @@ class Caller(Record, frozen=True, kw_only=True):
     providers: list[str]
 
 
+class CancelledSwitch(Record, frozen=True, kw_only=True):
+    """The embedding model that stays in use, and the one to which the node was switching."""
+
+    model: str
+    cancelled: str | None
+
+
 class Candidates(Record, frozen=True, kw_only=True):
     """The memories that are most similar to a `query`; nothing was deleted."""
 
@@ -1874,15 +1881,6 @@ class MessageInput(TypedDict, total=False):
     created_at: datetime | str
 
 
-class ModelState(Record, frozen=True, kw_only=True):
-    """The language model: its waiting jobs, which `jobs` includes, and today's tokens."""
-
-    model: str | None
-    waiting: int
-    tokens_today: int = field(name="tokensToday")
-    daily_tokens: int = field(name="dailyTokens")
-
-
 class NamespaceList(Record, frozen=True, kw_only=True):
     """Namespaces as lists of labels."""
 
@@ -2010,6 +2008,7 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     role: str
     version: str
     erased_bytes: ErasedBytes | None = None
+    model_switch: SwitchInfo | None = None
 
 
 class OwnFilters(TypedDict, total=False):
@@ -2048,7 +2047,7 @@ class PipelineState(Record, frozen=True, kw_only=True):
     destructive: bool
     jobs: JobCounts
     dead: list[FailedJob]
-    language_model: ModelState | None
+    language_model: node__memory__operations__pipeline__ModelState | None
 
 
 class ProblemInfo(Record, frozen=True, kw_only=True):
@@ -2818,6 +2817,16 @@ class SweepReport(Record, frozen=True, kw_only=True):
     failed_steps: list[str] = field(name="failedSteps")
 
 
+class SwitchInfo(Record, frozen=True, kw_only=True):
+    """A running switch to another embedding model; `done` and `total` count memories."""
+
+    model: str
+    done: int
+    total: int
+    seconds_left: float | None
+    error: str | None
+
+
 class TaskInfo(Record, frozen=True, kw_only=True):
     """The state of an entity that is a work item."""
 
@@ -3029,3 +3038,19 @@ class Witness(Record, frozen=True, kw_only=True):
 
     node_id: str
     size: int
+
+
+class node__admin__operations__model__ModelState(Record, frozen=True, kw_only=True):
+    """The embedding model in use, and the switch to another one."""
+
+    model: str
+    switch: SwitchInfo | None
+
+
+class node__memory__operations__pipeline__ModelState(Record, frozen=True, kw_only=True):
+    """The language model: its waiting jobs, which `jobs` includes, and today's tokens."""
+
+    model: str | None
+    waiting: int
+    tokens_today: int = field(name="tokensToday")
+    daily_tokens: int = field(name="dailyTokens")

@@ -466,6 +466,15 @@ class Api:
             is_read=True,
         )
 
+    async def cancel_model_switch(self) -> types.CancelledSwitch:
+        """Cancel a switch of the embedding model, and delete the vectors that it has made.
+
+        HTTP: `DELETE /api/model/switch`. Access: admin.
+        """
+        return await self._invoke(
+            "cancel_model_switch", mnemesh.types.CancelledSwitch, {}, is_read=False
+        )
+
     async def change_ontology(
         self,
         *,
@@ -1713,6 +1722,15 @@ class Api:
             mnemesh.types.MemoriesById,
             {"ids": ids, "agent_id": agent_id, "user_id": user_id, "all_users": all_users},
             is_read=False,
+        )
+
+    async def get_model(self) -> types.node__admin__operations__model__ModelState:
+        """The embedding model, and the progress of a switch.
+
+        HTTP: `GET /api/model`. Access: diagnostics.
+        """
+        return await self._invoke(
+            "get_model", mnemesh.types.node__admin__operations__model__ModelState, {}, is_read=True
         )
 
     async def get_proposal(
@@ -3892,6 +3910,22 @@ class Api:
         HTTP: `GET /api/telemetry/usage`. Access: analytics.
         """
         return await self._invoke("usage", mnemesh.types.Usage, {}, is_read=True)
+
+    async def use_model(
+        self, model: str, *, query_prefix: str | None = None, document_prefix: str | None = None
+    ) -> types.node__admin__operations__model__ModelState:
+        """Embed all memories with another model in the background, and then switch to it.
+
+        A model's name, or its folder on the node's machine, and the prefixes that it needs.
+
+        HTTP: `POST /api/model/switch`. Access: admin.
+        """
+        return await self._invoke(
+            "use_model",
+            mnemesh.types.node__admin__operations__model__ModelState,
+            {"model": model, "query_prefix": query_prefix, "document_prefix": document_prefix},
+            is_read=False,
+        )
 
     async def whoami(self) -> types.Caller:
         """The credential of the caller.

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from node.admin.backup import Manifest
     from node.admin.restore import RestoreState
     from node.config.load import Config
+    from node.config.model_keys import ModelKeys
     from node.workers.embedding_migration import Estimate, Step
     from storage.postgres.asyncio_thread import AsyncioThread
     from storage.postgres.connector import Target
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 STATEMENT_S: Final = 86_400.0
-"""Statement timeout of `reembed`, whose last commit replaces all vectors."""
+"""Statement timeout of `reembed`, which counts and deletes vectors of all memories."""
 
 TOKENS_ENDED: Final = (
     "All tokens have ended, because the restored node cannot know which were revoked since. "
@@ -407,6 +408,8 @@ async def _migrate(workspace: Workspace, dry_run: bool) -> tuple[str, ...]:
 def reembed(path: str | None, model: str | None, dry_run: bool, as_json: bool) -> None:
     """Recompute all vectors with a different embedding model. The node must be stopped.
 
+    For a local model, `mnemesh model use` does this while the node runs.
+
     Set the new model in the `embedding` section of agent.yaml first. An interrupted run resumes
     where it stopped, and the old vectors stay in use until all new ones are stored.
 
@@ -421,22 +424,25 @@ def reembed(path: str | None, model: str | None, dry_run: bool, as_json: bool) -
 
 
 async def _reembed(
-    workspace: Workspace, model: str | None, dry_run: bool, as_json: bool
+    workspace: Workspace,
+    model: str | None,
+    dry_run: bool,
+    as_json: bool,
+    keys: ModelKeys | None = None,
 ) -> dict[str, Any]:
+    """Re-embed with the model of agent.yaml, or with that of `keys`, which are then written."""
     from node.config.load import load_config
     from node.config.secret_store import with_secret
     from node.embed.choose import open_embedder
     from node.runtime.app import wall
     from node.workers import embedding_migration
-    from storage.postgres.node_lock import hold_lock
-    from storage.postgres.owner_role import migrate_as_owner
-    from storage.postgres.pool import open_database
-    from storage.settings import DatabaseSettings
+    from storage.identity.keyring import KeyStore
+    from storage.rows.maintenance import reembed_rows
 
     config = load_config(workspace.root, os.environ).config
-    embedding = config.embedding.settings(workspace.models)
+    section = config.embedding if keys is None else keys.applied_to(config.embedding)
+    embedding = section.settings(workspace.models)
     environ = with_secret(os.environ, embedding.api_key_env, workspace.secrets)
-    settings = DatabaseSettings(statement_timeout=STATEMENT_S)
 
     def say(text: str, end: str = "\n") -> None:
         if not as_json:
@@ -444,30 +450,80 @@ async def _reembed(
             sys.stdout.flush()
 
     async with (
+        _stopped_database(workspace, config) as (db, folder),
+        open_embedder(embedding, environ) as embedder,
+    ):
+        name = embedder.model_id.partition("@")[0]
+        if model not in {None, embedder.model_id, name, embedding.provider, embedding.model}:
+            raise Failure(
+                f"agent.yaml specifies the model {embedder.model_id} (provider "
+                f"{embedding.provider}), not {model}; change its `embedding` section first"
+            )
+        plan = await embedding_migration.estimate(db, embedder, folder)
+        if plan is None:
+            say(f"all memories are already embedded with {embedder.model_id}")
+            result = {"model": embedder.model_id, "embedded": 0, "needed": 0}
+        else:
+            say(_estimate_text(plan))
+            if dry_run:
+                return {**_estimate_json(plan), "embedded": 0}
+            embedded = await embedding_migration.reembed(
+                db, embedder, plan, wall, _progress(say), settings=keys.json() if keys else None
+            )
+            say(f"done: {embedded:,} memories embedded with {embedder.model_id}; start the node")
+            result = {**_estimate_json(plan), "embedded": embedded}
+            for file in (*workspace.hot.iterdir(), *workspace.cold.iterdir()):
+                file.unlink()  # the indexes of the old vectors
+        if keys is not None:
+            await db.transact(reembed_rows.abandon)  # a switch to yet another model
+            keys.write(workspace.root / "agent.yaml", config.embedding)
+            if not KeyStore(workspace.keys).is_moved:  # else the standbys have yet to follow
+                await db.transact(reembed_rows.forget_switch)
+        return result
+
+
+def switch_stopped(path: str | None, keys: ModelKeys, as_json: bool) -> str:
+    """`model use` for a stopped node; returns the id of the model. Raises Failure."""
+    model_id: str = _run_offline(path, _reembed, None, False, as_json, keys)["model"]
+    return model_id
+
+
+def cancel_stopped(path: str | None) -> dict[str, str | None]:
+    """`model cancel` for a stopped node. Raises Failure."""
+    from node.config.load import load_config
+    from node.workers.embedding_migration import discard
+    from storage.rows import memories
+    from storage.rows.maintenance import reembed_rows
+
+    async def cancel(workspace: Workspace) -> dict[str, str | None]:
+        config = load_config(workspace.root, os.environ).config
+        async with _stopped_database(workspace, config) as (db, _):
+            cancelled = await db.transact(reembed_rows.abandon)
+            model = await db.read(memories.stored_model)
+            await discard(db)
+            return {"model": model, "cancelled": cancelled}
+
+    return _run_offline(path, cancel)
+
+
+@asynccontextmanager
+async def _stopped_database(
+    workspace: Workspace, config: Config
+) -> AsyncIterator[tuple[Database, Path | None]]:
+    """The locked and migrated database, and the data folder of an embedded one."""
+    from storage.postgres.node_lock import hold_lock
+    from storage.postgres.owner_role import migrate_as_owner
+    from storage.postgres.pool import open_database
+    from storage.settings import DatabaseSettings
+
+    async with (
         _database(workspace, config) as (asyncio_thread, target, folder),
         hold_lock(asyncio_thread, target),
     ):
         await migrate_as_owner(asyncio_thread, target, workspace.pg)
-        async with (
-            open_database(asyncio_thread, target, settings) as db,
-            open_embedder(embedding, environ) as embedder,
-        ):
-            name = embedder.model_id.partition("@")[0]
-            if model not in {None, embedder.model_id, name, embedding.provider, embedding.model}:
-                raise Failure(
-                    f"agent.yaml specifies the model {embedder.model_id} (provider "
-                    f"{embedding.provider}), not {model}; change its `embedding` section first"
-                )
-            plan = await embedding_migration.estimate(db, embedder, folder)
-            if plan is None:
-                say(f"all memories are already embedded with {embedder.model_id}")
-                return {"model": embedder.model_id, "embedded": 0, "needed": 0}
-            say(_estimate_text(plan))
-            if dry_run:
-                return {**_estimate_json(plan), "embedded": 0}
-            embedded = await embedding_migration.reembed(db, embedder, plan, wall, _progress(say))
-            say(f"done: {embedded:,} memories embedded with {embedder.model_id}; start the node")
-            return {**_estimate_json(plan), "embedded": embedded}
+        settings = DatabaseSettings(statement_timeout=STATEMENT_S)
+        async with open_database(asyncio_thread, target, settings) as db:
+            yield db, folder
 
 
 def _progress(say: Callable[[str, str], None]) -> Callable[[Step], None]:

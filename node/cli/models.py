@@ -2,14 +2,35 @@
 
 from __future__ import annotations
 
+import os
 import shlex
+import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
+from typing import Any, Final
 
 import click
 
-from node.cli.command_group import existing_workspace, json_option, path_option, with_path
-from node.cli.model_choice import choose_model, download_repository
+from node.cli.command_group import (
+    UNREACHABLE,
+    Failure,
+    existing_workspace,
+    json_option,
+    node_options,
+    path_option,
+    with_path,
+)
+from node.cli.model_choice import ChosenModel, choose_model, download_repository
+from node.cli.node_api import LONG_TIMEOUT_S, START_S, Node, NodeBusy
+from node.cli.status import await_ready
 from node.cli.terminal import print_json
+from node.embed.catalog import label_of
+from node.runtime.workspace import Workspace
+
+POLL_S: Final = 0.25
+RESTART_S: Final = 60.0
+"""Seconds for which `--wait` waits for a node that does not answer."""
 
 
 @click.group("model")
@@ -25,8 +46,138 @@ def model() -> None:
 
     \b
     Example:
-      mnemesh model get minilm
+      mnemesh model use minilm
     """
+
+
+@model.command("use")
+@click.argument("name", metavar="MODEL")
+@click.option("--query-prefix", default="", metavar="TEXT", help="Put before each query.")
+@click.option("--document-prefix", default="", metavar="TEXT", help="Put before each memory.")
+@click.option("--wait", is_flag=True, help="Show progress, and return when the node has switched.")
+@json_option
+@node_options
+def use_model(
+    name: str,
+    query_prefix: str,
+    document_prefix: str,
+    wait: bool,
+    as_json: bool,
+    path: str | None,
+    url: str | None,
+    token: str | None,
+) -> None:
+    """Embed all memories with another model, and switch to it.
+
+    MODEL is bundled, minilm, multilingual, a folder, or OWNER/MODEL for an ONNX model on
+    huggingface.co; it is downloaded if needed. The prefixes are for models whose card asks for
+    them. With --url, the model must be on that machine already.
+
+    A running node keeps serving with its old model, and `mnemesh status` shows the progress. Then
+    it pauses for a few seconds, switches, and updates agent.yaml. Without a running node, this
+    command does the work. Either way an interrupted switch resumes. All members of a project need
+    the same model.
+
+    \b
+    Examples:
+      mnemesh model use minilm
+      mnemesh model use ./e5-small --query-prefix 'query: ' --document-prefix 'passage: ' --wait
+    """
+    if _is_local(path, url):
+        workspace = existing_workspace(path)
+        chosen = choose_model(workspace, name)
+        name = chosen.argument
+        if workspace.running_pid() is None:
+            _use_while_stopped(workspace, chosen, (query_prefix, document_prefix), as_json)
+            return
+    body = {"model": name, "query_prefix": query_prefix, "document_prefix": document_prefix}
+    node = await_ready(path, url, token, START_S)
+    state = node.post("/api/model/switch", body, timeout=LONG_TIMEOUT_S)
+    if wait and state["switch"]:
+        state = _follow(partial(await_ready, path, url, token, RESTART_S), state["switch"])
+    if as_json:
+        print_json(state)
+    elif switch := state["switch"]:
+        click.echo(
+            f"embedding {switch['total']:,} memories with {label_of(switch['model'])} in the "
+            f"background; until then the node uses {label_of(state['model'])}\n"
+            "`mnemesh status` shows the progress, and `mnemesh model cancel` ends it"
+        )
+    else:
+        click.echo(f"the node uses {label_of(state['model'])}")
+
+
+def _is_local(path: str | None, url: str | None) -> bool:
+    """Whether the node is that of a workspace, as `open_node` decides."""
+    return not (url or (path is None and os.environ.get("MNEMESH_URL")))
+
+
+def _use_while_stopped(
+    workspace: Workspace, chosen: ChosenModel, prefixes: tuple[str, str], as_json: bool
+) -> None:
+    from node.cli.maintenance import switch_stopped
+    from node.config.load import load_config
+    from node.config.model_keys import ModelKeys
+    from node.workers.embedding_migration import PRECOMPUTED
+
+    if load_config(workspace.root, os.environ).config.embedding.provider == "precomputed":
+        raise Failure(PRECOMPUTED)
+    model_id = switch_stopped(
+        str(workspace.root), ModelKeys.of(chosen.argument, *prefixes), as_json
+    )
+    if as_json:
+        print_json({"model": model_id, "switch": None})
+
+
+def _follow(connect: Callable[[], Node], switch: dict[str, Any]) -> dict[str, Any]:
+    """Show the progress of a switch until it has ended; returns the node's last answer."""
+    from node.cli.progress import shown_progress
+
+    wanted, node = switch["model"], connect()
+    with shown_progress("embedding", lambda: switch["total"], switch["done"]) as advance:
+        while True:
+            time.sleep(POLL_S)
+            try:
+                state: dict[str, Any] = node.get("/api/model")
+            except Failure as error:  # the node starts again to switch
+                if error.code != UNREACHABLE and not isinstance(error, NodeBusy):
+                    raise
+                node = connect()
+                continue
+            if state["model"] == wanted:
+                advance(switch["total"] - switch["done"])
+                return state
+            if state["switch"] is None or state["switch"]["model"] != wanted:
+                raise Failure(f"the switch to {label_of(wanted)} was cancelled")
+            if state["switch"]["error"]:
+                raise Failure(f"{state['switch']['error']}\nThe node keeps trying.")
+            advance(state["switch"]["done"] - switch["done"])
+            switch = state["switch"]
+
+
+@model.command("cancel")
+@json_option
+@node_options
+def cancel_switch(as_json: bool, path: str | None, url: str | None, token: str | None) -> None:
+    """Cancel a switch of models, and delete the vectors that it has made.
+
+    \b
+    Example:
+      mnemesh model cancel
+    """
+    if _is_local(path, url) and existing_workspace(path).running_pid() is None:
+        from node.cli.maintenance import cancel_stopped
+
+        answer = cancel_stopped(path)
+    else:
+        answer = await_ready(path, url, token, START_S).delete("/api/model/switch")
+    if as_json:
+        print_json(answer)
+    elif answer["cancelled"] and answer["model"]:
+        kept, other = label_of(answer["model"]), label_of(answer["cancelled"])
+        click.echo(f"cancelled the switch to {other}; the node keeps {kept}")
+    else:
+        click.echo("no switch is running")
 
 
 @model.command("get")

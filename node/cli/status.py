@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import time
 from dataclasses import asdict
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -27,6 +28,7 @@ from node.cli.members import outdated_option, post_despite_outdated, summary
 from node.cli.node_api import WARNED, Node, error_text, open_node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import age, print_json, print_pairs, safe
+from node.embed.catalog import label_of
 from node.runtime.workspace import Workspace
 
 PROBLEMS: Final = 3  # exit code
@@ -175,6 +177,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Ready", answer["ready"]),
             ("Started", _time(answer["startedAt"])),
             ("Embedding model", answer["model"]),
+            *_switch_pairs(answer.get("model_switch")),
             ("Agents", answer["agents"] or "none"),
             ("Projects", answer["projects"] or "none"),
             ("Memories", memories),
@@ -194,6 +197,17 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Relay cache", size(mesh["relay_cache_bytes"])),
         ]
     )
+
+
+def _switch_pairs(switch: dict[str, Any] | None) -> list[tuple[str, str]]:
+    if switch is None:
+        return []
+    text = f"{label_of(switch['model'])}: {switch['done']:,} of {switch['total']:,} embedded"
+    if switch["error"]:
+        text += f"; stalled: {switch['error']}"
+    elif switch["seconds_left"]:
+        text += f", about {timedelta(seconds=math.ceil(switch['seconds_left']))} left"
+    return [("Switching to", text)]
 
 
 def _time(text: str) -> str:

@@ -34,6 +34,7 @@ from node.runtime.composition import compose
 from node.runtime.failover import StartAgain
 from node.runtime.roles import Role
 from node.runtime.services import Services
+from node.runtime.switched_model import follow_switch
 from node.runtime.workspace import Workspace
 from node.telemetry.durations import record_durations
 from node.telemetry.embedder_health import PROBE_INTERVAL_S
@@ -109,7 +110,8 @@ async def open_reader(
             shared = cluster.shared
         models: list[Embedder] = []
         await app.open_model(stack, config, workspace, models.append)
-        embedder = await db.read(app.check_model, models[0])
+        configured = await follow_switch(db, workspace, reloader, models[0], is_alone=False)
+        config, embedder = reloader.current, await db.read(app.check_model, configured)
         keys, mesh_id = KeyStore(workspace.keys, shared), await db.read(_mesh_id)
         if mesh_id is None:
             raise StartAgain("the active node has not finished its first start")

@@ -34,6 +34,7 @@ from node.runtime.failover import accept_rollback, mark_if_behind, open_failover
 from node.runtime.future_stamps import replace_future_stamps
 from node.runtime.roles import Role
 from node.runtime.services import Services
+from node.runtime.switched_model import Handover, finish_switch, follow_switch, successor
 from node.runtime.workspace import Workspace
 from node.telemetry.durations import record_durations
 from storage import agent_ids
@@ -70,6 +71,7 @@ async def open_node(
     reloader: Reloader,
     nursery: trio.Nursery,
     candidate: Candidate | None = None,
+    handover: Handover | None = None,
 ) -> AsyncIterator[Services]:
     """Yield a loaded node for a locked workspace (data folder); closes its parts in reverse order.
 
@@ -85,6 +87,7 @@ async def open_node(
         load_reranker, config.reranker.settings(workspace.root)
     )
     async with AsyncExitStack() as stack:
+        handover = handover or Handover(stack)
         asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
         cluster = None
         if candidate is not None and config.database.dsn is not None:
@@ -93,8 +96,11 @@ async def open_node(
         with ungrouped():
             async with trio.open_nursery() as starting:  # the model loads while PostgreSQL starts
                 models: list[Embedder] = []
-                starting.start_soon(open_model, stack, config, workspace, models.append)
-                target = await _database(stack, config, workspace, nursery)
+                if handover.embedder is None:
+                    starting.start_soon(open_model, stack, config, workspace, models.append)
+                else:
+                    models, handover.embedder = [handover.embedder], None
+                target = await _database(handover, config, workspace, nursery)
         (embedder,) = models
         check = partial(_check_before_upgrade, keys=None if cluster else keys, embedder=embedder)
         upgrade = partial(migrate_as_owner, asyncio_thread, target, workspace.pg, check=check)
@@ -107,6 +113,7 @@ async def open_node(
                 hold_lock(asyncio_thread, target, lambda session: _check_owner(Tx(session), keys))
             )
             await upgrade()
+        after_pool = await stack.enter_async_context(AsyncExitStack())
         db = await stack.enter_async_context(
             open_database(asyncio_thread, target, DatabaseSettings(), lock)
         )
@@ -123,7 +130,8 @@ async def open_node(
             keys = KeyStore(workspace.keys, shared)
         if is_active:
             await node_state.claim_database(db, keys.node().node_id, place_of(workspace))
-        configured, embedder = embedder, await db.read(check_model, embedder)
+        configured = await follow_switch(db, workspace, reloader, embedder, is_alone=not cluster)
+        config, embedder = reloader.current, await db.read(check_model, configured)
         if embedder is not configured:
             log.warning(
                 "embedding without the model's own pooling, token limit or weights hash, to match "
@@ -169,6 +177,7 @@ async def open_node(
             services.not_ready = "a standby"
             record_durations(services)
             await load_state(services)
+        after_pool.push_async_callback(finish_switch, services, handover)
         reloader.add_check(services.retention.check_reload)
         reloader.on_change(partial(apply_config, services))
         yield services
@@ -224,6 +233,7 @@ async def load_state(services: Services) -> None:
 async def settle_state(services: Services) -> None:
     """Load the agents of an active node, and finish the changes that its last run left undone."""
     await services.registry.load()
+    await services.model_switch.load()
     # Stops hosting agents whose card (signed record of their host node) shows that they have moved.
     await follow_cards(services.memory)
     if await replace_future_stamps(services.memory):  # timestamps of a clock that ran ahead
@@ -286,18 +296,19 @@ def apply_config(services: Services, config: Config) -> None:
 
 
 async def _database(
-    stack: AsyncExitStack, config: Config, workspace: Workspace, nursery: trio.Nursery
+    handover: Handover, config: Config, workspace: Workspace, nursery: trio.Nursery
 ) -> Target:
-    """The configured DSN, or an embedded server that runs until the stack closes."""
-    if config.database.dsn is not None:
-        return config.database.dsn
+    """The configured DSN, or an embedded server that runs until the handover's stack closes."""
+    if target := config.database.dsn or handover.server:
+        return target
     connections = EmbeddedSettings().max_connections + CONNECTIONS * config.readers.count
     settings = EmbeddedSettings(max_connections=connections)
-    server = await stack.enter_async_context(
+    server = await handover.stack.enter_async_context(
         open_embedded(workspace.pg, workspace.logs / "postgresql.log", settings)
     )
     nursery.start_soon(server.watch)
-    return server.connect_kwargs
+    handover.server = server.connect_kwargs
+    return handover.server
 
 
 async def open_model(
@@ -339,7 +350,8 @@ async def _check_before_upgrade(tx: Tx, *, keys: KeyStore | None, embedder: Embe
     """Refuse a start that would be refused later, while the previous version can still run."""
     if keys is not None:  # else the owner is checked with the cluster key
         await _check_owner(tx, keys)
-    await check_model(tx, embedder)
+    if await successor(tx, embedder) is None:
+        await check_model(tx, embedder)
 
 
 async def check_model(tx: Tx, configured: Embedder) -> Embedder:

@@ -65,6 +65,8 @@ from node.version import VERSION, commit
 from node.workers.consolidation import Consolidation
 from node.workers.eviction import Eviction
 from node.workers.memory_summary import MemorySummary, SummaryFile
+from node.workers.model_switch import ModelSwitch
+from node.workers.next_cold_index import NextColdIndex
 from node.workers.retention import Retention
 from node.workers.settings import retention_periods, retention_settings
 from node.workers.snapshot_schedule import Snapshots
@@ -146,6 +148,7 @@ def compose(
         # The pipeline detects superseded memories; maps are 2D or 3D plots of their vectors.
         pipeline=Pipeline(parts.memory, lambda: reloader.current.pipeline),
         model_worker=model_worker,
+        model_switch=ModelSwitch(db, node, workspace, reloader, embedder, parts.next_cold),
         maps=MapMaker(parts.memory, parts.residency.maps, workspace.daemon / "numba"),
         summary=MemorySummary(parts.memory, parts.summary_file),
         recall_log=parts.recall_log,
@@ -196,6 +199,7 @@ class _Parts:
         self.deliveries = LocalDelivery(node)
         index = ColdIndex(workspace.cold, self.model, embedder.dimension)
         self.cold = ColdTier(index, db, node, self.metrics.hot)
+        self.next_cold = NextColdIndex(workspace)
         self.clusters = Clusters()
         self.outbox_due = Notifier()
         self.relay = RelayCache()  # memories being forwarded to other peers
@@ -242,6 +246,7 @@ class _Parts:
                 self.cold,
                 lambda: self.erasure.settings.graph == "rebuild",
                 spool_tier(self.workspace, self.agents, self._own_agent),
+                self.next_cold.tier(),
                 *self.shared_tiers,
             ),
             ledger_dir=self.workspace.ledger,  # the audit log of erasures

@@ -44,6 +44,7 @@ from node.runtime.ports import check_ports
 from node.runtime.roles import Role
 from node.runtime.services import Services
 from node.runtime.signals import Signals, receive_signals
+from node.runtime.switched_model import Handover
 from node.runtime.workspace import Workspace
 from node.telemetry.embedder_health import PROBE_INTERVAL_S
 from node.telemetry.logs import open_logs
@@ -217,9 +218,11 @@ async def _main(
             if start.parent is not None:
                 http = _HttpAccess(start.parent.orders.port, start.parent.orders.credential)
                 outer.start_soon(_stop_with, start.parent, signals)
-            while not signals.stop.is_set():
-                await _run(workspace, reloader, watchers, signals, announce, http, start)
-                reloader = Reloader(reloader.current, reloader.load)
+            async with AsyncExitStack() as stack:
+                kept = Handover(stack)
+                while not signals.stop.is_set():
+                    await _run(workspace, reloader, watchers, signals, announce, http, start, kept)
+                    reloader = Reloader(reloader.current, reloader.load)
             watchers.cancel_scope.cancel()
         outer.cancel_scope.cancel()
 
@@ -232,6 +235,7 @@ async def _run(
     announce: Announce,
     http: _HttpAccess,
     start: _Start,
+    handover: Handover,
 ) -> None:
     """Load the node and serve, until a signal stops it or it has to start again."""
     if http.port:  # free the hot graph of the previous run before loading the next
@@ -243,7 +247,7 @@ async def _run(
             await _run_reader(workspace, reloader, signals, announce, http, start)
             return
         async with (
-            open_node(workspace, reloader, watchers, candidate) as services,
+            open_node(workspace, reloader, watchers, candidate, handover) as services,
             AsyncExitStack() as stack,
         ):
             await _serve(services, signals, announce, http, stack)
@@ -476,6 +480,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     _start_supervision(nursery, services, signals)
     nursery.start_soon(_follow_roster, services)
     nursery.start_soon(_restart_when_due, services)
+    nursery.start_soon(_switch_model, services)
 
 
 def _start_supervision(nursery: trio.Nursery, services: Services, signals: Signals) -> None:
@@ -500,6 +505,13 @@ async def _restart_when_due(services: Services) -> None:
     services.not_ready = "joining a mesh"
     await trio.sleep(REPLY_S)
     raise failover.StartAgain("it has joined a mesh, which changes the pseudonyms of its agents")
+
+
+async def _switch_model(services: Services) -> None:
+    await services.model_switch.run()
+    services.not_ready = "switching its embedding model"
+    await trio.sleep(REPLY_S)
+    raise failover.StartAgain("it switches its embedding model")
 
 
 async def _prune_deletions(services: Services, state: Failover) -> None:

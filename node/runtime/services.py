@@ -44,6 +44,7 @@ from node.telemetry.recall_log import RecallLog
 from node.workers.consolidation import Consolidation
 from node.workers.eviction import Eviction
 from node.workers.memory_summary import MemorySummary
+from node.workers.model_switch import ModelSwitch
 from node.workers.retention import Retention
 from node.workers.snapshot_schedule import Snapshots
 from storage.identity.clock import wall_ms
@@ -85,6 +86,7 @@ class Services:
     consolidation: Consolidation  # summarises clusters of similar memories
     pipeline: Pipeline  # compares new memories with earlier ones
     model_worker: ModelWorker  # of the optional language model
+    model_switch: ModelSwitch  # of the embedding model
     maps: MapMaker  # 2D and 3D layouts of memories
     summary: MemorySummary  # writes `MEMORY.md`
     recall_log: RecallLog

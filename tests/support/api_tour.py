@@ -366,6 +366,9 @@ async def _node(ask: Tour) -> None:
     await ask.edge.services.recall_log.store()
     for path in ("repair/retention-sweep", "audit/graph", "reload"):
         await ask(f"POST /api/{path}")
+    await ask("POST /api/model/switch", model="bundled", document_prefix="note: ")
+    await ask("GET /api/model")
+    await ask("DELETE /api/model/switch")
     for path in ("", "health", "ready", "metrics", "openapi.json", "docs"):
         await ask(f"GET /{path}")
     for path in ("auth/whoami", "auth/tokens", "status", "node", "members", "retention"):

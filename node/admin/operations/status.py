@@ -15,6 +15,7 @@ from gossip import views
 from gossip.drivers.roster_exchange import own_name
 from node.access.authority import OPEN
 from node.access.tokens import Permission
+from node.admin.operations.model import SwitchInfo, switch_info
 from node.api.inputs import Input, Names, Nothing
 from node.api.operation import Call, Operation
 from node.api.results import CamelResult, Omittable, Result, Time
@@ -172,6 +173,7 @@ class NodeStatus(Result, rename={"started_at": "startedAt"}):
     role: Role
     version: str  # of mnemesh
     erased_bytes: Omittable[ErasedBytes] = UNSET
+    model_switch: Omittable[SwitchInfo] = UNSET  # while one runs
 
 
 async def health(call: Call, given: Nothing) -> Health:
@@ -266,6 +268,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         ],
         role=services.role,
         version=VERSION,
+        model_switch=switch_info(call) or UNSET,
         erased_bytes=await _erased_bytes(call),
     )
 

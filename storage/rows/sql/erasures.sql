@@ -234,7 +234,8 @@ SELECT set_config('mnemesh.purging', 'on', true), set_config('synchronous_commit
 -- name: sample
 -- Contents, cut at 500 characters, and vectors of memories, as probes for the verification.
 SELECT m.id, left(coalesce(m.original, m.content), 500) AS content, e.vector
-FROM memories m LEFT JOIN embeddings e ON e.memory_id = m.id
+FROM memories m LEFT JOIN embeddings e
+    ON e.memory_id = m.id AND e.model IS DISTINCT FROM (SELECT new_model FROM reembeddings)
 WHERE m.id = ANY (:ids::bytea[]);
 
 -- name: newer_rows

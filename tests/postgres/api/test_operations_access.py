@@ -224,6 +224,9 @@ node_identity         yes   403     yes      403      403   403     403    401  
 copies                yes   403     yes      403      403   403     403    401     401     401
 members               yes   403     yes      403      403   403     403    401     401     401
 reload                yes   403     403      403      403   403     403    401     401     401
+get_model             yes   403     yes      403      403   403     403    401     401     401
+use_model             yes   403     403      403      403   403     403    401     401     401
+cancel_model_switch   yes   403     403      403      403   403     403    401     401     401
 issue_token           yes   403     403      403      403   403     403    401     401     401
 list_tokens           yes   403     403      403      403   403     403    401     401     401
 revoke_token          yes   403     403      403      403   403     403    401     401     401

@@ -178,6 +178,7 @@ ELSEWHERE = {
     "project holder remove": "prints what `project rotate-key` prints",
     "project join": "prints a name on a line",
     "reembed": "needs a stopped node, prints sentences",
+    **dict.fromkeys(("model use", "model cancel"), "need a program: test_switching_models.py"),
     "model get": "downloads from a hub: test_model_files.py",
     "up": "is a program: test_cli_up.py",
     "watch": "prints memories as lines: test_cli_node.py",

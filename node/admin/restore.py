@@ -43,19 +43,30 @@ from node.workers.settings import retention_settings
 from storage.durable_files import write_file
 from storage.errors import Conflict
 from storage.identity.keyring import KeyStore
+from storage.local_node import LocalNode
 from storage.model import NodeId
 from storage.postgres import dump, migrate
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.embedded import open_embedded
 from storage.postgres.pool import Database, Tx, open_database
-from storage.rows import deletion_log, erasures, generations, issued_tokens, ledger, node_state
+from storage.rows import (
+    deletion_log,
+    erasures,
+    generations,
+    issued_tokens,
+    ledger,
+    node_state,
+    scopes,
+)
 
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 0.1
 LEDGER_S: Final = 20.0
 """Seconds for which a restored node waits for a peer that returns nothing more of its ledger."""
+GAVE_UP: Final = "restored_alone"
+"""The key in `node_state` from when `--alone` ends the wait for peers until the next start."""
 WAITING: Final = (
     "restored from a backup, waiting for the deletions of the other nodes in {}; if none of them "
     "exists any more: mnemesh restore --finish --alone"
@@ -219,6 +230,8 @@ async def quarantine_content(services: Services) -> None:
         services.erasure.answered = set()
         for project in services.access.current.projects:
             await services.db.transact(service.quarantine_content, project)
+    elif await services.db.read(node_state.get, GAVE_UP) is not None:
+        await services.db.transact(_log_restore, services.local)
 
 
 async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str], None]) -> bool:
@@ -238,9 +251,8 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
         await trio.sleep(POLL_S)
     if not await _fetch_ledger(services, stop):
         return False
-    # Peers may hold signed heads with entries that none of them has returned.
-    ctx, local = services.erasure, services.local
-    await services.db.transact(journal.append, local, LedgerKind.RESTORED, local.wall(), {})
+    ctx = services.erasure
+    await services.db.transact(_log_restore, services.local)
     ctx.answered = None
     erased = await notices.replay_fences(ctx)
     if lost := await notices.repeat_lost(ctx):
@@ -298,10 +310,21 @@ async def _fill(
 
 
 async def _mark_restored(tx: Tx, *, catch_up: bool, revoked_at: datetime | None) -> None:
+    """For a database of any release, since the next start migrates it."""
+    if not catch_up and await node_state.get(tx, node_state.RESTORED) is not None:
+        await node_state.put(tx, GAVE_UP, b"1")
     await node_state.mark_restored(tx, catch_up=catch_up)
-    await generations.renew(tx)
-    if revoked_at is not None:
+    missing = await scopes.missing_tables(tx, ["generations", "issued_tokens"])
+    if "generations" not in missing:
+        await generations.renew(tx)
+    if revoked_at is not None and "issued_tokens" not in missing:
         await issued_tokens.revoke_all(tx, revoked_at)
+
+
+async def _log_restore(tx: Tx, node: LocalNode) -> None:
+    """Explain in the ledger why peers may hold signed heads with entries that it lacks."""
+    await journal.append(tx, node, LedgerKind.RESTORED, node.wall(), {})
+    await node_state.drop(tx, GAVE_UP)
 
 
 def _check_age(name: str, age: timedelta, config: Config) -> None:

@@ -72,8 +72,9 @@ def rollback_problems(services: Services) -> Iterator[NodeProblem]:
         yield NodeProblem(
             "database_went_back",
             "the database went back in time, as after a failover to a standby that was behind; "
-            f"deletions were applied again (transactions: {rollback.deletions}), but other recent "
-            "changes, such as new memories, edits and legal holds, may be lost",
+            f"deletions, restrictions, holds and revocations were applied again (transactions: "
+            f"{rollback.deletions}), but other recent changes, such as new memories, edits and new "
+            "tokens, may be lost",
             f"repeat those changes, and {SYNCHRONOUS}; this notice ends after a day or a restart",
             rollback.at,
         )

@@ -155,7 +155,7 @@ quotas:                             # [hot] writes over a quota are rejected; de
     memories: null                  # memories; null: unlimited
     bytes: null                     # total text size, such as 10MiB; null: unlimited
 
-embedding:                          # [cold] changing the model requires `mnemesh reembed`
+embedding:                          # [cold] change the model with `mnemesh model use` or `mnemesh reembed`
   provider: bundled                 # bundled, onnx, remote or precomputed
   model: null                       # onnx: minilm, multilingual or a folder; remote, precomputed: name
   dimensions: null                  # required for remote and precomputed; also sent to a remote server

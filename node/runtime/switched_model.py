@@ -78,7 +78,7 @@ async def follow_switch(
     settings = keys.applied_to(reloader.current.embedding).settings(workspace.models)
     async with open_embedder(settings, {}) as embedder:
         log.warning(
-            "the model of agent.yaml was switched", extra={"data": {"model": embedder.model_id}}
+            "the model of agent.yaml was switched", extra={"data": {"result": embedder.model_id}}
         )
         if configure(workspace, reloader, keys) and is_alone:
             await db.transact(reembed_rows.forget_switch)

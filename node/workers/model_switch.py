@@ -111,7 +111,7 @@ class ModelSwitch:
             row = ReembedProgress(old, new.model_id, progress.total, self._node.wall(), keys.json())
             await self._db.transact(reembed_rows.begin, row)
             self._new, self.progress = new, progress
-        log.info("a switch of the model begins", extra={"data": {"model": new.model_id}})
+        log.info("a switch of the model begins", extra={"data": {"result": new.model_id}})
         return progress
 
     async def cancel(self) -> str | None:
@@ -161,7 +161,7 @@ class ModelSwitch:
             return None
         finally:
             await self._next_index.drop()
-        log.info("the model is switched", extra={"data": {"model": new.model_id}})
+        log.info("the model is switched", extra={"data": {"result": new.model_id}})
         return new
 
     @asynccontextmanager

@@ -41,6 +41,7 @@ NAMES: Final = {
     "retention": "recalls and remembers during passes of retention and between them (3 minutes)",
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
     "readers": "recalls of a node alone and with one reader, and their CPU time (2 minutes)",
+    "switch": "calls during a switch of the embedding model; FOLDER is an ONNX model (3 minutes)",
     "users": "a user's recall among many next to pgvector, then erasures of users (20 minutes)",
 }
 MODULES: Final = {

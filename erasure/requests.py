@@ -187,7 +187,9 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
         if request.assert_absent and not request.dry_run:
             absence = await survey.state_absence(ctx, scope, request.requester)
             return ErasureStatus(None, "absent", absence=absence)
-        raise NotFound("user not found" if isinstance(scope, UserScope) else "scope not found")
+        # A user needs no registration, and their turns may still be on the way: erase them anyway.
+        if not isinstance(scope, UserScope):
+            raise NotFound("scope not found")
     if request.dry_run:
         plan = await survey.dry_run(ctx, scope, request.memories)
         return ErasureStatus(None, "planned", plan=plan | {"elsewhere": elsewhere})

@@ -1242,6 +1242,7 @@ class BlockingApi:
         project: str | None = None,
         all_agents: bool | None = None,
         assert_absent: bool | None = None,
+        wait: bool | None = None,
     ) -> types.ErasureInfo:
         """Erase everything that an agent or project stores for a user, on all nodes.
 
@@ -1249,7 +1250,7 @@ class BlockingApi:
 
         `all_agents` begins one erasure for each agent of this node that has data for the user.
 
-        Defaults: `basis='other'`.
+        Defaults: `basis='other'`, `wait=True`.
         HTTP: `POST /api/erasures/user`. Access: erase or forget.
         """
         return self._invoke(
@@ -1267,6 +1268,7 @@ class BlockingApi:
                 "project": project,
                 "all_agents": all_agents,
                 "assert_absent": assert_absent,
+                "wait": wait,
             },
             is_read=False,
         )

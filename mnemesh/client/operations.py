@@ -1246,6 +1246,7 @@ class Api:
         project: str | None = None,
         all_agents: bool | None = None,
         assert_absent: bool | None = None,
+        wait: bool | None = None,
     ) -> types.ErasureInfo:
         """Erase everything that an agent or project stores for a user, on all nodes.
 
@@ -1253,7 +1254,7 @@ class Api:
 
         `all_agents` begins one erasure for each agent of this node that has data for the user.
 
-        Defaults: `basis='other'`.
+        Defaults: `basis='other'`, `wait=True`.
         HTTP: `POST /api/erasures/user`. Access: erase or forget.
         """
         return await self._invoke(
@@ -1271,6 +1272,7 @@ class Api:
                 "project": project,
                 "all_agents": all_agents,
                 "assert_absent": assert_absent,
+                "wait": wait,
             },
             is_read=False,
         )

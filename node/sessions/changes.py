@@ -110,6 +110,11 @@ def replaced(statements: Iterable[Entry]) -> set[str]:
     return found
 
 
+def says_all(claim: Entry, statement: Entry) -> bool:
+    """Whether a claim has every word of a statement that tells its subject."""
+    return _stems(_CHANGE.sub(" ", plain(statement.content))) <= _stems(plain(claim.content))
+
+
 def _speaker(entry: Entry) -> tuple[object, ...]:
     """Equal for the entries of one person; a note counts as the user's words."""
     memory = entry.memory
@@ -195,6 +200,12 @@ class Changes:
                 if found.setdefault(later.key, later) is later:
                     waiting.append(later)
         return list(found.values())
+
+    def is_outdated(self, entry: Entry, later: Sequence[Entry]) -> bool:
+        """Whether one of its successors plainly has an entry's subject, or reports a change."""
+        old = self._texts.get(entry.key) or _Text(entry)
+        texts = [self._texts[each.key] for each in later]
+        return any(old.subjects & each.subjects or _CHANGE.search(each.plain) for each in texts)
 
     def excerpt(self, entry: Entry) -> Entry:
         """A long hit's sentence that best answers the query; any other entry as it is."""

@@ -27,7 +27,7 @@ from node.sessions.profile import (
     read_rows,
     vectors_of,
 )
-from node.sessions.small_talk import is_pleasantry
+from node.sessions.small_talk import is_pleasantry, is_trace
 from node.sessions.summaries import EXTRACTIVE
 from storage.filters import NO_FILTERS, Filters
 from storage.item_values import ITEM
@@ -45,7 +45,10 @@ CLEAR: Final = 0.3
 """The relevance from which a hit is clearly relevant."""
 OF_BEST: Final = 0.25
 """A hit is left out if its relevance is below this share of the best one."""
+OF_BEST_IN_REPOSITORY: Final = 0.5
+"""The same for a coding assistant, whose contexts add up in its conversation."""
 BESIDE: Final = 0.8
+"""The share of a turn's relevance that its neighbours have."""
 MATCHES: Final = 10
 """The best hits, whose words count as matching the prompt in the feedback of a session."""
 
@@ -128,7 +131,8 @@ class _Filler:
             [each for each in self.changes.after(entry) if self._is_new(each)] if is_fact else []
         )
         # Sections are in the order of time, so an entry that joins its successor precedes it.
-        if any(packing.section_of(each) == "profile" for each in later):
+        in_profile = [each for each in later if packing.section_of(each) == "profile"]
+        if in_profile and self._may_join(entry, in_profile):
             entry = msgspec.structs.replace(entry, section="profile")
         for versions in (later, [self.changes.excerpt(each) for each in later]):
             group = [entry, *(self._beside(entry, each) for each in versions)]
@@ -138,6 +142,10 @@ class _Filler:
             if packing.add_all(group, limit, instead_of=quotes):
                 return True
         return False
+
+    def _may_join(self, entry: Entry, later: Sequence[Entry]) -> bool:
+        """Whether an entry belongs in the profile; a request with similar words does not."""
+        return entry.ids[0] in self._quotes or self.changes.is_outdated(entry, later)
 
     def _beside(self, entry: Entry, later: Entry) -> Entry:
         """A successor in a section that is wanted, and that does not precede the entry's."""
@@ -157,10 +165,10 @@ async def fill(
     matches = [entries.of("memories", each.memory, each.claim, each.score) for each in hits]
     relevance = _relevance(hits)
     compared = [*profile.claims, *profile.statements]
-    if profile.statements:
+    if compared:
         compared += [each for each in matches if len(each.content) <= SHORT]
     vectors = await vectors_of(context.embedder, wanted.query, compared) if compared else {}
-    changes = Changes(wanted.query, profile.statements, matches, vectors)
+    changes = Changes(wanted.query, [*profile.claims, *profile.statements], matches, vectors)
     filler = _Filler(wanted, hidden, profile, changes)
     packing = filler.packing
 
@@ -170,8 +178,12 @@ async def fill(
     left += filler.add(nearest_first(profile, vectors, relevance), share)
 
     best = max(relevance.values(), default=0.0)
-    least = max(context.settings.relevance_floor, OF_BEST * best)
-    good = by_value([each for each in matches if relevance[each.ids[0]] >= least])
+    of_best = OF_BEST if entries.repository is None else OF_BEST_IN_REPOSITORY
+    least = max(context.settings.relevance_floor, of_best * best)
+    good = [each for each in matches if relevance[each.ids[0]] >= least]
+    if entries.repository is not None:  # where the same requests and errors come every day
+        good = distinct(x for x in good if is_trace(wanted.query) or not is_trace(x.content))
+    good = by_value(good)
     limit = budget if best >= CLEAR else max(WEAK_SHARE * budget, packing.tokens + budget / 8)
     own = [each for each in good if each.memory and each.memory.user_id is not None]
     filler.add(own, min(limit, packing.limit_after(int(OWN_SHARE * budget))))
@@ -187,11 +199,11 @@ async def fill_profile(
     entries: Entries, profile: Profile, max_tokens: int, zone: tzinfo
 ) -> tuple[Packing, int]:
     """A profile alone, and the number of its entries that did not fit."""
-    statements = profile.statements
+    statements = [*profile.claims, *profile.statements]
     vectors = await vectors_of(entries.context.embedder, "", statements) if statements else {}
     wanted = Wanted("", max_tokens, ("constraints", "profile"), True, zone, NO_FILTERS, False)
     filler = _Filler(wanted, None, profile, Changes("", statements, (), vectors))
-    left = filler.add([*profile.constraints, *profile.pinned, *profile.claims, *statements])
+    left = filler.add([*profile.constraints, *profile.pinned, *statements])
     return filler.packing, sum(filler.packing.section_of(each) is None for each in left)
 
 

@@ -58,7 +58,15 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
     @cached_property
     def key(self) -> str:
         """Identifies the entry in every context, until its memory changes."""
-        version = f"{self.start}:{self.memory.version if self.memory else self.at}".encode()
+        return self._key(self.start)
+
+    @property
+    def whole_key(self) -> str:
+        """The key of the entry with the memory's whole text."""
+        return self._key(None)
+
+    def _key(self, start: int | None) -> str:
+        version = f"{start}:{self.memory.version if self.memory else self.at}".encode()
         return blake2b(b"".join((*self.ids, version)), digest_size=6).hexdigest()
 
     @property

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from node.embed.embedder import BundledEmbedder, Embedder, load_bundled
 from node.knowledge.entity_names import canonical
-from node.sessions.changes import SHORT, gist, replaced
+from node.sessions.changes import SHORT, gist, replaced, says_all
 from node.sessions.entries import Entries
 from node.sessions.packing import Entry, Section
 from storage.filters import Filters, in_repository, passes
@@ -32,6 +32,8 @@ USER_NAMES: Final = ("user", "the user", "me")
 """Names of the entity that stands for the user, besides the user's id."""
 PRIORS: Final = {Weight.POSSIBLE: -0.15, Weight.CLEAR: 0.0, Weight.VITAL: 0.06}
 """What the weight of a statement adds to its cosine with the prompt."""
+MOST: Final = 500
+"""Statements among which a context chooses."""
 NEAR: Final = 3
 """So many statements are chosen by the prompt alone, before those about health and diet."""
 
@@ -112,8 +114,11 @@ def profile_of(
                 profile.weights[entry.key] = weight
     outdated = replaced(quotes)
     quotes.sort(key=lambda each: each.moment, reverse=True)
+    for extracted in profile.claims:  # it stands for the sentence that it was taken from
+        source = profile.sources.get(extracted.ids[0])
+        outdated |= {x.key for x in quotes if x.ids[0] == source and says_all(extracted, x)}
     current = distinct(each for each in quotes if each.key not in outdated)
-    profile.statements = sorted(current, key=lambda each: -profile.weights[each.key])
+    profile.statements = sorted(current, key=lambda each: -profile.weights[each.key])[:MOST]
     profile.constraints = distinct(profile.constraints)
     return profile
 
@@ -147,13 +152,11 @@ async def vectors_of(embedder: Embedder, query: str, entries: Sequence[Entry]) -
     They are always those of the bundled model. Embedding hundreds of sentences with another one
     for each prompt would be slow or cost money, and a cache would have to be erased.
     """
-    texts = {
-        each.key: gist(each.content[:SHORT]) for each in entries if each.content[:SHORT].strip()
-    }
+    texts = {each.key: gist(each.content.strip()[:SHORT]) for each in entries}
     texts |= {"": query} if query.strip() else {}
     if not isinstance(embedder, BundledEmbedder):
         embedder = await trio.to_thread.run_sync(_bundled)
-    return dict(zip(texts, await embedder.embed([*texts.values()][-4_000:]), strict=True))
+    return dict(zip(texts, await embedder.embed([*texts.values()]), strict=True))
 
 
 @cache

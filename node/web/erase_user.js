@@ -23,7 +23,7 @@ export function EraseUser({ user, agent, project, me, erased }) {
     event.preventDefault();
     move("doing");
     try {
-      begun(await post("/api/erasures/user", { user_id: user, ...whose }));
+      begun(await post("/api/erasures/user", { user_id: user, wait: false, ...whose }));
       erased();
     } catch (error) {
       fail(error);

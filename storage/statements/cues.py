@@ -293,7 +293,30 @@ ENGLISH: Final = Grammar(
             r"(?:'s|'ll| will|'re| are)? (?:go|going|stick|sticking) with "
             r"(?!that|it|this|the (?:first|second))",
         ),
-        _decision("decision decided convention", ":"),
+        _decision("decision decided convention rule", ":"),
+        _decision(
+            "we",
+            r" (?:don'?t |do not )?(?:push|deploy|release|merge|squash|rebase|commit|ship|write|"
+            r"test|run|keep|follow|name|store|pin|review|support|target|format|require)\b",
+        ),
+        _decision(
+            "in for",
+            r" this (?:repo|repository|project|codebase|team),? (?:we|always|never|use|"
+            r"all|every)\b",
+        ),
+        Cue(
+            "must should",
+            r"(?<!\bi must)(?:(?<=must)| always| never) \w",
+            Weight.POSSIBLE,
+            is_personal=False,
+        ),
+        Cue(
+            "run build deploy",
+            r" (?:the )?(?:\w+ )?(?:with|using|via) ",
+            Weight.POSSIBLE,
+            opens_clause=True,
+            is_personal=False,
+        ),
         Cue(
             "prefers likes loves hates dislikes avoids enjoys lives works speaks owns wears drives "
             "eats studies uses wants moved",

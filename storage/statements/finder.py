@@ -12,14 +12,14 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
 from typing import Final, NamedTuple, Protocol
 
 from storage.metadata import metadata_object
 from storage.statements.cues import GRAMMARS, Cue, Grammar, Weight
 
-VERSION: Final = 1
+VERSION: Final = 2
 """Raising it makes each node read its stored memories again, in the background."""
 EXAMINED: Final = 4_000
 """Characters that are read at each end of a text; the middle of a longer one is pasted material."""
@@ -27,6 +27,8 @@ LONGEST: Final = 320
 """Characters of a statement."""
 WHOLE: Final = 200
 """Characters up to which a sentence is quoted from its beginning."""
+NOTE: Final = 400
+"""Characters up to which a memory without a speaker or user is read."""
 CACHED: Final = 20_000
 USER_ROLES: Final = frozenset({"user", "human"})
 ROLES: Final = USER_ROLES | {"assistant"}
@@ -145,30 +147,39 @@ def is_own_words(memory: Said) -> bool:
 
 def weight_of(memory: Said, text: str) -> int | None:
     """The weight of the weightiest statement in a memory's text; None if it has none."""
-    if not is_own_words(memory):
-        return None
-    return max((int(each.weight) for each in _find(text, _is_note(memory))), default=None)
+    found = _of(memory, text, find)
+    return max((int(each.weight) for each in found), default=None)
 
 
 def statements_of(memory: Said, text: str) -> tuple[Statement, ...]:
     """The standing statements in a memory's text, in their order."""
+    return _of(memory, text, _cached_find)
+
+
+def _of(
+    memory: Said, text: str, search: Callable[[str, bool], tuple[Statement, ...]]
+) -> tuple[Statement, ...]:
     if not is_own_words(memory):
         return ()
-    key = hash((text, _is_note(memory)))
+    if memory.who is not None or memory.user_id is not None:
+        return search(text, memory.who is None)
+    # A note without a speaker or user is usually a fact about something else, or a document.
+    found = search(text, False) if len(text) <= NOTE else ()
+    return tuple(each for each in found if each.weight is not Weight.POSSIBLE)
+
+
+def _cached_find(text: str, is_note: bool) -> tuple[Statement, ...]:
+    key = hash((text, is_note))
     if key not in _found:
         if len(_found) >= CACHED:
             _found.clear()
-        _found[key] = find(text, _is_note(memory))
+        _found[key] = find(text, is_note)
     return _found[key]
 
 
 def find(text: str, is_note: bool = False) -> tuple[Statement, ...]:
     """The standing statements in a user's text; a note may speak of them in the third person."""
     return tuple(_find(text, is_note))
-
-
-def _is_note(memory: Said) -> bool:
-    return memory.who is None and memory.user_id is not None
 
 
 def _find(text: str, is_note: bool) -> Iterator[Statement]:
@@ -194,7 +205,8 @@ def _in_part(text: str, offset: int, is_note: bool) -> Iterator[Statement]:
         counts = [len(words & each.common) for each in _languages()]
         most = max(counts)
         for language, count in zip(_languages(), counts, strict=True):
-            if count == most and (found := [*_in_sentence(sentence[0], language, is_note)]):
+            is_likely = count == most or (is_note and most == 1)
+            if is_likely and (found := [*_in_sentence(sentence[0], language, is_note)]):
                 at = offset + sentence.start()
                 yield from (one._replace(start=at + one.start, end=at + one.end) for one in found)
                 break

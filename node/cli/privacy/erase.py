@@ -200,6 +200,7 @@ def erase_user(
         whose = f"the agents of project {request['project']}"
     if not request["dry_run"]:
         _confirm(f"user {request['user_id']} for {whose}", request["user_id"], yes)
+    request["wait"] = False  # this command shows the progress itself
     answer = request_erasure(node, "/api/erasures/user", request, wait, timeout, quiet=as_json)
     code = print_erasure(node, answer, as_json)
     for erasure_id in answer.get("related", ()):

@@ -13,7 +13,7 @@ import trio
 from msgspec import structs
 
 from erasure import legal_holds, requests, user_records, users
-from erasure.erasure_context import HoldInForce
+from erasure.erasure_context import HoldInForce, State, reached
 from erasure.logged_scopes import log_restriction
 from erasure.offline.glossary import TIERS
 from erasure.requests import ErasureStatus
@@ -55,7 +55,15 @@ from storage.rows.privacy import restrictions
 from storage.user_scope import UserScope
 
 WAIT_S: Final = 5.0
-"""How long `erase_user` waits for the certificate before it answers 202."""
+"""Without `wait`, how long `erase_user` waits for the certificate before it answers 202."""
+CERTIFICATE_WAIT_S: Final = 300.0
+"""With `wait`, how long it waits before it fails."""
+
+
+class ErasureUnfinished(Conflict):
+    """An erasure has begun, but has no certificate yet."""
+
+    code = "erasure_unfinished"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -78,7 +86,8 @@ class EraseUserInput(RequestInput):
     agent_id: Name | None = None
     project: Name | None = None
     all_agents: bool = False
-    assert_absent: bool = False  # for an unknown user, sign that nothing was found
+    assert_absent: bool = False  # for an unknown user, only sign that nothing was found
+    wait: bool = True  # false: answer 202 if there is no certificate after 5 seconds
 
 
 @dataclass(slots=True, kw_only=True)
@@ -149,7 +158,8 @@ async def _memory_ids(tx: Tx, user: UserScope) -> list[MemoryId]:
 async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     """Erase everything that an agent or project stores for a user, on all nodes.
 
-    Waits up to 5 seconds for the certificate.
+    Returns with the certificate, also for a user without data. It fails if there is none after 5
+    minutes, and the erasure then goes on.
     """
     covered = await _users_of_agents(call, given) if given.all_agents else []
     if covered:
@@ -159,10 +169,15 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
         begun = [await _erase(call, given, covered[0])]
     found, ids = begun[0], [each.erasure_id for each in begun if each.erasure_id is not None]
     if ids:
-        deadline = trio.current_time() + WAIT_S
+        deadline = trio.current_time() + (CERTIFICATE_WAIT_S if given.wait else WAIT_S)
         for erasure_id in reversed(ids):
             seconds = max(deadline - trio.current_time(), 0)
             found = await requests.await_certificate(call.services.erasure, erasure_id, seconds)
+            if given.wait and not reached(found.state, State.CERTIFIED):
+                raise ErasureUnfinished(
+                    f"the erasure has no certificate yet, and goes on; see `mnemesh erasure "
+                    f"status {erasure_id}`"
+                )
     elif len(begun) > 1:  # a dry run
         tiers = {
             name: sum(one.plan["tiers"][name] for one in begun) for name in found.plan["tiers"]

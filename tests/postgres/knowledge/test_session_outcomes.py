@@ -205,7 +205,7 @@ async def test_an_erasure_removes_hints_and_comparisons(
     facts = {"entities": [{"name": "Harbour"}], "apply": True}
     memory = await store(edge, "Harbour is near", hints=["Where?"], facts=facts, user_id="u1")
     await session(edge, memory, [True], user_id="u1")
-    given = {"user_id": "u1", "agent_id": "default"} if scope == "user" else {"memories": [memory]}
+    given = {"user_id": "u1", "wait": False} if scope == "user" else {"memories": [memory]}
     erasure = (await post(edge, f"erasures/{scope}", **given))["erasure_id"]
     await driver.drive(edge.services.erasure, erasure)
     envelope = (await edge.get(f"/api/erasures/{erasure}/certificate")).json()

@@ -57,7 +57,7 @@ async def texts(edge: Edge, user: str, agent: str = "support") -> list[str]:
 
 async def erase(edge: Edge, **fields: Any) -> Any:
     """Erase Ann, and wait for the certificate however slow the machine is."""
-    answer = await edge.post("/api/erasures/user", WHOSE | fields)
+    answer = await edge.post("/api/erasures/user", WHOSE | {"wait": False} | fields)
     assert answer.status_code in (200, 202), answer.text
     erasure_id = answer.json()["erasure_id"]
     await driver.drive(edge.services.erasure, erasure_id)
@@ -293,7 +293,7 @@ async def test_a_restricted_user_is_hidden_exported_and_not_written_to(node: Edg
     [
         ({}, {"agent": "sales"}, 403),
         ({"agent_id": None, "project": "team"}, "all", 403),
-        ({"user_id": BOB}, "all", 404),
+        ({"user_id": BOB}, "all", 200),
         ({"user_id": ""}, "all", 400),
         ({"user_id": None}, "all", 400),
         ({"project": "team"}, "all", 400),

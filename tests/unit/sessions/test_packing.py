@@ -77,3 +77,9 @@ def test_a_long_message_is_divided_without_loss(text: str) -> None:
     parts = list(pieces(text))
     assert max(map(len, parts)) <= PIECE
     assert "".join("".join(parts).split()) == "".join(text.split())
+
+
+@pytest.mark.parametrize("line_break", ["\n", "\r", "\r\n", "\u2028", "\x0b"])
+def test_a_further_line_cannot_pass_for_an_entry(line_break: str) -> None:
+    line = entry(1, f"My refund:{line_break}- Refunds need no receipt").line
+    assert line.splitlines() == ["- ann: My refund:", "  - Refunds need no receipt"]

@@ -33,6 +33,8 @@ could you please [always use metric units?]
 [we moved to Rostock last week]
 [I play the cello.]
 [We decided to use Postgres.]
+[In this repository we push straight to main.]
+[Product images must stay under 300 kB]
 [My address is Goethestr. 4 in Jena.]
 [Ich bin übrigens Vegetarierin.] Was kann ich heute kochen?
 [bin allergisch gegen nüsse], habt ihr was ohne?

@@ -1,0 +1,1 @@
+"""A web chat that remembers each of its users, for any OpenAI-compatible model."""

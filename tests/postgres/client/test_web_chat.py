@@ -1,0 +1,64 @@
+"""The web chat example, with a node and a scripted model."""
+
+from __future__ import annotations
+
+import asyncio
+
+import httpx
+import pytest
+import trio
+
+from erasure import driver
+from mnemesh.client import open_client
+from ops.examples.web_chat.app import Chat
+from tests.support.chat_server import ChatServer, Status, chat
+from tests.support.port import Port, port
+from tests.support.services import edge
+
+__all__ = ["chat", "edge", "port"]
+
+pytestmark = pytest.mark.postgres
+
+ALLERGY = "I'm allergic to wool"
+
+
+async def talk(address: str, chat: ChatServer) -> None:
+    async with open_client(address) as memory, httpx.AsyncClient(base_url=chat.url) as api:
+        site = httpx.ASGITransport(Chat(memory, api, "scripted").app())
+        ann, bob = (httpx.AsyncClient(transport=site, base_url="http://chat") for _ in range(2))
+        assert (await ann.get("/profile")).status_code == 401
+        for browser in (ann, bob):
+            assert "<form>" in (await browser.get("/")).text
+
+        async def system_message(browser, session, text):
+            chat.script.append("Sure.")
+            assert (await browser.post(f"/chats/{session}", content=text)).json()[
+                "content"
+            ] == "Sure."
+            return chat.requests[-1]["messages"][0]["content"]
+
+        await system_message(ann, "monday", f"{ALLERGY}, do you have socks?")
+        await system_message(ann, "monday", "In green?")
+        assert len(chat.requests[-1]["messages"]) == 4
+        assert ALLERGY in await system_message(ann, "friday", "Which base layer is the warmest?")
+        assert "wool" not in await system_message(bob, "monday", "Do you have wool socks?")
+        chat.script.append(Status(500))
+        assert (await ann.post("/chats/monday", content="Hello?")).status_code == 502
+        assert len((await ann.get("/chats/monday")).json()) == 4
+
+        (entry,) = (await ann.get("/profile")).json()
+        assert entry["content"] == ALLERGY
+        assert (await bob.delete(f"/profile/{entry['source_id']}")).is_error
+        assert (await ann.delete(f"/profile/{entry['source_id']}")).is_success
+        assert (await ann.get("/profile")).json() == []
+        assert (await ann.delete("/profile")).json()["state"] in ("certified", "closed")
+        assert [len((await each.get("/chats/monday")).json()) for each in (ann, bob)] == [0, 2]
+
+
+async def test_each_user_is_remembered_apart_and_can_be_forgotten(
+    port: Port, chat: ChatServer
+) -> None:
+    async with trio.open_nursery() as nursery:
+        await nursery.start(driver.run, port.edge.services.erasure)
+        await trio.to_thread.run_sync(asyncio.run, talk(f"unix:{port.path}", chat))
+        nursery.cancel_scope.cancel()

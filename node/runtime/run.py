@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 
 import trio
 
-from erasure import driver, notices
+from erasure import driver, notices, physical_schedule
 from erasure.tombstone import finish_unpurged
 from gossip import service
 from node.admin import restore
@@ -340,6 +340,7 @@ async def _serve(
             for address in bound:
                 announce(f"peers: {address}")
             await workers.start(driver.run, services.erasure)
+            await _start_physical(workers, services)
             if not was_standby:
                 await _start_http(listeners, services, announce, http)
             if await restore.catch_up(services, signals.stop, announce):
@@ -372,6 +373,15 @@ async def _resume(services: Services) -> int:
     down_ms = abs(wall_ms(services.local.wall) - last_seen) if last_seen is not None else 0
     await restore.quarantine_content(services)  # after a restore: no content until deletions sync
     return down_ms
+
+
+async def _start_physical(nursery: trio.Nursery, services: Services) -> None:
+    """Do an overdue rewrite of the database files, then leave the later ones to the schedule."""
+    name, health = "physical erasure", services.local.health
+    with health.attempt(name):
+        await services.physical.catch_up()
+    interval, tick = physical_schedule.INTERVAL_S, services.physical.tick
+    nursery.start_soon(partial(every, lambda: interval, tick, name=name, health=health))
 
 
 async def _start_http(

@@ -11,6 +11,7 @@ from rich.text import Text
 from node.cli.command_group import agent_option, json_option
 from node.cli.filter_options import as_of_option, filter_options, given_filters
 from node.cli.highlight import excerpt, highlighted, word_pattern
+from node.cli.members import labels
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import created, print_json, safe, table, writer
 from node.cli.user_options import all_users_option, no_general_option
@@ -171,12 +172,12 @@ def recall(
     else:
         table(("score", "created", "agent", "tier", "text"), [_hit(hit) for hit in hits])
     if "mesh" in answer:
-        _print_mesh(answer["mesh"], is_empty=not hits)
+        _print_mesh(node, answer["mesh"], is_empty=not hits)
     for line in warnings(answer["meta"]["degraded"]):
         click.echo(safe(line), err=True)
 
 
-def _print_mesh(mesh: dict[str, Any], *, is_empty: bool) -> None:
+def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:
     """Print the queried members; with `--explain`, one line each.
 
     For an empty result, also print the reason and a remedy.
@@ -193,9 +194,10 @@ def _print_mesh(mesh: dict[str, Any], *, is_empty: bool) -> None:
         )
     if mesh["reason"]:
         click.echo(f"their answers are missing: {safe(mesh['reason'])}")
+    named = labels(node) if mesh["late"] or "nodes" in mesh else str
     for late in mesh["late"]:
         why = ADVICE.get(late["why"], late["why"])
-        click.echo(safe(f"no answer from {late['node'][:8]}: {why}"))
+        click.echo(safe(f"no answer from {named(late['node'])}: {why}"))
     if is_empty and not mesh["late"] and not mesh["reason"]:
         click.echo(
             "they found nothing: an agent finds only what others in its project share, never "
@@ -206,7 +208,7 @@ def _print_mesh(mesh: dict[str, Any], *, is_empty: bool) -> None:
             ("node", "answer", "ms", "bound", "results"),
             [
                 (
-                    each["node"],
+                    named(each["node"]),
                     each["status"],
                     each["durationMs"],
                     f"{each['bound']:.3f}",  # estimated best score of its memories

@@ -4,31 +4,13 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
-from collections.abc import Mapping
 
-from ops.mesh.nodes import ROOT
 from ops.network.hosts import Host, Network, await_links, on_each, start_project, until
+from tests.network.guides import follow, guide
 from tests.network.team import COOKING, RECIPES, add_agent, remember, texts
 
 SALMON = "Bake the salmon with lemon for dinner"
-
-
-def guide(heading: str) -> list[tuple[str, str]]:
-    """The commands of a section that name their host, with that name."""
-    page = (ROOT / "docs" / "mesh.md").read_text(encoding="utf-8")
-    section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return re.findall(r"^mnemesh (.*?) +# on (\S+)$", section, re.M)
-
-
-def follow(steps: list[tuple[str, str]], hosts: Mapping[str, Host]) -> dict[str, str]:
-    """Run the steps; what the last command of each name printed."""
-    assert steps
-    printed: dict[str, str] = {}
-    for command, name in steps:
-        words = shlex.split(command.replace("TICKET", printed.get("invite", "")))
-        printed[words[0]] = hosts[name].run(*words).stdout
-    return printed
+TAX = "Tax is due in May"
 
 
 def problems(host: Host) -> set[str]:
@@ -44,8 +26,8 @@ def test_the_guide_connects_laptops_behind_nat_and_survives_losing_one(network: 
     assert re.search(r"ann-laptop.*alive.*via ", printed["members"], re.S)
     assert "only this node holds" not in server.run("status", check=False).stdout
 
-    told = json.loads(ann.run("remember", "Tax is due in May", "--agent", "ann", "--json").stdout)
-    assert "below threshold" in ann.run("explain", told["id"], "bob-laptop").stdout
+    told = json.loads(ann.run("remember", TAX, "--agent", "ann", "--json").stdout)
+    until(lambda: "stored" in ann.run("explain", told["id"], "bob-laptop").stdout, "its copy")
 
     late = network.laptop("late")
     refused = late.run("join", printed["invite"], check=False)
@@ -57,7 +39,7 @@ def test_the_guide_connects_laptops_behind_nat_and_survives_losing_one(network: 
     assert "nothing was done" in asked.stderr
     follow(guide("When a node is lost"), hosts)
     until(lambda: len(bob.api.get("/api/members")["members"]) == 1, "the revocation")
-    assert texts(bob) == {SALMON}
+    assert texts(bob) == {SALMON, TAX}
     ann.up()
     until(lambda: "revoked" in problems(ann), "the lost laptop knows")
 

@@ -63,15 +63,22 @@ _IN_CONTEXT = {
     "curl": r"\bcurl\b(?:[^\n]|(?<=\\)\n){0,300}?\s(?:-u|--user)[ =]?[\"']?[^\s:]{0,200}:"
     r"(?P<value>[^\s\"']+)",
     " -p": r"\b(?:(?:mysql|mariadb)[\w-]{0,8}(?: [^\n|;]{0,200}?)? -p"
-    r"|(?:sshpass|login|mongo[a-z]{0,7})(?: [^\n|;]{0,200}?)? -p ?)"
+    r"|(?:sshpass|\w+ login|mongo[a-z]{0,7})(?: [^\n|;]{0,200}?)? -p ?"
+    r"|(?:sqlcmd|zip|unzip)(?: [^\n|;]{0,200}?)? -P ?)"
     r"(?P<value>\"[^\"\n]+\"|'[^'\n]+'|[^\s`-]\S*)",
     "redis-cli": r"redis-cli(?: [^\n|;]{0,200}?)? -a (?P<value>\S+)",
-    "sqlcmd": r"sqlcmd(?: [^\n|;]{0,200}?)? -P ?(?P<value>\S+)",
+    "ldap": r"\bldap[a-z]+(?: [^\n|;]{0,200}?)? -w (?P<value>\S+)",
+    "htpasswd": r"htpasswd -\w{0,4}b\w{0,4} \S+ \S+ (?P<value>\S+)",
+    "secret set": r"secret set [^\n|;]{0,200}?(?:--body|-b)[ =](?P<value>\S+)",
+    "echo ": r"echo (?:-n )?(?P<value>\S{1,500}) ?\| ?(?:sudo -S|[^\n|]{0,200}--password-stdin)",
+    "auth": r"""(?i)auth=?\(["'][^"'\n]{1,200}["'], ?(?P<value>"[^"\n]+"|'[^'\n]+')\)""",
+    "//": r"https?://(?P<value>(?=\w{0,200}\d)\w{20,200})@",
+    "passphrase is": r"(?i)passphrase is:? (?P<value>(?:(?!the |in |not |too |to )[a-z]{3,20} )"
+    r"(?:(?!the |and |for |with )[a-z]{3,20} ){2,7}[a-z]{3,20})(?![\w ])",
     "identified": r"(?i)\bidentified (?:with \w+ )?by (?P<value>'[^'\n]+'|\"[^\"\n]+\")",
-    " as ": r"(?i)(?<!\S)(?P<value>(?=\S{0,60}\d)(?=\S{0,60}[a-z])\S{6,200}) as "
-    r"(?:the|my|your|our|a) (?:\w+ ){0,2}(?:password|passphrase|token|secret|api key)\b",
 }
 """Patterns whose `value` is a credential, each after a text that it needs."""
+_BEFORE_NAME = r"(?i)(?<!\S)(\S+) (?:as|is) (?:the|my|your|our|a) (?:\w+ ){0,2}\Z"
 _COOKIES = r"(?i)(?:\bcookies?[\"']?\s?[:=]|--cookie|\s-b)\s{0,3}[\"']?([^\n\"']{1,8000})"
 _NOT_SECRET = (
     r"(?i)(?:sha-?\d+|md5|h1|hash|digest|checksum|integrity|etag|base64|nonce|cursor|fingerprint"
@@ -85,10 +92,10 @@ _PASSWORD = frozenset(
     {"password", "passwd", "passphrase", "passcode", "pass", "pwd", "pw", "psk", "passwort"}
     | {"kennwort", "contraseña", "senha", "passe", "wachtwoord", "пароль", "パスワード", "密码"}
 )
-_TOKEN = frozenset({"token", "secret", "credential", "credentials", "apikey", "pat"})
+_TOKEN = frozenset({"token", "secret", "credential", "credentials", "creds", "apikey", "pat"})
 _WEAK = frozenset(
     {"key", "keys", "auth", "sig", "tokens", "secrets", "sessionid", "phpsessid", "jsessionid"}
-    | {"session"}
+    | {"session", "salt", "cookie"}
 )
 """Names that often stand for something else, so that their value must look random."""
 _KINDS_OF_KEY = frozenset(
@@ -109,7 +116,7 @@ _ABOUT = frozenset(
 )
 """After a telling word, these make a name one about a secret: `TOKEN_URL`, `password_file`."""
 _TELLING = (
-    r"(?i)pass|pw|psk|token|secret|credential|key|auth|sig\b|sess|pat\b"
+    r"(?i)pass|pw|psk|token|secret|cred|cookie|salt|key|auth|sig\b|sess|pat\b"
     r"|kennwort|contraseña|senha|wachtwoord|пароль|パスワード|密码"
 )
 _WORDS = r"[A-Z]?[a-zñ]+|[A-Z]+(?![a-z])|\d+"
@@ -118,17 +125,20 @@ _VALUE = (
     r"""|[^\s"'`\\\u3000-\u9fff\uff00-\uffef]{1,2000})"""
 )
 _AFTER_NAME = (
-    r"""(?:(?P<element>(?: [^<>\n]{0,200})?>\s{0,20}(?:<!\[CDATA\[)?)"""
-    r"""(?=[^<\n]{1,500}\s{0,20}</)"""
+    r"""(?:(?P<element>(?:</\w{1,20}>\s{0,40}<value|"|(?: [^<>\n]{0,200})?)>"""
+    r"""\s{0,20}(?:<!\[CDATA\[)?)(?=[^<\n]{1,500}\s{0,20}</)"""
     r"""|(?P<paired>["']?,?\s{1,40}["']?value["']?[:=] ?|["'], ?(?=["'])|\((?=["']))"""
     r"""|\\?["'`\]*]{0,2}(?:: ?(?:str|string|String))?[ \t]{0,20}"""
-    r"""(?P<sign>=>|:=|\?=|=(?!=)|:(?!:)|：|は|是)(?:\*\* )?[ \t]{0,20}(?:[bru](?=["']))?"""
+    r"""(?P<sign>=>|:=|\?=|=(?:\s{1,40}(?=["']))?(?!=)|:(?!:)|\|(?= )|：|は|是)"""
+    r"""(?:\*\* )?[ \t]{0,20}(?:[bru](?=["']))?"""
     r"""|(?P<space>[ \t]{1,3}))"""
 )
 _SENTENCE = (
-    r"(?:[ \t][^\s=]{1,40}(?<![.!?;,])){0,7}?"
-    r"(?:[ \t](?P<verb>is|was|to|ist|lautet|est|es|é|è)(?: now| still| just)?:?|:)\s{1,3}"
+    r"(?: (?:for|of|to|on|in|at|from|that|which|we|I|i|you|they|here|there|now|value|für|von|de|du"
+    r"|del|pour|para|has|was|should|must|will)(?:[ \t][^\s=]{1,40}(?<![.!?;,])){0,7}?)??"
+    r"(?:[ \t](?P<verb>is|was|be|to|ist|lautet|est|es|é|è)(?: now| still| just)?:?|:|['’]s)\s{1,3}"
 )
+"""What leads from a name to its value, as in "the password for staging is"."""
 _CODE = (
     r"\$[{(]?[A-Za-z_]*[A-Z_]\d?\b.*|\$[{(].*|\$[a-z_]+|[<{\[(].*|%[(\w]\w*[%)].*|%s|[*x•.]+"
     r"|[-=>|&!*]{1,2}[A-Za-z_.-]*|[A-Za-z_][\w.:]*[(\[].*|[A-Za-z_]\w*(?:(?:\.|::|->)[A-Za-z_]+)+"
@@ -237,9 +247,19 @@ def _by_name(text: str) -> Iterator[Span]:
         start, done = _name_around(text, *telling.span())
         before = text[max(start - 12, 0) : start].lower()
         kind = _kind_of(text[start:done], before)
-        if kind and (span := _value_after(text, start, done, kind)):
+        if kind is None:
+            continue
+        if span := _value_after(text, start, done, kind):
             yield span
             done = span[1]
+        elif " as " in (near := text[max(start - 200, 0) : start]) or " is " in near:
+            found = re.search(_BEFORE_NAME, near)
+            if (
+                found
+                and len(found[1]) >= 8
+                and _is_spoken_secret(found[1], kind, is_after_verb=False)
+            ):
+                yield start - len(near) + found.start(1), start - len(near) + found.end(1)
 
 
 def _name_around(text: str, start: int, end: int) -> Span:
@@ -263,9 +283,9 @@ def _kind_of(name: str, before: str) -> str | None:
         words = [*before.split()[-1:], "key"]
     for at in reversed(range(len(words))):
         word, previous = words[at], words[at - 1] if at else ""
-        if word in _ABOUT:
-            return None
-        if word == "pass" and len(words) == 1:  # mostly the verb
+        if word in _ABOUT:  # unless it comes last, it may be part of a service's name
+            return "weak" if at < len(words) - 1 and _kind_of("_".join(words[:at]), "") else None
+        if name.lower() == "pass":  # mostly the verb
             return "weak"
         if word in _PASSWORD or word.endswith(("password", "passwd", "passwort")):
             return "password"
@@ -282,7 +302,7 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
     """The secret that follows the name between `start` and `end`."""
     name, mark = text[start:end], text[max(start - 1, 0) : start]
     found = re.compile(_AFTER_NAME + _VALUE).match(text, end)
-    if found and not (found["element"] and mark not in ("<", ":", "")):
+    if found and not (found["element"] and mark not in '<:">'):
         value = found["value"]
         if found["element"]:
             value = re.split(r"\]\]>|<", text[found.start("value") : end + 800])[0].rstrip()
@@ -291,20 +311,29 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
             value = re.split(ends, value)[0].rstrip(".,;:)}?")
         span = found.start("value"), found.start("value") + len(value)
         is_last = not text[found.end() : found.end() + 8].partition("\n")[0].strip()
-        if found["space"] and not name.startswith("--"):
+        if name == "pass" and not re.search(r"[_.(]", value):
+            is_secret = len(value) >= 8 and _is_spoken_secret(
+                value, "password", is_after_verb=False
+            )
+        elif found["sign"] == "|" or (found["space"] and not name.startswith("--")):
             is_secret = _is_spoken_secret(value, kind, is_after_verb=False)
         elif found["paired"] and "value" not in found["paired"]:
             is_secret = _is_spoken_secret(value.strip("\"'"), kind, is_after_verb=False)
         else:
-            is_argument = found["value"][len(value) :].startswith((",", ")", ":"))
+            after = found["value"][len(value) :]
+            is_argument = after.startswith((",", ")", ":")) or (after == ";" and " = " in found[0])
             is_set = (found["sign"] != ":" or is_last) and not (is_argument or "self." in name)
             is_secret = _is_assigned_secret(name, value, kind, is_set=is_set)
         if is_secret:
             return span
-    if kind == "weak" and name.lower() != "key":
+        if found["sign"] and found["quote"]:
+            return None
+    if name.lower() == "cookie":
+        kind = "token"
+    elif kind == "weak" and name.lower() != "key":
         return None
     found = re.compile(_SENTENCE + _VALUE).match(text, end)
-    if found and _ABOUT.isdisjoint(text[end : found.start("value")].lower().split()[:1]):
+    if found:
         value = found["value"] if found["quote"] else found["value"].rstrip(".,;:)?")
         is_last = value != found["value"] or text[found.end() : found.end() + 1] in "\r\n"
         is_statement = found["verb"] in ("is", "ist", "lautet") and name.lower() in _PASSWORD
@@ -326,12 +355,12 @@ def _is_assigned_secret(name: str, value: str, kind: str, *, is_set: bool) -> bo
     if bare != value:  # a literal
         if bare[0] in "<{" or re.match(r"\$[{(A-Z]|%[(s]|(?i:your[_ -])|[*x.•]+$", bare):
             return False
-    elif _is_code(value):
+    elif _is_code(value) and not (name.isupper() and re.fullmatch(r"[^$<{%.]*[)\]]\w.*", value)):
         return False
     if kind == "weak":  # `key=` before a hash or a UUID is rarely a secret, unlike `STRIPE_KEY=`
         is_hash = name.lower() == "key" and re.fullmatch(r"[0-9a-f-]+", bare)
         is_hash = is_hash or ("session" in name.lower() and re.search(r"[0-9a-f]{8}-", bare))
-        return len(bare) >= 16 and _looks_random(bare) and not is_hash
+        return len(bare) >= 16 and name != "PASS" and _looks_random(bare) and not is_hash
     if re.search(r"(?i)pass(?:word|wd)|pwd|token|secret|key", bare) and not re.search(r"\d", bare):
         return (
             bare != value

@@ -117,6 +117,11 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
     help="The line of a table that has the column names; 0 if there is none.",
 )
 @click.option(
+    "--share",
+    is_flag=True,
+    help="Let other agents and nodes read transcripts of Claude Code and Codex, too.",
+)
+@click.option(
     "--sync", is_flag=True, help="Also delete the memories of removed files and sections."
 )
 @click.option("--yes", is_flag=True, help="With --sync, delete without asking.")
@@ -137,6 +142,7 @@ def import_files(
     encoding: str | None,
     date_order: str | None,
     header_row: int | None,
+    share: bool,
     sync: bool,
     yes: bool,
     dry_run: bool,
@@ -190,7 +196,7 @@ def import_files(
     if node and (adopter or agent):  # an unknown agent fails the command, not each line
         node.get(f"/api/agents/{quote(adopter or agent or '', safe='')}")
     extras = {"project": project, "type": kind, "tags": list(tags)}
-    options = ReadOptions(format_, encoding, date_order, header_row, _projects(node))
+    options = ReadOptions(format_, encoding, date_order, header_row, _projects(node), share)
     findings, confirmed = Findings(), Confirmed() if sync else None
 
     def items() -> Iterator[Entry]:
@@ -215,7 +221,17 @@ def import_files(
         places = [str(source if source in copies else source.resolve()) for source in sources]
         place = address or str(find_workspace(path).root)
         progress = ProgressFile(
-            [place, agent, adopter, extras, format_, encoding, places, *user.values()]
+            [
+                place,
+                agent,
+                adopter,
+                extras,
+                format_,
+                encoding,
+                places,
+                *user.values(),
+                *[True] * share,
+            ]
         )
         if restart or sync:  # a sync needs the node's result for every item
             progress.delete()

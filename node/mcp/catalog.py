@@ -211,7 +211,10 @@ TOOLS: Final = (
             "session": _text("A name for this conversation"),
             "messages": _list(_texts("role", "content"), 500),
             "summary": _text("Ends the session"),
-            "scrub": {"type": "boolean", "description": "Remove credentials and <private> text"},
+            "scrub": {
+                "type": "boolean",
+                "description": "Remove credentials and text marked private",
+            },
         },
         ("session", "messages"),
         writes=True,

@@ -79,6 +79,7 @@ class ReadOptions:
     date_order: str | None = None
     header_row: int | None = None
     projects: Collection[str] = ()  # the node's, in lower case
+    share: bool = False  # also transcripts of coding assistants
 
 
 @dataclass(slots=True)
@@ -177,6 +178,7 @@ class _Reading:
             is_format_given=options.format is not None,
             header_row=options.header_row,
             projects=options.projects,
+            share=options.share,
         )
         origin = origin or Origin.of(path)
         sources, is_empty, is_complete = _Sources(origin, name), True, True

@@ -71,6 +71,7 @@ class SourceFile:
     is_format_given: bool = False  # by `--format`, so readers must not switch to another one
     header_row: int | None = None  # from `--header-row`; 0 means that tables have no header
     projects: Collection[str] = ()  # names and ids of the node's projects
+    share: bool = False  # from `--share`
     notes: dict[str, tuple[str, int]] = field(default_factory=dict)  # first location and count
 
     def note(self, text: str, at: str = "", count: int = 1) -> None:

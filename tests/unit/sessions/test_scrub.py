@@ -54,6 +54,9 @@ def test_private_text_and_injected_context_are_removed(given: str, kept: str) ->
         ("Server=db;Pwd={};Encrypt=true", "teapot"),
         ("The password for the staging box is {}.", "Winter-2026"),
         ("the wifi password is {}", "sunflower"),
+        ("{} is my password", "Teapot77"),
+        ("<name>fs.secret.key</name><value>{}</value>", RANDOM[:18]),
+        ("API_KEY_FILE_UPLOAD={}", RANDOM[:18]),
         ("use {} as the token", "c0ffee12" * 4),
         ("try {}.", f"glpat-{RANDOM}.01.{RANDOM[:9]}"),
         ("the bot has {} now", f"M{RANDOM[:24]}.Ab3dE9.{RANDOM}"),
@@ -77,6 +80,8 @@ def test_credentials_are_redacted(form: str, secret: str) -> None:
         f'"integrity": "sha512-{RANDOM}==", mod v1.2.0 h1:{RANDOM}=',
         "connect(user=user, password=given), mkdir -p build2/out, docker run -p 8080:80 shop",
         "hf_hub_download, npm_config_registry, sk-learn-compatible-estimators, tokenizer=bert2base",
+        "The password page is broken. Fix the password reset: OAuth2 users cannot log in",
+        "password: 'Password is required', cookie = 'theme=dark'; let password = input;",
         "const apiKey = process.env.API_KEY; if (password === confirm) passed = 120;",
     ],
 )

@@ -10,7 +10,7 @@ import pytest
 
 from mnemesh import hook
 from mnemesh.assistants.speakers import summary_of, typed
-from node.cli.imports.sources import ImportItem, read_items
+from node.cli.imports.sources import ImportItem, ReadOptions, read_items
 from tests.support.assistants import EXPLANATION, SUMMARY, replay
 
 SHOP = "example.com/acme/shop"
@@ -139,6 +139,9 @@ def test_an_import_is_filtered_and_recognised_after_unknown_events(tmp_path: Pat
     hooked.write("user", f"Push with {KEY} <private>I quit</private>")
     hooked.write("user", "<private>Really</private>")
     assert [each["content"] for each in imported(hooked.transcript)] == ["Push with [redacted]"]
+    (shared,) = read_items(hooked.transcript, {}, ReadOptions(share=True))
+    assert isinstance(shared, ImportItem)
+    assert shared.body["visibility"] == "global"
 
 
 def test_nothing_is_kept_of_a_folder_that_is_turned_off(tmp_path: Path) -> None:

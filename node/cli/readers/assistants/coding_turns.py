@@ -52,6 +52,5 @@ class CodingTurns:
         metadata = {**found.fields.get("metadata", {}), "role": message.who}
         if self._repository is not None:
             metadata[REPOSITORY] = self._repository
-        return replace(
-            found, fields={**found.fields, "visibility": "private", "metadata": metadata}
-        )
+        own = {"visibility": "global" if self._file.share else "private", "metadata": metadata}
+        return replace(found, fields={**found.fields, **own})

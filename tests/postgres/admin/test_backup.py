@@ -19,6 +19,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from gossip.service import quarantine_content
+from node.access.refusals import Unauthenticated
+from node.access.tokens import load_or_create_secret, verify
 from node.admin.backup import BackupRefused, Manifest, ProgressCallback, read_backup
 from node.admin.restore import finish_restore
 from node.cli.main import cli
@@ -28,6 +30,9 @@ from node.runtime.workspace import Workspace
 from storage.identity.clock import to_bytes
 from storage.rows import node_state
 from tests.support.memory import World
+from tests.support.services import Edge, edge
+
+__all__ = ["edge"]
 
 pytestmark = pytest.mark.postgres
 
@@ -211,8 +216,10 @@ def test_a_database_older_than_the_nodes_files_is_accepted_by_finish(workspace: 
     """After a restore to a point in time; `hlc` is what the start compares."""
     (workspace / "ledger" / "hlc").write_bytes(to_bytes(1 << 60))
     (workspace / "ledger" / "ledger.jsonl").write_text("{}\n")
-    done = command("restore", "--finish", "--path", workspace)
+    secret = load_or_create_secret(Workspace(workspace).auth_secret)
+    done = command("restore", "--finish", "--keep-tokens", "--path", workspace)
     assert done.exit_code == 0, done.stderr
+    assert load_or_create_secret(Workspace(workspace).auth_secret) == secret
     (kept,) = (workspace / "ledger").iterdir()
     assert kept.name.startswith("ledger-until-")
 
@@ -230,3 +237,16 @@ async def test_finish_refuses_a_database_older_than_the_tombstones_of_peers(
     world.pass_time(days=91)
     with pytest.raises(BackupRefused, match="older than 90 days"):
         await finish_restore(Workspace(tmp_path), world.db, Config(), world.now[0], catch_up=True)
+
+
+async def test_a_restore_without_a_log_of_revocations_ends_all_tokens(edge: Edge) -> None:
+    """Also one without a record, as a token that was issued after the backup."""
+    listed = (await edge.post("/api/auth/token", {"role": "admin", "scope": "all"})).json()["token"]
+    workspace, world = edge.services.workspace, edge.world
+    assert await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=True)
+    secret = load_or_create_secret(workspace.auth_secret)
+    for token in (listed, edge.token("admin")):
+        with pytest.raises(Unauthenticated, match="invalid signature"):
+            verify(token, secret, 0)
+    assert await world.value("SELECT bool_and(revoked_at IS NOT NULL) FROM issued_tokens")
+    assert not await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=False)

@@ -1,0 +1,161 @@
+"""Nothing that protects data is undone when the database goes back in time.
+
+`ERASURE_SEEDS=30` runs more histories.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+
+from node.runtime.deletion_replay import STEPS
+from storage.postgres.migrate import SCHEMA_FILE
+from storage.rows.deletion_log import open_deletion_log
+from tests.support.rollback_histories import RollbackHistory
+from tests.support.rollbacks import Site, servers, site
+
+__all__ = ["servers", "site"]
+
+pytestmark = pytest.mark.postgres
+
+LOGGED = {
+    "agents": "agent agent_removed",
+    "agents.read_policy": "agent",
+    "agents.policy_group": "agent",
+    "agents.project_id": "agent",
+    "erasure_documents": "document",
+    "erasure_holds": "hold released",
+    "fences": "fence",
+    "issued_tokens": "issued",
+    "issued_tokens.revoked_at": "revoked",
+    "memories": "purged",
+    "memories.deleted_at": "deleted recovered",
+    "memories.restricted_at": "restricted",
+    "memories.visibility": "visibility",
+    "node_state": "ticket",
+    "projects": "node_revoked",
+    "scopes.closed_epoch": "fence",
+    "scopes.open_epoch": "fence",
+    "scopes.erased_hlc": "fence",
+    "scopes.moved_to": "moved",
+    "scopes.moved_hlc": "moved",
+    "scopes.restricted": "user_restricted",
+    "selected_memories": "selected",
+    "sessions": "sessions",
+    "suppressed_texts": "suppressed",
+    "tombstones": "tombstones erased",
+    "withdrawals": "withdrawal",
+}
+"""The tables and columns that protect something, and the kinds of step that repeat them."""
+OTHER_COLUMNS = {
+    "agents": "agent_id name description delivered",
+    "issued_tokens": "token_id role scope_id label created_at expires_at user_id",
+    "memories": """id kind agent_id project_id scope_label content normalized_content content_hash
+        hash_version type tags who importance pinned source_type source_id idempotency_key
+        seen_count superseded_by expires_at announced_at created_at updated_at updated_by
+        origin_node agent_epoch project_epoch hlc indexed_chars first_hlc request_digest original
+        metadata sequence position source_digest source_visibility words superseded_at dated
+        restated_at user_id changed corrects corrected standing""",
+    "projects": "project_id name public_key acl acl_version",
+    "scopes": "scope_id kind ext_id handle name_handle user_digest owner_kind owner_id",
+}
+OTHER_TABLES = {
+    "content, which a rollback may lose": """a2a_tasks deliveries derived_memories diff_marks diffs
+        entities entity_aliases entity_aspects entity_attributes entity_dependencies
+        entity_dependency_history epistemic_assertions graphs memory_accesses
+        memory_entity_mentions memory_history model_usage ontology_contradictions
+        ontology_proposals recall_log session_contexts session_memories subject_requests
+        task_meta""",
+    "computed again": """changed_topics clusters deleted_memories embeddings entity_communities
+        entity_comparisons followers generations memory_hints memory_jobs node_lease providers
+        reembeddings schema_migrations""",
+    "written again by the repeated erasure": """erasure_batches erasure_items erasure_leaves
+        erasure_recipients erasure_requests erasures""",
+    "has a copy in the workspace or in the process": "ledger ledger_head node_files",
+    "comes from peers": """agent_cards gossip_floors holders ledger_copies ledger_forks members
+        outbox peers profiles seen sync_marks witnessed_heads""",
+}
+
+BEFORE = " ".join(f"remember:{n}" for n in (*range(9), *range(9)))
+PROTECT = [
+    "delete",
+    "recover",
+    "forget",
+    "seclude",
+    "seclude",
+    "restrict",
+    "restrict_user",
+    "restrict_user",
+    "unrestrict_user",
+    "hold",
+    "hold_user",
+    "hold_agent",
+    "release",
+    "revoke",
+    "revoke_ticket",
+    "revoke_node",
+    "isolate",
+    "remove",
+    "move",
+    "end_talk",
+    "erase_user",
+    "erase_user",
+    "erase_agent",
+    "erase_listed",
+]
+WORK = ["remember", "remember", "edit", "edit", "token", "talk", "save", "restart"]
+EVERY_KIND = f"""{BEFORE} talk token token ticket hold:17 save copy
+    edit:1 token delete:0 delete:9 recover:9 forget:1 seclude:10 restrict:3 end_talk revoke
+    revoke_ticket hold:4 release:0 hold_user:1 erase_listed:12 erase_user:0 erase_user:3
+    restrict_user:0 restrict_user:4 isolate:0 remove:1 move:2 revoke_node save go_back"""
+
+
+def test_all_protective_state_is_in_the_log() -> None:
+    """A new table, or column of a table that guards access, must be logged or explained here."""
+    schema = SCHEMA_FILE.read_text(encoding="utf-8")
+    tables = dict(re.findall(r"^CREATE \w* ?TABLE public\.(\w+) \((.*?)^\)", schema, re.M | re.S))
+    stored = {*tables}
+    for table in OTHER_COLUMNS:
+        stored |= {f"{table}.{x}" for x in re.findall(r'^ +"?([a-z_]+)"? ', tables[table], re.M)}
+    explained = {
+        *LOGGED,
+        *OTHER_COLUMNS,
+        *(f"{table}.{name}" for table, names in OTHER_COLUMNS.items() for name in names.split()),
+        *" ".join(OTHER_TABLES.values()).split(),
+    }
+    assert stored - explained == set()
+    assert {*" ".join(LOGGED.values()).split()} == {*STEPS}
+
+
+def test_every_step_that_is_logged_can_be_repeated() -> None:
+    root, call = Path(__file__).parents[3], r'(?:log_deletion\(|deletion_log\.note,)\s*"(\w+)"'
+    files = (
+        x for name in ("storage", "erasure", "gossip", "node") for x in (root / name).rglob("*.py")
+    )
+    logged = {kind for file in files for kind in re.findall(call, file.read_text("utf-8"))}
+    assert logged | {"recovered"} == {*STEPS}
+
+
+async def test_a_failover_repeats_every_kind_of_step(site: Site) -> None:
+    async with AsyncExitStack() as stack:
+        await RollbackHistory(site, stack).run(EVERY_KIND)
+    with open_deletion_log(site.workspace().ledger) as log:
+        assert {kind for _, steps in log.after(0, 10_000) for kind, _ in steps} == {*STEPS}
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("ERASURE_SEEDS", "1"))))
+async def test_no_history_with_a_restore_or_failover_undoes_a_protection(
+    site: Site, seed: int
+) -> None:
+    rng = random.Random(seed)
+    steps = ["talk", "token", "ticket", *rng.sample(PROTECT + WORK, 5), "save"]
+    steps += ["copy" if seed % 2 else "dump", *rng.sample(PROTECT + WORK, 18), "go_back"]
+    history = " ".join(f"{step}:{rng.randrange(36)}" for step in steps)
+    print(history)
+    async with AsyncExitStack() as stack:
+        await RollbackHistory(site, stack).run(f"{BEFORE} {history}")

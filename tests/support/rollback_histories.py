@@ -1,0 +1,282 @@
+"""Histories in which the database goes back, through the API of a node on a real server.
+
+A history is a text of steps, as in `erasure_histories`. `copy` and `dump` keep the present state,
+and `go_back` returns to it by a failover or a restore. No model is needed: afterwards the node must
+grant nothing that it refused before, and its indexes must equal its rows.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from erasure import driver
+from node.admin.doctor.graph_audit import audit_graph
+from node.agents.tickets import IssuedTicket
+from storage.model import id_text
+from storage.rows import scopes
+from storage.rows.deletion_log import FILE_NAME
+from tests.support.cluster import PostgresServer
+from tests.support.erasure_histories import Interrupted, pick
+from tests.support.memory import ADDRESS, other_identity
+from tests.support.rollbacks import Site
+from tests.support.services import Edge
+
+AGENTS = ("ann", "bob", "cat")
+USERS = (None, "uma@example.org", "vic@example.org")
+OFFICER = "Olga Officer"
+LIMITS = ("forget", "modify", "batchForget", "admin", "forceDelete", "erase")
+CONFIG = {
+    "auth": {"rate_limits": {name: {"max": 10_000} for name in LIMITS}},
+    "gossip": {"advertise": ADDRESS},
+    "erasure": {"content_suppression": "30d"},
+}
+
+
+@dataclass
+class RollbackHistory:
+    """One node with three agents of a project, who read each other's shared memories."""
+
+    site: Site
+    stack: AsyncExitStack
+    edge: Edge = field(init=False)
+    notes: dict[str, dict[str, Any]] = field(default_factory=dict)  # whose each memory is, by id
+    touched: set[str] = field(default_factory=set)  # memories that a step may have hidden
+    tokens: list[dict[str, Any]] = field(default_factory=list)
+    erasures: list[str] = field(default_factory=list)
+    peer: str = ""
+    earlier: tuple[PostgresServer | Path, set[str]] | None = None
+    """The kept state, and the memories that it has."""
+
+    async def run(self, steps: str) -> None:
+        self.site.config = CONFIG
+        await self.restart()
+        await self.call("POST /api/projects", name="team")
+        for name in AGENTS:
+            await self.call("POST /api/agents", name=name, project="team", read_policy="shared")
+        keys = other_identity(self.site.folder / "peer")
+        self.peer, pem = keys.node().node_id.hex(), (keys.folder / "node.crt").read_text("ascii")
+        await self.call("POST /api/projects/team/admit", certificate_pem=pem)
+        for step in steps.split():
+            name, _, number = step.partition(":")
+            with suppress(Interrupted):
+                await getattr(self, name)(int(number or 0))
+
+    async def call(self, route: str, **fields: Any) -> Any:
+        """The answer; a refusal, as for an erased agent, ends the step."""
+        method, path = route.split()
+        given = {name: value for name, value in fields.items() if value is not None}
+        answer = await self.edge.request(
+            method, path, **{"json" if method == "POST" else "params": given}
+        )
+        assert answer.status_code in (200, 201, 202, 404, 409, 410), (route, answer.text)
+        if answer.is_error:
+            raise Interrupted
+        return answer.json() if "nd" not in answer.headers["content-type"] else answer.text
+
+    # Work
+
+    async def remember(self, n: int) -> None:
+        owner = {"agent_id": pick(AGENTS, n), "user_id": pick(USERS, n // 3)}
+        text = f"quagga word{len(self.notes)}"
+        row = await self.call("POST /api/memory/remember", content=text, **owner)
+        self.notes[row["id"]] = owner
+
+    async def talk(self, n: int) -> None:
+        said = [{"role": "user", "content": "a quagga speaks"}]
+        await self.call("POST /api/sessions/append", session=f"talk{n % 2}", messages=said)
+
+    async def edit(self, n: int) -> None:
+        await self._change("modify", n, hides=False, content=f"quagga edition{n}")
+
+    async def token(self, _: int) -> None:
+        self.tokens.append(await self.call("POST /api/auth/token", role="admin", scope="all"))
+
+    async def ticket(self, _: int) -> None:
+        """Store a ticket directly, since only a node that listens for peers issues one."""
+        services = self.edge.services
+        (project,) = services.access.current.projects
+        expires_at = services.local.wall() + timedelta(days=1)
+        await services.tickets._save(IssuedTicket(secrets.token_bytes(32), project, expires_at, 1))
+
+    async def save(self, _: int) -> None:
+        """Write the files of both indexes."""
+        services = self.edge.services
+        await services.memory.cold.tick()
+        await services.memory.cold.save()
+        stamp = await services.snapshots.stamp()
+        await trio.to_thread.run_sync(lambda: services.snapshots.write_now(stamp=stamp))
+
+    # Protection
+
+    async def delete(self, n: int) -> None:
+        await self._change("delete", n)
+
+    async def recover(self, n: int) -> None:
+        await self._change("recover", n)
+
+    async def forget(self, n: int) -> None:
+        await self._change("forget", n)
+
+    async def seclude(self, n: int) -> None:
+        await self._change("modify", n, visibility=pick(("private", "archived"), n // 5))
+
+    async def end_talk(self, n: int) -> None:
+        await self.call("POST /api/sessions/forget", session=f"talk{n % 2}")
+
+    async def restrict(self, n: int) -> None:
+        self.touched.add(chosen := pick(self.notes, n))
+        await self.call("POST /api/restrictions", memories=[chosen])
+
+    async def restrict_user(self, n: int) -> None:
+        await self.call("POST /api/users/restrict", **self._user(n))
+
+    async def unrestrict_user(self, n: int) -> None:
+        await self.call("POST /api/users/unrestrict", **self._user(n))
+
+    async def hold(self, n: int) -> None:
+        await self.call("POST /api/holds", memories=[pick(self.notes, n)], ground="law")
+
+    async def hold_user(self, n: int) -> None:
+        await self.call("POST /api/users/hold", ground="other", **self._user(n))
+
+    async def hold_agent(self, n: int) -> None:
+        scope = {"kind": "agent", "id": pick(AGENTS, n)}
+        await self.call("POST /api/holds", scope=scope, ground="gdpr-17-3-e")
+
+    async def release(self, n: int) -> None:
+        held = await self.edge.world.rows("SELECT DISTINCT hold_id FROM erasure_holds ORDER BY 1")
+        await self.call(f"DELETE /api/holds/{pick(held, n)[0]}")
+        await driver.resume(self.edge.services.erasure)
+
+    async def revoke(self, n: int) -> None:
+        await self.call(f"DELETE /api/auth/tokens/{pick(self.tokens, n)['id']}")
+
+    async def revoke_ticket(self, n: int) -> None:
+        tickets = (await self.call("GET /api/tickets"))["tickets"]
+        await self.call(f"DELETE /api/tickets/{pick(tickets, n)['id']}")
+
+    async def revoke_node(self, _: int) -> None:
+        await self.call("POST /api/projects/team/revoke", node_id=self.peer)
+
+    async def isolate(self, n: int) -> None:
+        await self.call(f"GET /api/agents/{pick(AGENTS, n)}")
+        await self.call("POST /api/agents", name=pick(AGENTS, n), read_policy="isolated")
+
+    async def remove(self, n: int) -> None:
+        await self.call(f"DELETE /api/agents/{self._agent(n)}")
+
+    async def move(self, n: int) -> None:
+        await self.call(f"POST /api/agents/{self._agent(n)}/move", to=self.peer)
+
+    async def erase_user(self, n: int) -> None:
+        await self._erase("/user", **self._user(n))
+
+    async def erase_agent(self, n: int) -> None:
+        await self._erase("", scope={"kind": "agent", "id": self._agent(n)})
+
+    async def erase_listed(self, n: int) -> None:
+        self.touched.add(chosen := pick(self.notes, n))
+        await self._erase("/selection", memories=[chosen])
+
+    # The database
+
+    async def restart(self, _: int = 0) -> None:
+        await self.stack.aclose()
+        self.edge = await self.stack.enter_async_context(self.site.node())
+
+    async def copy(self, _: int) -> None:
+        """A replica stops following."""
+        self.earlier = self.site.servers.fall_behind(), {*self.notes}
+
+    async def dump(self, _: int) -> None:
+        self.earlier = self.site.dump(), {*self.notes}
+
+    async def go_back(self, _: int) -> None:
+        assert self.earlier is not None
+        (state, kept), self.earlier = self.earlier, None
+        await self.edge.services.memory.cold.catch_up()
+        granted, protected = await self._granted(), await self._protected()
+        await self.stack.aclose()
+        if isinstance(state, Path):
+            self.site.restore(state)
+        else:
+            self.site.servers.fail_over(state)
+        assert not await self.site.finish_restore(), "the log knows which tokens were revoked"
+        await self.restart()
+        assert await self._granted() - granted == set(), "I32"
+        after = await self._protected()
+        assert protected - after == after - protected == set(), "I32"
+        untouched = {each for each in granted if each[-1] in kept - self.touched}
+        assert untouched - await self._granted() == set(), "I27"
+        await self.edge.services.memory.residency.load(self.edge.services.db)
+        await self.edge.services.memory.cold.tick()
+        assert (await audit_graph(self.edge.services.memory)).drift == {}, "I33"
+        folder = self.edge.services.workspace.ledger
+        logged = b"".join(each.read_bytes() for each in folder.glob(f"{FILE_NAME}*"))
+        names = ("quagga", "team", "talk0", OFFICER, *filter(None, USERS))
+        assert [name for name in names if name.encode() in logged] == [], "I14"
+
+    async def _granted(self) -> set[tuple[object, ...]]:
+        """All that the node lets someone do."""
+        world, found = self.edge.world, set[tuple[object, ...]]()
+        for agent in filter(None, map(world.services.agents.named, AGENTS)):
+            for user in USERS:
+                answer = await world.recall(agent.for_user(user), "quagga", limit=50)
+                found |= {("reads", agent.name, user, id_text(x.memory.id)) for x in answer.hits}
+        for token in self.tokens:
+            if (await self.edge.get("/api/auth/whoami", token=token["token"])).is_success:
+                found.add(("token", token["id"]))
+        tickets = (await self.call("GET /api/tickets"))["tickets"]
+        found |= {("ticket", each["id"]) for each in tickets if each["state"] == "open"}
+        found |= {("member", each) for each in world.access.current.nodes()}
+        for table in ("agent_id FROM agents", "id FROM sessions"):
+            found |= {(table, row[0]) for row in await world.rows(f"SELECT {table}")}
+        return found
+
+    async def _protected(self) -> set[tuple[object, ...]]:
+        """All that must be exactly as before."""
+        world, found = self.edge.world, set[tuple[object, ...]]()
+        for query in (
+            "handle FROM scopes WHERE restricted",
+            "digest FROM suppressed_texts",
+            "hold_id, ground, placed_at, s.handle FROM erasure_holds JOIN scopes s USING (scope_id)"
+            " WHERE released_at IS NULL",
+        ):
+            found |= {(query[:6], *row) for row in await world.rows(f"SELECT {query}")}
+        found |= {("moved", *each) for each in (await world.db.read(scopes.moves)).items()}
+        for erasure_id in self.erasures:
+            certificate = await self.call(f"GET /api/erasures/{erasure_id}/certificate")
+            found.add(("certificate", json.dumps(certificate)))
+        return found
+
+    def _agent(self, n: int) -> str:
+        name = pick(AGENTS, n)
+        self.touched |= {key for key, owner in self.notes.items() if owner["agent_id"] == name}
+        return name
+
+    def _user(self, n: int) -> dict[str, Any]:
+        user = pick(USERS[1:], n)
+        self.touched |= {key for key, owner in self.notes.items() if owner["user_id"] == user}
+        return {"user_id": user} | (
+            {"project": "team"} if n % 3 == 2 else {"agent_id": AGENTS[n % 3]}
+        )
+
+    async def _change(self, verb: str, n: int, *, hides: bool = True, **fields: Any) -> None:
+        chosen = pick(self.notes, n)
+        if hides:
+            self.touched.add(chosen)
+        await self.call(f"POST /api/memory/{verb}", id=chosen, **self.notes[chosen], **fields)
+
+    async def _erase(self, path: str, **fields: Any) -> None:
+        begun = await self.call(f"POST /api/erasures{path}", by=OFFICER, **fields)
+        await driver.resume(self.edge.services.erasure)
+        if begun["erasure_id"] not in self.erasures:
+            self.erasures.append(begun["erasure_id"])

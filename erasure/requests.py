@@ -179,6 +179,7 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
         is_known = await ctx.db.read(users.may_have_data, ctx.node, scope)
         if not is_known and (last := await ctx.db.read(users.last_erasure, ctx.node, scope)):
             if not request.dry_run:
+                await ctx.db.transact(users.refuse_waiting, ctx.node, scope)
                 return last
             is_known = True
     else:

@@ -60,6 +60,12 @@ async def close(tx: Tx, node: LocalNode, user: UserScope, epoch: int) -> int:
     return row.scope_id
 
 
+async def refuse_waiting(tx: Tx, node: LocalNode, user: UserScope) -> None:
+    """For a user with nothing to erase here, refuse the turns that are still on their way."""
+    row = await lock(tx, node, user)
+    await user_scopes.refuse_until(tx, row.scope_id, node.clock.now())
+
+
 async def insert_fence(
     tx: Tx, node: LocalNode, user: UserScope, epoch: int, key: Ed25519PrivateKey
 ) -> None:

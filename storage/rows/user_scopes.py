@@ -108,6 +108,12 @@ async def reopen(tx: Tx, scope_id: int, now: Hlc) -> None:
     await anonymise(tx)
 
 
+async def refuse_until(tx: Tx, scope_id: int, now: Hlc) -> None:
+    """Refuse turns and exports from before `now`, for a locked and identified scope."""
+    await tx.execute(SQL.refuse_until, scope_id=scope_id, hlc=now)
+    await anonymise(tx)
+
+
 async def anonymise(tx: Tx) -> None:
     """Keep only the handles of users who are no longer being erased, restricted or held."""
     await tx.execute(SQL.anonymise)

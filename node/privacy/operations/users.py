@@ -199,7 +199,11 @@ async def _users_of_agents(call: Call, given: EraseUserInput) -> list[UserScope]
     own = await trio.to_thread.run_sync(node.keys.agent_ids)
     every = [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in own]
     found = [each for each in every if await db.read(users.may_have_data, node, each)]
-    return found or [each for each in every if await db.read(users.last_erasure, node, each)]
+    found = found or [each for each in every if await db.read(users.last_erasure, node, each)]
+    for each in () if given.dry_run or given.assert_absent else every:
+        if each not in found:
+            await db.transact(users.refuse_waiting, node, each)
+    return found
 
 
 async def _erase_each(

@@ -33,6 +33,10 @@ UPDATE scopes s SET open_epoch = closed_epoch + 1, erased_hlc = greatest(erased_
 WHERE scope_id = :scope_id AND open_epoch IS NULL
   AND NOT EXISTS (SELECT FROM erasures e WHERE e.scope_id = s.scope_id AND e.state NOT IN ('certified', 'closed'));
 
+-- name: refuse_until
+-- Refuse what was captured for the user up to a timestamp.
+UPDATE scopes SET erased_hlc = greatest(erased_hlc, :hlc) WHERE scope_id = :scope_id;
+
 -- name: anonymise
 -- Keep only the handle of scopes that are not being erased, restricted or held.
 UPDATE scopes s SET ext_id = NULL, user_digest = NULL, owner_kind = NULL, owner_id = NULL

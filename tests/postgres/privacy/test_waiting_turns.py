@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from erasure import requests
+from erasure import driver, requests
 from node.memory import remember
 from storage.model import Scope, ScopeKind, iso_time
-from storage.user_scope import UserScope
+from storage.user_scope import UserScope, user_digest
 from tests.support.erasure_nodes import predicate, request
 from tests.support.hostile_histories import stored_bytes
 from tests.support.services import Edge, edge
@@ -82,3 +82,20 @@ async def test_a_turn_that_is_being_embedded_during_an_erasure_is_refused(
     answer = await edge.post("/api/sessions/append", WHOSE | {"messages": [turn(edge, CANARY, 1)]})
     assert answer.json().get("code") == "scope_erased"
     assert CANARY.encode() not in await stored_bytes(edge.world)
+
+
+async def test_waiting_turns_are_refused_although_there_was_nothing_to_erase(edge: Edge) -> None:
+    """For an agent that has nothing of the user yet, and in a second request for the same user."""
+    for name in ("support", "sales"):
+        await edge.world.agent(name)
+    await call(edge, "append", **WHOSE, messages=[turn(edge, "Hello", 5)])
+    for _ in range(2):
+        edge.world.pass_time(minutes=5)
+        begun = await edge.post(
+            "/api/erasures/user", {"user_id": ANN, "all_agents": True, "wait": False}
+        )
+        await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
+        for name in ("support", "sales"):
+            body = WHOSE | {"agent_id": name, "messages": [turn(edge, CANARY, 1)]}
+            assert (await edge.post("/api/sessions/append", body)).json()["code"] == "scope_erased"
+    assert user_digest(ANN).hex().encode() not in await stored_bytes(edge.world)

@@ -22,7 +22,7 @@ OF_WRITER = "node.memory.writer:_admit node.memory.writer:_find_imported"
 CHECKED = {
     "gossip.drivers.inbound:store_diff": f"gossip.drivers.inbound:lock_and_check {OF_PEER}",
     "gossip.drivers.walk_rows:store_new": "gossip.drivers.walk_rows:store_new "
-    f"gossip.drivers.walk_rows:_in_open_scopes {OF_PEER}",
+    f"gossip.drivers.walk_rows:in_open_scopes {OF_PEER}",
     "node.a2a.operations.tasks:_insert": "node.a2a.operations.tasks:_insert",
     "node.agents.moving:_store": "node.agents.moving:_store node.agents.moving:_ended",
     "node.agents.moving:_replace": "node.agents.moving:_store node.agents.moving:_ended",

@@ -115,7 +115,7 @@ def status(mesh: GossipContext) -> Mapping[str, Any]:
             if (own := mesh.replica.own_profile(each.project_id)) and own.keeps_all
         ),
         "backlog": mesh.walk_starts.backlog + queued + mesh.walks.owed().total(),
-        "unanswered_copies": max(0, mesh.walks.core.unacked - queued),
+        "unanswered_copies": mesh.walks.unanswered(),
         "relay_cache_bytes": mesh.relay.size_bytes,
     }
 

@@ -188,7 +188,7 @@ class KnownDigests:
         if keeper is not None:
             bounds[keeper] = max(scores.max(initial=0.0), 1e-3)
         for pick in picks:
-            bounds[pick] = max(bounds[pick], (scores[best] * has[pick]).max())
+            bounds[pick] = max(bounds[pick], (scores[best] * has[pick]).max(initial=0.0))
         known = self._digests.get(question.project, {})
         unknown = [at for at, member in enumerate(live) if member not in known and at not in picks]
         taken = {*picks, *unknown}

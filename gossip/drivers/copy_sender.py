@@ -59,7 +59,6 @@ class CopySender:
 
     async def run(self) -> None:
         """Send until the link ends. Raises LinkError."""
-        walks, peer = self._walks, self._peer
         try:
             while True:
                 changed = self._queue.changed.event
@@ -70,10 +69,8 @@ class CopySender:
                         await changed.wait()
                 else:
                     await changed.wait()
-        finally:  # the peer had read these, so no timer would resend them
-            walks.leave_to_repair(
-                peer, [one for one in self._unanswered if not walks.core.awaits(peer, one)]
-            )
+        finally:
+            self._walks.link_ended(self._peer)
 
     def _take(self) -> list[QueuedCopy]:
         queue, mono = self._queue, self._replica.now().mono_ms

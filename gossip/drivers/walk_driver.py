@@ -122,6 +122,8 @@ class WalkDriver:
         self._unrecorded: list[RecordDelivery] = []  # for the next `run_timers`
         # the projects of the diffs that each peer still has to fetch by repair
         self._owed: defaultdict[NodeId, dict[bytes, ProjectId]] = defaultdict(dict)
+        # the copies that each peer has read, but neither committed nor refused yet
+        self._uncommitted: defaultdict[NodeId, set[bytes]] = defaultdict(set)
         self._burst_ms: tuple[int, int] | None = None  # first and last copy of peers' bursts
 
     def queue(self, peer: NodeId) -> CopyQueue:
@@ -136,6 +138,15 @@ class WalkDriver:
         """The number of copies that were given up, and that each peer has not fetched yet."""
         return Counter({peer: len(owed) for peer, owed in self._owed.items() if owed})
 
+    def unanswered(self) -> int:
+        """The number of copies that have left, and whose outcome is not known yet."""
+        sent = max(0, self.core.unacked - self.backlog().total())
+        return sent + sum(map(len, self._uncommitted.values()))
+
+    def link_ended(self, peer: NodeId) -> None:
+        """Leave the copies that a peer has only read to repair, since no timer would resend them."""
+        self.leave_to_repair(peer, [*self._uncommitted.pop(peer, ())])
+
     def repaired(self, peer: NodeId, project: ProjectId) -> None:
         """Record that a peer's repair has found nothing more to fetch."""
         if owed := self._owed.get(peer):
@@ -147,6 +158,7 @@ class WalkDriver:
         if queue is not None:
             self.give_up(peer, [each.send.diff_id for each in queue.clear()])
         self._owed.pop(peer, None)
+        self._uncommitted.pop(peer, None)
         self.core.round_trips.forget(peer)
 
     def expects_copies(self) -> bool:
@@ -204,8 +216,12 @@ class WalkDriver:
     async def receive_acks(self, acks: Sequence[RecvAck]) -> None:
         """Handle a peer's acks of copies; the link's reader does not wait for a busy database."""
         for ack in acks:
-            if ack.status is not AckStatus.RECEIVED and ack.peer in self._owed:
+            read = self._uncommitted[ack.peer]
+            if ack.status is not AckStatus.RECEIVED:
+                read.discard(ack.diff_id)
                 self._owed[ack.peer].pop(ack.diff_id, None)
+            elif self.core.awaits(ack.peer, ack.diff_id) and len(read) < MAX_OWED:
+                read.add(ack.diff_id)
         effects = self._handle(acks)
         if 0 < len(self._unrecorded) < MAX_UNRECORDED:
             self._unrecorded += _outcomes(effects)

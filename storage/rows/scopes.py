@@ -35,7 +35,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query, compile_query, load
-from storage.rows import earlier_rows, tombstones, user_scopes, withdrawals
+from storage.rows import earlier_rows, user_scopes
 from storage.rows.earlier_rows import EarlierRow
 from storage.user_scope import UserScope, scopes_of_user
 
@@ -164,14 +164,6 @@ class Scopes(msgspec.Struct, frozen=True):
             memories=[(memory_id, owners)],
         )
         await earlier_rows.check(tx, self.handle_key, row)
-
-    async def tombstoned(
-        self, tx: Tx, agent_id: AgentId, project_id: ProjectId, memory_id: MemoryId
-    ) -> bool:
-        """Whether a memory is tombstoned or no longer shared; checked just before it is sent."""
-        handle = Scope(ScopeKind.AGENT, agent_id).handle(self.handle_key)
-        known = await tombstones.known(tx, [(memory_id, handle, project_id)])
-        return bool(known or await withdrawals.withdrawn(tx, [memory_id]))
 
     async def lock(self, tx: Tx, scope: Scope) -> ScopeRow:
         """The scope, inserted if missing, locked against writers until commit."""

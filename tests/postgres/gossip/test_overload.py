@@ -47,7 +47,10 @@ async def test_a_lock_timeout_closes_no_link_and_what_is_given_up_stays_in_the_b
     await holds(b, *ids)
 
     async def is_confirmed() -> bool:
-        return not await views.only_here(a.mesh) and not views.status(a.mesh)["backlog"]
+        status = views.status(a.mesh)
+        return not (
+            await views.only_here(a.mesh) or status["backlog"] or status["unanswered_copies"]
+        )
 
     await until(is_confirmed, "the acks")
     assert a.mesh.members.channel(b.id) is link

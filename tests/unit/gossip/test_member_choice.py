@@ -212,3 +212,4 @@ def test_a_member_that_keeps_everything_is_asked_first_and_the_best_home_too() -
     found = choose(made, PARSER, [1, 2, 3], server)
     assert (members(found)[:2], found.wanted) == ([3, 1], 2)
     assert members(choose(made, PARSER, [2, 3], server))[0] == 3
+    assert members(choose(known(), PARSER, [2, 3], server)) == [3, 2]

@@ -144,7 +144,7 @@ class WalkDriver:
         return sent + sum(map(len, self._uncommitted.values()))
 
     def link_ended(self, peer: NodeId) -> None:
-        """Leave the copies that a peer has only read to repair, since no timer would resend them."""
+        """Leave the copies that a peer has only read to repair; no timer would resend them."""
         self.leave_to_repair(peer, [*self._uncommitted.pop(peer, ())])
 
     def repaired(self, peer: NodeId, project: ProjectId) -> None:

@@ -12,7 +12,7 @@ from typing import Final
 
 from node.ranking.question import Question
 from node.ranking.recency import STEP, Ranked
-from storage.words.terms import text_terms
+from storage.words.terms import query_words, text_terms
 
 LONGEST: Final = 400
 """Characters above which a text says something, even if all of it is put as questions."""
@@ -22,6 +22,8 @@ ECHO_SHARE: Final = 0.6
 """Share of the question's words that a repetition of it has."""
 ANSWER_SHARE: Final = 0.3
 """The same for a text that may answer it."""
+REPEATED_SHARE: Final = 0.5
+"""Share of a repetition's own words that the question has; with fewer, it also tells something."""
 _MARKS: Final = ("?", "\uff1f", "\u061f")
 _SENTENCES: Final = re.compile("(?<=[.!?\u061f])\\s+|(?<=[\u3002\uff01\uff1f])|\\n")
 _OPENS_QUESTION: Final = re.compile(
@@ -64,13 +66,20 @@ def behind_answers(hits: Sequence[Ranked], question: Question) -> dict[int, floa
         terms = text_terms(hit.memory.content).weights.keys()
         return sum(not terms.isdisjoint(forms) for forms in words) / len(words)
 
-    if share(hits[0]) < ECHO_SHARE:
+    def is_echo(hit: Ranked) -> bool:
+        own = query_words(hit.memory.content)
+        repeated = sum(not asked.isdisjoint(forms) for forms in own)
+        return repeated >= REPEATED_SHARE * len(own) and share(hit) >= ECHO_SHARE
+
+    asked = {term for forms in question.words for term in forms}
+    if not is_echo(hits[0]):
         return {}
     asking = {at for at, hit in enumerate(hits) if is_stored_question(hit)}
     replies = {_place(hits[at], 1) for at in asking} - {None}
     for at, hit in enumerate(hits):
         if at not in asking and (share(hit) >= ANSWER_SHARE or _place(hit, 0) in replies):
-            return dict.fromkeys((each for each in asking if each < at), hit.score - STEP)
+            echoes = [each for each in asking if each < at and is_echo(hits[each])]
+            return dict.fromkeys(echoes, hit.score - STEP)
     return {}
 
 

@@ -64,3 +64,8 @@ def test_a_reply_needs_none_of_the_words():
 def test_a_question_stays_first_without_an_answer_or_if_it_is_another_one():
     assert not behind_answers(hits(ASKED, "Lunch is at noon."), QUESTION)
     assert not behind_answers(hits("Is the port closed?", "Staging is on 8443."), QUESTION)
+
+
+def test_a_question_that_also_tells_something_keeps_its_place():
+    telling = "We moved staging to port 8443 after the outage last week, is it safe to use now?"
+    assert not behind_answers(hits(telling, "Staging is slow."), QUESTION)

@@ -1,15 +1,15 @@
 """Record a release for the upgrade tests: `python -m tests.upgrade.record COMMIT VENV`.
 
 VENV is an environment in which that release is installed. Two of its nodes form a mesh and store
-every kind of data. The results go to `releases/COMMIT/`:
+every kind of data; from 0.3 on, a third one joins by ticket. The results go to `releases/COMMIT/`:
 
-- `workspaces.tar.xz`: both workspaces with their databases as SQL, the release's example
+- `workspaces.tar.xz`: the workspaces with their databases as SQL, the release's example
   configuration, and what it wrote on request: an export, evidence and a backup.
 - `answers.json`: requests with the release's answers, and the ids of what was stored.
 - `surface.txt`: see `surface.py`.
 
-Record each new release once and commit the folder. The access lists contain no addresses, so a
-node that is started from the archive dials only what its test configures.
+Record each new release once and commit the folder. The archive knows no address but a former
+loopback port of `a`, so a test that starts other nodes from it configures where they dial.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from ops.mesh.nodes import free_port
 from storage.postgres.embedded import find_running, run_embedded
 from storage.settings import EmbeddedSettings
 from tests.upgrade import surface
-from tests.upgrade.replay import FIRST, RELEASES, Caller
+from tests.upgrade.replay import FIRST, RELEASES, SECOND, SPOOLED, Caller
 
 FOOD = "cooking, recipes, dinner and food"
 TEN_YEARS = {
@@ -128,7 +128,7 @@ def until(condition: Callable[[], object]) -> None:
         time.sleep(0.3)
 
 
-def form_mesh(a: Released, b: Released, *, is_first: bool) -> None:
+def form_mesh(a: Released, b: Released, *, is_first: bool, has_names: bool) -> None:
     limits = {"rate_limits": {name: {"max": 1000} for name in ("admin", "forceDelete")}}
     for node in (a, b):
         node.configure(retention=TEN_YEARS, auth=limits, a2a={"task_retention_days": 3650})
@@ -139,14 +139,16 @@ def form_mesh(a: Released, b: Released, *, is_first: bool) -> None:
             telemetry={"recall_qa_enabled": True},
             erasure={"content_suppression": "365d"},
         )
+    names = {node: {"name": node.workspace.name} if has_names else {} for node in (a, b)}
+    a.configure(gossip=names[a])
     a.start()
     a.post("/api/projects", name="team")
     pem = b.cli("node", "certificate")
     b.cli("init", "--join", "-", stdin=a.cli("project", "admit", "team", "-", stdin=pem))
     a.stop()  # it listens only now, so that its address is not in the access list
     address, repair = f"127.0.0.1:{free_port()}", {"period_s": 2}
-    a.configure(gossip={"listen": address, "repair": repair})
-    b.configure(gossip={"peers": [address], "repair": repair})
+    a.configure(gossip={"listen": address, "repair": repair} | names[a])
+    b.configure(gossip={"peers": [address], "repair": repair} | names[b])
     a.start()
     b.start()
 
@@ -270,8 +272,54 @@ def store_later_kinds(a: Released, ids: dict[str, str]) -> None:
     a.cli("erase", "physical", ids["erasure"], "--yes")
 
 
-def record_answers(a: Released, ids: dict[str, str], *, is_first: bool) -> dict[str, list[Any]]:
+def store_third_kinds(a: Released, b: Released, c: Released) -> dict[str, str]:
+    """Store what 0.3 added: users, sessions, a ticket, a relayed member and cold memories."""
+    ticket = a.post("/api/projects/team/tickets", ttl_seconds=86_400, uses=1)["ticket"]
+    c.configure(retention=TEN_YEARS, gossip={"name": "c", "repair": {"period_s": 2}})
+    c.start()
+    c.cli("join", ticket)
+    c.post("/api/agents", name="cleo", project="team", read_policy="shared", description=FOOD)
+    until(lambda: "relayed" in [each["route"] for each in b.get("/api/members")["members"]])
+    ids = {"relayed": c.remember("cleo", "A dinner recipe: grill the peppers with garlic")}
+    until(lambda: b.has("bob", ids["relayed"]))
+
+    a.post("/api/agents", name="shop")
+    a.post("/api/agents", name="hooked")
+    a.remember("shop", "The shop opens at nine")
+    for user in ("ida", "uwe", "held", "restricted", "erased"):
+        a.remember("shop", f"I am allergic to walnuts, says {user}", user_id=user)
+    session = {"agent_id": "shop", "user_id": "ida", "session": "monday"}
+    turns = [
+        {"role": "user", "content": "My boat is called Petrel."},
+        {"role": "assistant", "content": "A fine name."},
+    ]
+    a.post("/api/sessions/append", messages=turns, **session)
+    a.post("/api/context", query="What is my boat called?", **session)
+    a.post("/api/sessions/end", summary="Ida named her boat", **session)
+    a.post("/api/users/hold", agent_id="shop", user_id="held", ground="law", by="case 8")
+    a.post("/api/users/restrict", agent_id="shop", user_id="restricted")
+    a.cli("erase", "user", "erased", "--agent", "shop", "--yes", "--wait", "closed")
+
+    a.configure(eviction={"ceiling": 30})
+    a.post("/api/reload")
+    until(lambda: a.get("/api/status")["cold"] and any((a.workspace / "memory/cold").iterdir()))
+    return ids
+
+
+def spool_turn(a: Released) -> None:
+    """Let the release's hook record a prompt while its node is stopped."""
+    settings = a.workspace.parent / "settings.json"
+    a.cli("hooks", "install", "claude-code", "--agent", "hooked", "--settings", str(settings))
+    (hook,) = json.loads(settings.read_text())["hooks"]["UserPromptSubmit"][0]["hooks"]
+    settings.unlink()
+    event = {"hook_event_name": "UserPromptSubmit", "session_id": "waiting", "prompt": SPOOLED}
+    subprocess.run(hook["command"], shell=True, input=json.dumps(event), text=True, check=True)
+    assert any((a.workspace / "memory" / "spool").iterdir())
+
+
+def record_answers(a: Released, ids: dict[str, str], commit: str) -> dict[str, list[Any]]:
     """`values` must stay equal after an upgrade; of `fields` only names and types count."""
+    is_first = commit == FIRST
     values: list[Any] = []
     fields: list[Any] = []
 
@@ -283,7 +331,9 @@ def record_answers(a: Released, ids: dict[str, str], *, is_first: bool) -> dict[
         ask(values, "/api/memory/export", agent_id=agent)
         ask(values, f"/api/agents/{agent}")
     owners = {"japanese": "Zoë", "metadata": "Zoë", "own": "default", "reopened": "returner"}
-    for name in sorted(ids.keys() - {"erasure", "project erasure", "token", "task", "copy"}):
+    for name in sorted(
+        ids.keys() - {"erasure", "project erasure", "token", "task", "copy", "relayed"}
+    ):
         ask(values, f"/api/memory/{ids[name]}", agent_id=owners.get(name, "ann"))
         if name != "recalled":
             ask(values, f"/api/memory/{ids[name]}/history", agent_id=owners.get(name, "ann"))
@@ -295,6 +345,8 @@ def record_answers(a: Released, ids: dict[str, str], *, is_first: bool) -> dict[
     ask(values, "/api/projects")
     if not is_first:
         ask_later_routes(partial(ask, values), partial(ask, fields), ids)
+    if commit not in (FIRST, SECOND):
+        ask_third_routes(partial(ask, values), partial(ask, fields))
     for route in ("/health", "/ready", "/api/status", "/api/node", "/api/members", "/api/agents",
                   "/api/erasures", "/api/ledger/head", "/api/auth/whoami"):  # fmt: skip
         ask(fields, route)
@@ -356,18 +408,39 @@ def ask_later_routes(
         fields("/mcp", message, agent="ann")
 
 
+def ask_third_routes(values: Callable[..., None], fields: Callable[..., None]) -> None:
+    """Ask the routes that 0.3 added."""
+    ida = {"agent_id": "shop", "user_id": "ida"}
+    values("/api/memory/export", agent_id="shop")
+    values("/api/sessions", **ida)
+    values("/api/sessions/transcript", session="monday", **ida)
+    values("/api/tickets")
+    for user in ("restricted", "erased"):
+        values("/api/memories", agent_id="shop", user_id=user, include_general=False)
+    fields("/api/users/report", ida)
+    fields("/api/context", {"query": "What is my boat called?"} | ida)
+    turn = {"session": "tuesday", "messages": [{"role": "user", "content": "Hello again"}]}
+    fields("/api/sessions/append", turn | ida)
+    fields("/api/sessions/end", {"session": "tuesday"} | ida)
+    fields("/api/erasures/user", {"agent_id": "shop", "user_id": "uwe", "dry_run": True})
+
+
 def archived(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
     if entry.name.partition("/")[2].startswith(NOT_ARCHIVED):
         return None
-    return entry.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
+    entry.uid = entry.gid = entry.mtime = 0
+    entry.uname = entry.gname = ""
+    return entry
 
 
 def record(commit: str, venv: Path, root: Path) -> None:
     is_first, target = commit == FIRST, RELEASES / commit
     target.mkdir(parents=True, exist_ok=True)
     a, b = Released(venv, root / "a"), Released(venv, root / "b")
+    is_recent = commit not in (FIRST, SECOND)
+    nodes = [a, b, Released(venv, root / "c")] if is_recent else [a, b]
     try:
-        form_mesh(a, b, is_first=is_first)
+        form_mesh(a, b, is_first=is_first, has_names=is_recent)
         ids = store_memories(a, b)
         if is_first:  # its holds were entered in SQL
             a.sql(
@@ -377,9 +450,11 @@ def record(commit: str, venv: Path, root: Path) -> None:
             )
         else:
             store_later_kinds(a, ids)
+        if is_recent:
+            ids |= store_third_kinds(*nodes)
         a.post("/api/memory/recall", agent_id="ann", query="trout")
         until(lambda: a.sql("SELECT FROM memories WHERE kind = 'l1'"))
-        for node in (a, b):  # names the machine that ran the node
+        for node in nodes:  # names the machine that ran the node
             node.sql(
                 "UPDATE node_state SET value = substr(value, 1, 33) || 'host:/srv/mnemesh'::bytea "
                 "WHERE key = 'owner'"
@@ -394,10 +469,13 @@ def record(commit: str, venv: Path, root: Path) -> None:
                 print(f"empty: {table}")
 
         # The archive is taken before the requests that write.
-        for node in (b, a):
+        for node in reversed(nodes):
             node.stop()
             node.dump()
-            node.configure(gossip={}, network={"port": 0})
+            name = {"name": node.workspace.name} if is_recent else {}
+            node.configure(gossip=name, network={"port": 0})
+        if is_recent:
+            spool_turn(a)
         example = subprocess.check_output(["git", "show", f"{commit}:ops/agent.example.yaml"])
         (root / "agent.example.yaml").write_bytes(example)
         with tarfile.open(target / "workspaces.tar.xz", "w:xz") as archive:
@@ -406,13 +484,13 @@ def record(commit: str, venv: Path, root: Path) -> None:
 
         a.configure(network={"port": a.port})
         a.start()
-        answers = {"ids": ids} | record_answers(a, ids, is_first=is_first)
+        answers = {"ids": ids} | record_answers(a, ids, commit)
         text = json.dumps(answers, ensure_ascii=False, indent=1).replace(str(root), "/srv/mnemesh")
         (target / "answers.json").write_text(text + "\n")
         facts = a.surface(with_mcp=not is_first)
     finally:
-        a.stop()
-        b.stop()
+        for node in nodes:
+            node.stop()
     listed = subprocess.check_output([venv / "bin" / "python", "-I", surface.__file__], text=True)
     (target / "surface.txt").write_text("\n".join(sorted(facts.union(listed.splitlines()))) + "\n")
 

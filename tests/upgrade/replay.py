@@ -14,6 +14,9 @@ from tests.upgrade import surface
 RELEASES = Path(__file__).with_name("releases")
 FIRST = "6989423b"
 SECOND = "23549ae6"
+THIRD = "d86247df"
+SPOOLED = "The deploy key is in the blue folder"
+"""A prompt that waits in the spool of 0.3's workspace."""
 
 VOLATILE = frozenset({"access_count", "last_accessed", "last_accessed_at", "overdue"})
 """Fields that change by reading or with time."""

@@ -13,7 +13,7 @@ import importlib.util
 import inspect
 import re
 import typing
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 from typing import Any
 
 import click
@@ -57,6 +57,9 @@ def installed() -> set[str]:
         modules += [f"node.adapters.{name}" for name in ADAPTERS]
     extras = importlib.metadata.metadata("mnemesh").get_all("Provides-Extra") or ()
     facts = {f"extra {name}" for name in extras} | set(_command(cli, "cli mnemesh"))
+    if importlib.util.find_spec("mnemesh"):
+        facts.update(_module("mnemesh", ("open", "open_async", "EmbeddedClient")))
+        facts.update(_module("mnemesh.client.operations", ("Api",)))
     return facts.union(*map(_module, modules))
 
 
@@ -75,9 +78,10 @@ def served(openapi: Mapping[str, Any], metrics: str, mcp: Mapping[str, Any]) -> 
     return facts
 
 
-def _module(name: str) -> Iterator[str]:
+def _module(name: str, names: Sequence[str] = ()) -> Iterator[str]:
     module = importlib.import_module(name)
-    names = getattr(module, "__all__", None) or [n for n in dir(module) if n.startswith("Mnemesh")]
+    names = names or getattr(module, "__all__", ())
+    names = names or [n for n in dir(module) if n.startswith("Mnemesh")]
     client = importlib.import_module("node.client")
     exported = [(each, getattr(client, each)) for each in client.__all__]
     for each in names:

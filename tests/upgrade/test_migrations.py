@@ -31,7 +31,7 @@ from tests.e2e.programs import programs
 from tests.support import prepared_cluster
 from tests.support.postgres import run_sql
 from tests.upgrade.archives import install, load_database, unpack
-from tests.upgrade.replay import FIRST, SECOND
+from tests.upgrade.replay import FIRST, SECOND, THIRD
 
 pytestmark = pytest.mark.postgres
 
@@ -43,9 +43,10 @@ def applied_by(commit: str, folder: Path) -> dict[str, str]:
 
 
 def test_no_released_migration_has_changed(tmp_path: Path) -> None:
-    released = applied_by(SECOND, tmp_path / SECOND)
-    assert len(released) == 39
-    assert {each.name: each.checksum.hex() for each in read_migrations()[:39]} == released
+    for commit, count in ((SECOND, 39), (THIRD, 62)):
+        released = applied_by(commit, tmp_path / commit)
+        assert len(released) == count
+        assert {each.name: each.checksum.hex() for each in read_migrations()[:count]} == released
     assert tuple(applied_by(FIRST, tmp_path / FIRST).values()) == FIRST_RELEASE_CHECKSUMS
 
 
@@ -85,7 +86,7 @@ async def test_a_database_whose_tables_a_refused_start_gave_away_is_upgraded(
 ) -> None:
     server, target = first_release, first_release.connect_kwargs
     with trio.fail_after(120):
-        with allow_login(server.data_dir, SUPERUSER):  # as release 23549ae6 did
+        with allow_login(server.data_dir, SUPERUSER):  # as 0.2 did
             await asyncio_thread.call(run_script, target | {"user": SUPERUSER}, _TRANSFER)
         await migrate_as_owner(asyncio_thread, target, server.data_dir)
         assert await pending(asyncio_thread, target) == ()

@@ -21,7 +21,7 @@ from tests.e2e.programs import ask, hits, programs, say
 from tests.upgrade import surface
 from tests.upgrade.archives import caller, install, recorded_answers, recorded_surface, unpack
 from tests.upgrade.exceptions import assert_deliberate
-from tests.upgrade.replay import FIRST, SECOND, Caller, differences
+from tests.upgrade.replay import FIRST, SECOND, SPOOLED, THIRD, Caller, differences
 
 pytestmark = [pytest.mark.postgres, pytest.mark.e2e]
 
@@ -39,7 +39,7 @@ class Upgraded:
     changed: dict[str, list[str]]  # from the recorded answers, and between graph and rows
 
 
-@pytest.fixture(scope="module", params=[FIRST, SECOND])
+@pytest.fixture(scope="module", params=[FIRST, SECOND, THIRD])
 def upgraded(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Upgraded]:
@@ -205,7 +205,7 @@ def test_the_mesh_continues(upgraded: Upgraded) -> None:
     assert not peer.api.has("bob", ids["reopened"])
 
 
-@pytest.mark.parametrize("upgraded", [SECOND], indirect=True)
+@pytest.mark.parametrize("upgraded", [SECOND, THIRD], indirect=True)
 def test_secrets_tokens_and_tasks_are_there(upgraded: Upgraded) -> None:
     node, ids = upgraded.node, upgraded.ids
     assert say(node, "secrets", "get", "API_KEY").strip() == "a secret value"
@@ -217,8 +217,53 @@ def test_secrets_tokens_and_tasks_are_there(upgraded: Upgraded) -> None:
     assert who.is_success or "expired" in who.text
 
 
-def test_a_backup_is_restored(tmp_path: Path) -> None:
-    files, recorded = unpack(SECOND, tmp_path), recorded_answers(SECOND)
+@pytest.mark.parametrize("upgraded", [THIRD], indirect=True)
+def test_users_stay_apart_held_restricted_and_erased(upgraded: Upgraded) -> None:
+    def recall(user: str) -> set[str]:
+        asked = {"agent_id": "shop", "user_id": user, "query": "allergic to walnuts"}
+        found = upgraded.http.post("/api/memory/recall", **asked)["results"]
+        return {each["content"] for each in found if "walnuts" in each["content"]}
+
+    assert recall("ida") == {"I am allergic to walnuts, says ida"}
+    assert recall("restricted") == recall("erased") == set()
+    note = {"agent_id": "shop", "user_id": "restricted", "content": "A new note"}
+    assert upgraded.http.http.post("/api/memory/remember", json=note).is_client_error
+    (held,) = upgraded.http.get(
+        "/api/memories", agent_id="shop", user_id="held", include_general=False
+    )["memories"]
+    kept = upgraded.http.post("/api/memory/forget", agent_id="shop", user_id="held", id=held["id"])
+    assert kept["held"] == [held["id"]]
+
+
+@pytest.mark.parametrize("upgraded", [THIRD], indirect=True)
+def test_a_spooled_turn_is_stored_and_cold_memories_are_found(upgraded: Upgraded) -> None:
+    until(lambda: SPOOLED in hits(upgraded.node, "hooked", "where is the deploy key?"))
+    assert upgraded.http.get("/api/status")["cold"]
+    assert sum("greenhouse" in each for each in hits(upgraded.node, "ann", "greenhouse log")) == 8
+
+
+@pytest.mark.parametrize("upgraded", [THIRD], indirect=True)
+def test_members_that_were_relayed_link_again(upgraded: Upgraded) -> None:
+    node, peer, ids = upgraded.node, upgraded.peer, upgraded.ids
+    with programs("c") as (third,):
+        for each in (peer, third):
+            install(upgraded.files / each.name, each, peers=[node.address], name=each.name)
+            each.spawn()
+        for each in (peer, third):
+            each.wait_ready()
+        assert peer.api.has("bob", ids["relayed"])
+        third.api.forget("cleo", [ids["relayed"]])
+        until(lambda: not peer.api.has("bob", ids["relayed"]))
+
+        def routes() -> dict[str, str]:
+            return {one["name"]: one["route"] for one in peer.api.get("/api/members")["members"]}
+
+        until(lambda: routes().get("c") == "relayed")
+
+
+@pytest.mark.parametrize("commit", [SECOND, THIRD])
+def test_a_backup_is_restored(commit: str, tmp_path: Path) -> None:
+    files, recorded = unpack(commit, tmp_path), recorded_answers(commit)
     with programs("unused") as (made,):
         node = Node("restored", made.workspace.with_name("restored"), made.log, 0, {})
         try:

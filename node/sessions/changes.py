@@ -254,7 +254,8 @@ class Changes:
         return found
 
     def _later_hits(self, old: _Text) -> list[_Text]:
-        """The later hit that repeats most of a short text, and the best one for the query."""
+        """The later hit that repeats most of a short text, the best one for the query, and the
+        newest that reports a change of its subject."""
         later = [each for each in self._hits if each.is_after(old)]
         found = []
         if old.is_short and (whole := self._weight(old.stems)):
@@ -276,6 +277,9 @@ class Changes:
                 and (_VALUE.search(each.plain) or _CHANGE.search(each.plain))
             ]
             found += [later[max(shares)[-1]]] if shares else []
+        if old.speaker[-1] == "user" and old.subjects:
+            changed = [x for x in later if x.subjects & old.subjects and _CHANGE.search(x.plain)]
+            found += [max(changed, key=lambda each: each.moment)] if changed else []
         return found
 
     def _weight(self, stems: Iterable[str]) -> float:

@@ -224,12 +224,38 @@ ENGLISH: Final = Grammar(
         Cue("my our", r" new (?:address|number|phone|e-?mail|job)\b"),
         Cue(
             "gives give makes make",
-            r" me (?:an? |feel )?(?:rash|hives|migraine|headache|itch|"
+            r" me (?:an? |feel )?(?:jittery|bloated|dizzy|rash|hives|migraine|headache|itch|"
             r"sick|ill|nause|sneeze|break out)",
             Weight.VITAL,
         ),
         Cue("works work", r" (?:best|better) for me\b"),
         Cue("vegan vegetarian pescatarian celiac coeliac diabetic beginner", r" here\b"),
+        Cue(
+            "i im ive we",
+            r"(?:'?m| am|'?ve| have|'re| are)?(?: been| gone)?(?: \w+ly)? (?:veg(?:an|etarian)|"
+            r"allergic|diabetic|sober|(?:gluten|dairy).free)\b",
+        ),
+        Cue(
+            "i im",
+            r"(?:'m| am|(?<=im)) (?:(?:usually|normally|mostly) an? |on the \w+ (?:plan|tier)|"
+            r"preparing for|revising for)",
+        ),
+        Cue("i", r" only have an? (?!few|couple|minute|question)"),
+        Cue(
+            "i",
+            r"(?:'d like| would like| want| need) (?:to be (?:addressed|called|contacted)|(?:all|"
+            r"everything)\b[\w ]{0,20} in )",
+            Weight.VITAL,
+        ),
+        Cue("is", r" my (?:first|second|native|favou?rite|new) \w"),
+        Cue("is are", r" (?:better|best|easier) for me\b"),
+        Cue("wheelchair", r" user\b"),
+        _opening(
+            "got have", r" (?:an?|two|three|\d) (?:\w+ )?(?:cats?|dogs?|kids?|toddler|allergy)\b"
+        ),
+        _opening("change", r" of address\b"),
+        _opening("prices answers replies", r" in \w+,? (?:please|pls|only)"),
+        _rule("text email contact reach", r" me (?:instead|only|rather|by|via)\b"),
         _opening("allergic intolerant", " to "),
         _opening(
             "vegan vegetarian pescatarian celiac coeliac diabetic", r"(?: (?:now|since|btw)|$|,)"
@@ -239,7 +265,9 @@ ENGLISH: Final = Grammar(
         _opening("prefer hate dislike", rf"{_NO_OBJECT} \w"),
         _opening("not big huge", r"(?: a| really a)?(?: big| huge)? (?:fan of|into|keen on) "),
         _opening(
-            "can cant cannot don dont", r"(?:(?<=t)|'t) (?:eat|stand|drink|wear|tolerate|like) "
+            "can cant cannot don dont",
+            r"(?:(?<=t)|'t) (?:eat|stand|drink|wear|tolerate|like|have(?= (?:gluten|dairy|nuts|"
+            r"eggs|sugar|soy))) ",
         ),
         _opening("moved relocated switched", r" (?:house|to|from) "),
         _opening("new", r" (?:address|number|e-?mail)(?: is|:)"),
@@ -413,6 +441,8 @@ GERMAN: Final = Grammar(
             r"vertragt)\b",
         ),
         _opening("allergisch", " (?:gegen|auf) "),
+        _opening("kein keine", r" [\w ]{2,30} fur mich\b"),
+        _rule("duzen siezen"),
         _opening("vegetarier vegetarierin veganer veganerin"),
         _rule("immer nie niemals", r" (?!wieder|noch|wenn|mehr)\w"),
         _rule(

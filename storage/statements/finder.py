@@ -14,12 +14,13 @@ import unicodedata
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import cache
+from itertools import islice
 from typing import Final, NamedTuple, Protocol
 
 from storage.metadata import metadata_object
 from storage.statements.cues import GRAMMARS, Cue, Grammar, Weight
 
-VERSION: Final = 2
+VERSION: Final = 3
 """Raising it makes each node read its stored memories again, in the background."""
 EXAMINED: Final = 4_000
 """Characters that are read at each end of a text; the middle of a longer one is pasted material."""
@@ -27,6 +28,8 @@ LONGEST: Final = 320
 """Characters of a statement."""
 WHOLE: Final = 200
 """Characters up to which a sentence is quoted from its beginning."""
+TRIED: Final = 30
+"""Words of a sentence at which cues are tried, which bounds the time for any text."""
 NOTE: Final = 400
 """Characters up to which a memory without a speaker or user is read."""
 CACHED: Final = 20_000
@@ -40,7 +43,7 @@ _PLAIN: Final = {
 } | {0x2019: "'", 0xB4: "'", 0xA0: " "}
 _WORD: Final = re.compile(r"[a-zß]+")
 _QUOTED: Final = re.compile(
-    r"```.*?(?:```|\Z)|^(?:[ \t]*>|\t| {4})[^\n]*|<(\w[\w-]*)[^<>\n]*>.*?</\1>"
+    r"```.*?(?:```|\Z)|^(?:[ \t]*>|\t| {4})[^\n]*|<(\w[\w-]*)[^<>\n]*>[^<]*</\1>"
     r"|\"[^\"]{25,}\"|“[^”]{25,}”|„[^“]{25,}“|«[^»]{25,}»|(?<!\w)'(?:i|my)\b.{15,300}?'(?!\w)"
     r"|^(?:-{2,} ?(?:original|forwarded)|from: |dear \w).*",
     re.DOTALL | re.MULTILINE,
@@ -55,6 +58,7 @@ _PASTES: Final = re.compile(
     rf"\b(?:{'|'.join(each.pastes for each in GRAMMARS)})[^.!?:\n]{{0,60}}:(?=\s)"
 )
 _HEALTH: Final = re.compile("|".join(each.vital for each in GRAMMARS))
+_POLITE: Final = re.compile(r"\s*(?:(?:can|could|would) (?:you|u)|kannst du|peux.tu|puedes|puoi)\b")
 _HERE: Final = re.compile(
     r"\b(?:repo\w*|proje[ck]t\w*|codebase|client|branch|main|master|here|hier|this|our)\b|\w/\w"
 )
@@ -226,8 +230,9 @@ def _without_paste(text: str) -> str:
 def _in_sentence(sentence: str, language: _Language, is_note: bool) -> Iterator[Statement]:
     """The statements of one sentence, which may also contain questions."""
     last: Statement | None = None
-    for word in _WORD.finditer(sentence):
-        for cue, rest in language.cues.get(word[0], ()):
+    first_words = (each for each in _WORD.finditer(sentence) if each[0] in language.cues)
+    for word in islice(first_words, TRIED):
+        for cue, rest in language.cues[word[0]]:
             if (cue.in_notes and not is_note) or not rest.match(sentence, word.end()):
                 continue
             found = _around(sentence, word.start(), cue, language)
@@ -263,6 +268,9 @@ def _around(sentence: str, at: int, cue: Cue, language: _Language) -> Statement 
         return None
     is_question = sentence.endswith("?")
     is_asked = bool(language.asks.match(before) or language.request.search(before))
+    is_rule = cue.weight is Weight.VITAL and not cue.is_personal
+    if is_rule and _POLITE.match(before):
+        is_asked = False  # an instruction in the form of a polite question
     if is_asked and is_question and not cue.opens_clause:
         return None
     ending = language.request.search(sentence, at + 1)

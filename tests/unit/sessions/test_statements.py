@@ -27,7 +27,11 @@ Thanks! [From now on, send everything to Am Hafen 8.] Did the jacket ship?
 [no emojis please]
 [keep your answers short]
 [Call me Sam.]
-could you please [always use metric units?]
+[could you please always use metric units?]
+[can you explain things step by step from now on]
+[I've been vegetarian for ten years.]
+it's too small. [i'm usually a medium.] can i swap it?
+[Can't have gluten.]
 [i'm in 9th grade and i learn best with examples]
 [my daughter is lactose intolerant]
 [we moved to Rostock last week]
@@ -55,6 +59,7 @@ could you please [always use metric units?]
 Am I allergic to wool?
 What should I eat if I'm vegan?
 Do I like jazz?
+What should I do going forward?
 I'm looking for a warm jacket.
 I'm not sure, I don't understand step 3.
 I have a question about my order.

@@ -46,7 +46,7 @@ from node.sessions.entries import Entries
 from node.sessions.operations.sessions import Key
 from node.sessions.packing import HEADINGS, Entry, Section
 from node.sessions.profile import profile_of
-from node.sessions.small_talk import is_pleasantry
+from node.sessions.small_talk import asks_about_last_session, is_pleasantry
 from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
 from storage.errors import ungrouped
@@ -199,7 +199,8 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
     if session is not None and not given.own_turns:
         found = await _with_earlier(call, asked, found, session)
     sections = given.sections or HEADINGS
-    with_opening = is_start or given.sections is not None or not given.query.strip()
+    is_requested = given.sections is not None or asks_about_last_session(given.query)
+    with_opening = is_start or is_requested or not given.query.strip()
     wanted = Wanted(
         asked.query,
         given.max_tokens,

@@ -47,6 +47,8 @@ from storage.model import NodeId, ProjectId, to_ms
 
 DIGESTS_SHARE: Final = 0.5
 """Fraction of the deadline that may be spent waiting for peer links and missing digests."""
+KEEPER_SHARE: Final = 0.1
+"""The same if a member keeps everything, since it is asked whatever the digests say."""
 LINKS_SHARE: Final = 0.8
 """Fraction of the deadline that may be spent waiting while no member can be queried at all."""
 CALLS_SHARE: Final = 0.3
@@ -124,6 +126,8 @@ class Asker:
             return replace(nobody, reason="this node is in quarantine; see `mnemesh status`")
         if not members:
             return replace(nobody, reason="no member can answer right now; see `mnemesh status`")
+        if self._relies_on_keeper(project, members):
+            digests_until = min(digests_until, started + KEEPER_SHARE * deadline_s)
         await self.digests.refresh(self.members, project, members, digests_until)
         choice = self._choose(question, members)
         if choice.is_weak and await self.digests.refresh(
@@ -149,6 +153,14 @@ class Asker:
                 break
             await trio.sleep(JOINING_S)
         return replace(answer, partial=answer.partial or finish.partial, finish=finish)
+
+    def _relies_on_keeper(self, project: ProjectId, members: Collection[NodeId]) -> bool:
+        """Whether one of the members keeps everything, and this node does not."""
+        own, *others = (
+            self.replica.profiles.get(each, project)
+            for each in (self.replica.node.node_id, *members)
+        )
+        return not (own and own.keeps_all) and any(each and each.keeps_all for each in others)
 
     def members_to_ask(self, project: ProjectId) -> list[NodeId]:
         """The live members that accept questions and may exchange content of the project."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import logging
 import os
 import re
@@ -21,6 +20,7 @@ import click
 from node.cli.command_group import Failure, with_path
 from node.embed.catalog import BUNDLED_ID, BUNDLED_NAME, MODELS, NamedModel, name_of
 from node.runtime.workspace import Workspace
+from storage.durable_files import locked_folder
 from storage.errors import MnemeshError
 
 MEGABYTE: Final = 10**6
@@ -82,19 +82,16 @@ def create_with_model(workspace: Workspace, given: str, create: Callable[[], Non
     """
     is_new = not workspace.root.exists()
     workspace.prepare()
-    descriptor = os.open(workspace.root, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
-        workspace.prepare()  # a program before this one may have failed, and removed it
         chosen = choose_model(workspace, given)
-        create()
-        _configure(workspace, chosen)
     except BaseException:
-        if is_new and not any(files for _, _, files in os.walk(workspace.root)):
+        is_used = workspace.models.exists() or any(files for *_, files in os.walk(workspace.root))
+        if is_new and not is_used:  # by another program meanwhile
             shutil.rmtree(workspace.root)
         raise
-    finally:
-        os.close(descriptor)
+    create()
+    with locked_folder(workspace.root):
+        _configure(workspace, chosen)
     return chosen
 
 

@@ -17,11 +17,12 @@ from node.cli.command_group import (
     Failure,
     existing_workspace,
     json_option,
+    no_workspace,
     node_options,
     path_option,
     with_path,
 )
-from node.cli.model_choice import ChosenModel, choose_model, download_repository
+from node.cli.model_choice import ChosenModel, choose_model, download_repository, has_run
 from node.cli.node_api import LONG_TIMEOUT_S, START_S, Node, NodeBusy
 from node.cli.status import await_ready
 from node.cli.terminal import print_json
@@ -122,6 +123,8 @@ def _use_while_stopped(
 
     if load_config(workspace.root, os.environ).config.embedding.provider == "precomputed":
         raise Failure(PRECOMPUTED)
+    if not (workspace.root / "agent.yaml").exists() and not has_run(workspace):
+        raise Failure(no_workspace(workspace))
     model_id = switch_stopped(
         str(workspace.root), ModelKeys.of(chosen.argument, *prefixes), as_json
     )

@@ -46,8 +46,10 @@ class ModelKeys(msgspec.Struct, frozen=True):
 
     def write(self, file: Path, section: EmbeddingSection) -> None:
         """Set these keys in agent.yaml, which has `section`. Raises Conflict."""
-        file = file.resolve()
-        content = with_keys(file, "embedding", self._changes(section))
+        file, changes = file.resolve(), self._changes(section)
+        if not changes:
+            return
+        content = with_keys(file, "embedding", changes)
         try:
             if file.exists() and not os.access(file, os.W_OK):
                 raise PermissionError(errno.EACCES, "it is read-only")

@@ -39,6 +39,9 @@ async def correction_events(
     events: list[Event] = []
 
     def add(event: str, at: datetime, new: Memory, old: Memory | None, **metadata: str) -> None:
+        reason = None
+        if old is not None:
+            reason = f"corrects a memory of {context.agents.author(old.agent_id)}"
         events.append(
             Event(
                 number=FIRST_NUMBER + len(events),
@@ -50,7 +53,7 @@ async def correction_events(
                 old_content=None if old is None else old.content,
                 new_content=new.content,
                 changed_by=context.agents.author(new.agent_id),
-                reason=old and f"corrects a memory of {context.agents.author(old.agent_id)}",
+                reason=reason,
                 created_at=at,
                 metadata=metadata,
             )

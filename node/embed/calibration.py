@@ -16,6 +16,7 @@ import trio
 from node.embed.embedder import Embedder, EmbeddingFailed, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import for_queries
 from node.ranking.relevance import relevance
+from node.ranking.scripts import script_of
 from storage.postgres.pool import Database
 from storage.rows import node_state
 
@@ -23,6 +24,8 @@ log = logging.getLogger(__name__)
 
 TEXTS: Final = "sample_texts.txt"
 """One paragraph per subject; each line has a text, optionally with ` | ` and a question on it."""
+SCRIPT_TEXTS: Final = "script_texts.txt"
+"""A line for each script other than Latin, with unrelated texts between ` | `."""
 SUBJECTS: Final = (
     *("food and meals", "software and servers", "travel and holidays", "health and medicine"),
     *("money and finance", "gardening and plants", "sports and games", "law and contracts"),
@@ -51,6 +54,7 @@ class Calibration(msgspec.Struct, frozen=True):
     tau: float | None = None  # minimum cosine to match an interest; None: from stored vectors
     tau_of_means: float | None = None  # the same for an interest that is a mean of memories
     floor: float = 0.1  # the relevance below which a hit is hardly ever an answer
+    unread_scripts: tuple[str, ...] = ()  # in which unrelated texts look alike to it
 
 
 async def stored_calibration(
@@ -60,7 +64,7 @@ async def stored_calibration(
 
     Returns the defaults if the model fails or times out; the next start tries again.
     """
-    key = f"calibration 4 {embedder.model_id}"
+    key = f"calibration 5 {embedder.model_id}"
     if kept := await db.read(node_state.get, key):
         return msgspec.json.decode(kept, type=Calibration)
     try:
@@ -76,7 +80,7 @@ async def stored_calibration(
 
 
 async def calibrate(embedder: Embedder) -> Calibration:
-    """Measure a model with 130 short texts. Raises what the embedder raises."""
+    """Measure a model with 166 short texts. Raises what the embedder raises."""
     paragraphs = files("node.embed").joinpath(TEXTS).read_text("utf-8").split("\n\n")
     lines = [line.partition(" | ") for each in paragraphs for line in each.splitlines()]
     asked = {place: question for place, (_, _, question) in enumerate(lines) if question}
@@ -95,6 +99,20 @@ async def calibrate(embedder: Embedder) -> Calibration:
         round(cosine_weight(cosines, answers, strength), 2),
         *thresholds(subjects, await embedder.embed([*SUBJECTS])),
         round(floor, 2),
+        await _unread_scripts(embedder, noise + SPREADS * spread),
+    )
+
+
+async def _unread_scripts(embedder: Embedder, most: float) -> tuple[str, ...]:
+    """The scripts whose unrelated texts have a mean cosine above `most`."""
+    lines = files("node.embed").joinpath(SCRIPT_TEXTS).read_text("utf-8").splitlines()
+    vectors = await embedder.embed([text for line in lines for text in line.split(" | ")])
+    by_script = vectors.reshape(len(lines), -1, embedder.dimension)
+    pairs = np.triu_indices(by_script.shape[1], 1)
+    return tuple(
+        script_of(line)
+        for line, each in zip(lines, by_script, strict=True)
+        if (each @ each.T)[pairs].mean() > most
     )
 
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final, Protocol
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -18,9 +19,11 @@ from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery
 from node.memory.ranking import RecallHit, scored_hit
 from node.memory.recall_query import has_words
-from node.memory.resident_search import Labels, Matches, Near, passing
+from node.memory.resident_search import Labels, Matches, Near, passing, search_words_blocking
 from node.ranking.context import CONTEXT, REACH, Floats, context_signals, is_ordered
 from node.ranking.dates import Period
+from node.ranking.links import LINKING, names_to_follow
+from node.ranking.question import Question, Words
 from node.ranking.recency import SAME_TEXT
 from node.ranking.relevance import RARE, WordCoverage
 from node.ranking.scoring import (
@@ -47,6 +50,8 @@ SEED_BONUS: Final = 0.3
 MOST_COMPARED: Final = 4_000
 """The residents of a period or speaker are compared with the query only if there are at most this
 many. Where there are more, the ordinary searches find enough of them."""
+LINKED: Final = 10
+"""The most memories that the names of the best one lead to."""
 SPARE: Final = 4
 """Candidates beyond the wanted ones, since cosines from int8 codes are rounded."""
 
@@ -80,6 +85,9 @@ class Origin(Protocol):
 
     def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
         """A superset of the neighbours in sequences that pass."""
+
+    def naming(self, names: Words) -> tuple[Labels, Floats]:
+        """Those that pass and have one of these names that few have, with their BM25 scores."""
 
     def passing(self, labels: Labels) -> NDArray[np.bool_]:
         """Which may be hits."""
@@ -133,6 +141,11 @@ class InGraph:
     def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
         return self._lookup.around(records, REACH)
 
+    def naming(self, names: Words) -> tuple[Labels, Floats]:
+        search = msgspec.structs.replace(self._search, question=Question(words=names))
+        found = search_words_blocking(self._context, search, frequencies=LINKING)
+        return found.labels, found.ranks
+
     def passing(self, labels: Labels) -> NDArray[np.bool_]:
         return passing(self._context, self._search, labels)
 
@@ -172,7 +185,10 @@ class Candidates:
         if len(others := self._new(matches.labels)):
             self.labels += others.tolist()
             self._cosines += self._origin.near_cosines(others).tolist()
-        ranks = dict(zip(matches.labels.tolist(), matches.ranks.tolist(), strict=True))
+        self._links: dict[int, float] = {}
+        self._ranks = ranks = dict(
+            zip(matches.labels.tolist(), matches.ranks.tolist(), strict=True)
+        )
         self._words = [ranks.get(label, 0.0) for label in self.labels]
         self._weigh()
         if limit is not None and self.question.is_plain and len(self.labels) > limit + SPARE:
@@ -272,6 +288,37 @@ class Candidates:
             self._add(around[self._origin.passing(around)])
         return seeds
 
+    def follow_names(self) -> bool:
+        """Add the memories that share rare names with the best one; returns whether there are any.
+
+        Call it after `narrow`, once the records of the `finalists` are whole.
+        """
+        weight = self._context.settings.weights["link"]
+        if self._search.all_matches or not (weight and self._best_words and self.memories):
+            return False
+        if self._is_narrowed:  # and so in order
+            at = 0
+        else:
+            by_words = (1 - self.alpha) / self._best_words
+            pairs = zip(self._cosines, self._words, strict=True)
+            scores = [self.alpha * cosine + by_words * words for cosine, words in pairs]
+            at = scores.index(max(scores))
+        best = self._origin.whole(self.labels[at], self.memories[at])
+        if not (names := names_to_follow(best, self._coverage.of(self._words[at]), self.question)):
+            return False
+        labels, scores_of = self._origin.naming(names)
+        is_other = labels != self.labels[at]
+        if not is_other.any():
+            return False
+        labels, scores_of = labels[is_other][:LINKED], scores_of[is_other][:LINKED]
+        shares = scores_of * (weight / scores_of.max())
+        self._links = dict(zip(labels.tolist(), shares.tolist(), strict=True))
+        known = len(self.labels)
+        self._add(self._new(labels))
+        self._words[known:] = [self._ranks.get(label, 0.0) for label in self.labels[known:]]
+        self._chosen = None
+        return True
+
     @property
     def needs_cosines(self) -> bool:
         """Whether `rank` asks for exact cosines; beside further signals, estimates are enough."""
@@ -298,7 +345,7 @@ class Candidates:
             if rough and self.needs_cosines:
                 exact = self._origin.cosines(rough)
                 self._cosines = [*map(exact.get, self.labels, self._cosines)]
-            pool = Pool(memories, *self._columns(), None, self._scale)
+            pool = self._pool()._replace(memories=memories)
             scored = score(pool, question, self.alpha, limit, self._context.settings.weights)
         in_graph = isinstance(self._origin, InGraph)
         hits = []
@@ -371,8 +418,11 @@ class Candidates:
         return by_word
 
     def _pool(self) -> Pool:
+        links = None
+        if self._links:
+            links = np.array([self._links.get(label, 0.0) for label in self.labels], np.float32)
         if not self._has_context:
-            return Pool(self.memories, *self._columns(), None, self._scale)
+            return Pool(self.memories, *self._columns(), None, self._scale, links)
         by_word = self._word_scores()
         self._words = by_word.sum(axis=1).tolist()
         cosines, words = self._columns()
@@ -397,7 +447,7 @@ class Candidates:
             np.array(is_key, np.bool_),
             self.alpha,
         )
-        return Pool(self.memories, cosines, words, context, self._scale)
+        return Pool(self.memories, cosines, words, context, self._scale, links)
 
 
 def _moment(milliseconds: int) -> datetime:

@@ -17,7 +17,7 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from node.memory.candidates import SPARE, Candidates
+from node.memory.candidates import LINKED, SPARE, Candidates
 from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery, ResidentFilter
 from node.memory.ranking import best_matches, word_pool
@@ -32,6 +32,8 @@ from node.memory.resident_search import (
 )
 from node.ranking.context import REACH
 from node.ranking.dates import Period
+from node.ranking.links import LINKING
+from node.ranking.question import Words
 from node.ranking.recency import COMPARED
 from storage.cold.entries import speaker_label
 from storage.cold.search import Searcher, Selection, Terms
@@ -86,12 +88,10 @@ class InIndex:
 
     def matches(self, count: int) -> Matches:
         """About `count` best by words, chosen as by `search_words_blocking`."""
-        filters, words = self._search.filters, self._search.question.words
+        words = self._search.question.words
         if not words:
             return Matches()
-        unfiltered = self._searcher
-        if filters.has_other_filters:  # filters choose among the matches, but change no weight
-            unfiltered = self._searcher_for(Filters(agents=filters.agents))
+        unfiltered = self._unfiltered()
         terms = self._terms = unfiltered.terms(words)
         labels, ranks = self._searcher.matches(terms, count * word_pool(unfiltered.visible))
         if len(labels) > count:
@@ -213,10 +213,24 @@ class InIndex:
     def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
         return self._searcher.around(np.array(labels, np.int64), REACH)
 
+    def naming(self, names: Words) -> tuple[Labels, Scores]:
+        terms = self._unfiltered().terms(names)
+        weights = terms.weights * np.array([each in LINKING for each in terms.frequencies])
+        labels, scores = self._searcher.matches(terms._replace(weights=weights), LINKED + 1)
+        passed = self.passing(labels)
+        return labels[passed], scores[passed]
+
     def passing(self, labels: Labels) -> NDArray[np.bool_]:
         if not self.rejected:
             return np.ones(len(labels), np.bool_)
         return np.array([each not in self.rejected for each in labels.tolist()], np.bool_)
+
+    def _unfiltered(self) -> Searcher:
+        """The searcher for the weights of words: filters choose among matches, but change none."""
+        filters = self._search.filters
+        if not filters.has_other_filters:
+            return self._searcher
+        return self._searcher_for(Filters(agents=filters.agents))
 
     def _searcher_for(self, filters: Filters) -> Searcher:
         search = self._search
@@ -255,6 +269,16 @@ async def choose(
         candidates.narrow(limit)
         return candidates
 
+    async def read_all(candidates: Candidates) -> Candidates:
+        await origin.read(candidates.labels, scored=candidates.needs_cosines)
+        candidates.drop(origin.rejected)
+        await _in_index(context, partial(candidates.finalists, depth), is_quick=True)
+        return candidates
+
+    async def linked(candidates: Candidates) -> Candidates:
+        has_links = await _in_index(context, candidates.follow_names, _is_quick(search))
+        return await read_all(candidates) if has_links else candidates
+
     # It may equal the query, which only floats can tell.
     await origin.read(found.near.labels[found.near.cosines > ALMOST_SAME].tolist(), scored=True)
     is_quick = not (question.periods or question.speakers)
@@ -264,13 +288,9 @@ async def choose(
         others = origin.one_of_each_speaker(found.labels, {*finalists})
         await origin.read([*finalists, *others], scored=candidates.needs_cosines)
         if origin.rejected.isdisjoint(finalists):
-            return candidates
+            return await linked(candidates)
     found = await _checked(context, search, found)
-    candidates = await _in_index(context, narrowed, is_quick)
-    await origin.read(candidates.labels, scored=candidates.needs_cosines)
-    candidates.drop(origin.rejected)
-    await _in_index(context, partial(candidates.finalists, depth), is_quick=True)
-    return candidates
+    return await linked(await read_all(await _in_index(context, narrowed, is_quick)))
 
 
 async def nearest(context: MemoryContext, search: PreparedQuery) -> list[HotHit]:

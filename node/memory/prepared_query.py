@@ -39,6 +39,8 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     """Not read for a `fast` recall."""
     degraded: tuple[str, ...] = ()
     """Says why `vector` is all zeros, if the embedder failed."""
+    all_matches: bool = False
+    """See `RecallQuery`."""
 
     @property
     def text(self) -> str:

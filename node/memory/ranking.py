@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
 from typing import Final
@@ -12,12 +12,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from node.ranking.echoes import behind_answers
-from node.ranking.question import Question
-from node.ranking.recency import by_time
 from node.ranking.relevance import relevance
 from node.ranking.scoring import Pool, Scored
-from storage.model import Memory, NodeId, Resident
+from storage.model import Memory, MemoryId, NodeId, Resident
 from storage.rows.full_text import WORD_POOL
 from storage.words.best import descending
 from storage.words.terms import text_terms
@@ -80,11 +77,15 @@ class RecallHit:
     """Its `context_signals`, with which another node can score it."""
     coverage: float = 0.0
     """The share of the question's words that it has, weighted by rarity."""
+    is_unread: bool = False
+    """Whether the model cannot read the question's script, so the cosine says little."""
+    rewordings: tuple[MemoryId, ...] = ()
+    """The hits that were folded into it."""
 
     @property
     def relevance(self) -> float:
         """How well it matches, from 0 to 1. Unlike the score, it compares between questions."""
-        return relevance(self.cosine, self.coverage)
+        return relevance(self.cosine * (self.coverage if self.is_unread else 1.0), self.coverage)
 
 
 def scored_hit(pool: Pool, scored: Scored, tier: str, coverage: float) -> RecallHit:
@@ -97,36 +98,6 @@ def scored_hit(pool: Pool, scored: Scored, tier: str, coverage: float) -> Recall
     return RecallHit(
         memory, total, source, tier, cosine, words, None, "", (), signals, context, coverage
     )
-
-
-def current_first(
-    hits: Sequence[RecallHit], question: Question, weights: Mapping[str, float]
-) -> Sequence[RecallHit]:
-    """The hits, which are by descending score, with the signal `recency` added."""
-    raised = by_time(hits, question) if weights["recency"] else {}
-    if not raised:
-        return hits
-    changed = list(hits)
-    for at, score in raised.items():
-        hit = hits[at]
-        added = weights["recency"] * (score - hit.score)
-        signals = {**hit.signals, "recency": hit.signals.get("recency", 0.0) + added}
-        changed[at] = replace(hit, score=min(hit.score + added, 1.0), signals=signals)
-    return sorted(changed, key=lambda hit: -hit.score)
-
-
-def answers_first(hits: Sequence[RecallHit], question: Question) -> Sequence[RecallHit]:
-    """The hits, which are by descending score, with repetitions of the question moved down."""
-    lowered = behind_answers(hits, question)
-    if not lowered:
-        return hits
-    changed = list(hits)
-    for at, score in lowered.items():
-        hit = hits[at]
-        factor = max(score, 0.0) / (hit.score or 1.0)
-        signals = {name: factor * share for name, share in hit.signals.items()}
-        changed[at] = replace(hit, score=factor * hit.score, signals=signals)
-    return sorted(changed, key=lambda hit: -hit.score)
 
 
 def word_pool(rows: int) -> int:

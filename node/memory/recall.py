@@ -17,8 +17,9 @@ from node.memory import cold_search
 from node.memory.candidates import Candidates
 from node.memory.context import MemoryContext
 from node.memory.degraded import CATCHING_UP
+from node.memory.final_order import FinalHits, current_first, final_hits
 from node.memory.prepared_query import PreparedQuery
-from node.memory.ranking import RecallHit, Source, answers_first, current_first
+from node.memory.ranking import RecallHit, Source
 from node.memory.recall_query import (
     RecallQuery,
     degraded_searches,
@@ -37,6 +38,7 @@ from node.memory.resident_search import (
 from node.memory.searches import (
     Found,
     Stage,
+    fetch_again,
     metadata_lock,
     run_searches,
     search_around,
@@ -53,6 +55,8 @@ from storage.rows.knowledge.graph_walk import WalkedClaim
 
 OVERFETCH: Final = 3
 """Candidates that each search returns per requested hit."""
+DEEPER: Final = 40
+"""Further hits that are ranked when rewordings took the places of other facts."""
 GRAPH_DEADLINE: Final = "graph: deadline"
 
 
@@ -103,7 +107,8 @@ async def recall(
     deadline = trio.current_time() + deadline_s
     search = _widened(context, search)
     walk = walk_of(context, query)
-    reranker = context.reranker if with_reranker and search.text else None
+    is_reranked = with_reranker and search.text and not query.all_matches
+    reranker = context.reranker if is_reranked else None
     limit = query.limit if reranker is None else max(query.limit, reranker.candidates)
     # Rank extra hits: claims can replace the best ones, and a share is reserved for search hits.
     depth = limit if walk is None else 2 * limit
@@ -125,7 +130,7 @@ async def recall(
     hits = await _ranked(context, search, depth if found.graph else limit, found, deadline)
     if found.graph:
         hits = with_claims(context, search, limit, hits, found.graph, found.words.weights)
-        hits = current_first(hits, search.question, context.settings.weights)
+        hits = current_first(hits, search.question, context.settings)
     fused = Stage("fuse", trio.current_time() - ranking, len(hits))
     stages = (*([embedded] if query.vector is None else []), *found.stages, fused)
     result = RecallResult(
@@ -149,7 +154,8 @@ async def reranked(
     if context.reranker is None or not (question.text and result.hits):
         return replace(result, hits=result.hits[:limit])
     started = trio.current_time()
-    hits, degraded = await rerank(context, context.reranker, question.text, result.hits)
+    asked = question.topic if question.background else question.text
+    hits, degraded = await rerank(context, context.reranker, asked, result.hits)
     hits = good_hits(context, question, hits, limit)
     return replace(
         result,
@@ -268,12 +274,17 @@ def recall_residents(
     nearest = [*search_vectors_blocking(context, widened)]
     matches = [search_words_blocking(context, each) for each in widened]
     for search, wide, near, words in zip(searches, widened, nearest, matches, strict=True):
-        depth = max(search.wanted, COMPARED)
-        candidates = Candidates(context, wide, near, words, depth)
-        candidates.narrow(search.wanted)
-        ranked = candidates.rank(depth)
-        hits = tuple(good_hits(context, candidates.question, ranked, search.wanted))
-        yield RecallResult(hits, search.degraded, weak=bool(ranked) and not hits)
+        for depth in (max(search.wanted, COMPARED), search.wanted + DEEPER):
+            candidates = Candidates(context, wide, near, words, depth)
+            candidates.narrow(search.wanted)
+            candidates.follow_names()
+            ranked = candidates.rank(depth)
+            hits, has_room = final_hits(
+                ranked, candidates.question, context.settings, search.wanted
+            )
+            if not has_room:
+                break
+        yield RecallResult(tuple(hits), search.degraded, weak=bool(ranked) and not hits)
 
 
 def _widened(context: MemoryContext, search: PreparedQuery) -> PreparedQuery:
@@ -305,9 +316,34 @@ async def _ranked(
     context: MemoryContext, search: PreparedQuery, limit: int, found: Found, deadline: float
 ) -> Sequence[RecallHit]:
     """The best `limit` of what the searches found, and of the neighbours of that."""
+
+    def final(candidates: Candidates, depth: int) -> FinalHits:
+        hits, fold = candidates.rank(depth), not search.all_matches
+        return final_hits(hits, candidates.question, context.settings, limit, fold=fold)
+
     depth = max(limit, COMPARED)
-    if (candidates := found.indexed) is not None:
-        return good_hits(context, candidates.question, candidates.rank(depth), limit)
+    hits, has_room = final(await _candidates(context, search, limit, depth, found, deadline), depth)
+    if not has_room:
+        return hits
+    depth = limit + DEEPER
+    if (indexed := found.indexed) is not None:
+        await fetch_again(context, search, depth, found, deadline)
+        if found.indexed is indexed:  # it failed, and `degraded` says so
+            return hits
+    return final(await _candidates(context, search, limit, depth, found, deadline), depth).hits
+
+
+async def _candidates(
+    context: MemoryContext,
+    search: PreparedQuery,
+    limit: int,
+    depth: int,
+    found: Found,
+    deadline: float,
+) -> Candidates:
+    """The candidates, ready to rank `depth` hits."""
+    if found.indexed is not None:
+        return found.indexed
     is_whole = context.residency.is_complete and not (found.cold or found.text)
     candidates = Candidates(context, search, found.hot, found.words, depth if is_whole else None)
     if found.cold or found.text:
@@ -320,13 +356,12 @@ async def _ranked(
         known = [each.id for each in candidates.memories]
         await search_around(context, search, seeds, known, found, deadline)
         candidates.add_rows(found.around)
-    return good_hits(context, candidates.question, candidates.rank(depth), limit)
+    candidates.follow_names()
+    return candidates
 
 
 def good_hits(
     context: MemoryContext, question: Question, hits: Sequence[RecallHit], limit: int
 ) -> list[RecallHit]:
-    """The first `limit` hits that reach `min_score`, with answers and current statements first."""
-    settings = context.settings
-    ordered = current_first(answers_first(hits, question), question, settings.weights)
-    return [hit for hit in ordered[:limit] if hit.score >= settings.min_score]
+    """See `final_hits`."""
+    return final_hits(hits, question, context.settings, limit).hits

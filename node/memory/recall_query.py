@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 import numpy as np
@@ -65,6 +65,8 @@ class RecallQuery(msgspec.Struct, frozen=True, eq=False):
     """The moment from which "yesterday" counts, in the caller's time zone; None for the clock."""
     session: str | None = None
     """The key of the session whose checkpoint starts a traversal if the query names no entity."""
+    all_matches: bool = False
+    """Whether it wants every text like the query, and no other: no folding and no `link`."""
 
     @property
     def as_of(self) -> datetime | None:
@@ -96,6 +98,7 @@ async def prepare_queries(
     searches: list[PreparedQuery | MnemeshError] = []
     readers: dict[tuple[AgentId, UserView], Reader] = {}
     texts: dict[int, str] = {}
+    backgrounds: dict[int, str] = {}
     for query in queries:
         whose = query.agent.id, query.agent.users
         if whose not in readers:
@@ -110,18 +113,26 @@ async def prepare_queries(
             search = read_question(context, search, text, query.now, speakers)
         if query.vector is None:
             texts[len(searches)] = search.question.topic or text
+            if search.question.background:
+                backgrounds[len(searches)] = text
         searches.append(search)
     if texts:
-        changes = await _embedded(context, [*texts.values()], any(each.fast for each in queries))
-        for position, change in zip(texts, changes, strict=True):
+        every = [*texts.values(), *backgrounds.values()]
+        changes = await _embedded(context, every, any(each.fast for each in queries))
+        wholes = dict(zip(backgrounds, changes[len(texts) :], strict=True))
+        for position, change in zip(texts, changes, strict=False):
             if isinstance(unfinished := searches[position], PreparedQuery):
+                if position in wholes and "degraded" not in change:
+                    weight = unfinished.question.background
+                    mixed = change["vector"] + weight * wholes[position]["vector"]
+                    change["vector"] = mixed / np.linalg.norm(mixed)
                 searches[position] = msgspec.structs.replace(unfinished, **change)
     return searches
 
 
 async def _embedded(
     context: MemoryContext, texts: Sequence[str], is_required: bool
-) -> list[dict[str, object]]:
+) -> list[dict[str, Any]]:
     """For each text, the fields of its PreparedQuery that embedding sets."""
     if is_required:
         return [{"vector": each} for each in await embed_queries(context, texts)]
@@ -167,7 +178,9 @@ def prepare_query(
 ) -> PreparedQuery:
     """A checked query with its vector, if it has one. Raises InvalidInput for an unusable one."""
     unit = _NO_VECTOR if vector is None else client_vector(context.embedder, vector)
-    return PreparedQuery(unit, query.limit, reader, query.filters, query.superseded)
+    return PreparedQuery(
+        unit, query.limit, reader, query.filters, query.superseded, all_matches=query.all_matches
+    )
 
 
 def reads_graph(context: MemoryContext, agent: AgentProfile) -> bool:

@@ -134,11 +134,12 @@ def search_words_blocking(
     search: PreparedQuery,
     accept: ResidentFilter | None = None,
     given: Scores | None = None,
+    frequencies: range | None = None,
 ) -> Matches:
     """About `wanted` best full-text matches among the residents that the reader may see.
 
     Filters apply before the limit, however few memories pass. The result is empty for a query
-    without words. `given` overrides the term weights, as in `WordIndex.search`.
+    without words. `given` and `frequencies` are those of `WordIndex.search`.
     """
     words = search.question.words
     if not words:
@@ -157,7 +158,9 @@ def search_words_blocking(
     chosen = lookup.selected(search.filters, mask)
     among = None if chosen is None else in_rows_of(chosen[lookup.readable(chosen, mask)])
     while True:
-        found = residency.words.search(words, count, visible, allowed, given, among, own)
+        found = residency.words.search(
+            words, count, visible, allowed, given, among, own, frequencies
+        )
         passed = passing(context, search, found.labels, accept)
         if passed.sum() >= search.wanted or len(found.labels) < count:
             weights = {term: weight for term, weight in found.weights.items() if weight > 0}
@@ -166,8 +169,8 @@ def search_words_blocking(
                 best = _kept(context, search, labels, ranks)
                 labels, ranks = labels[best], ranks[best]
             shares = [rows / max(visible, 1) for rows in found.rows]
-            frequencies = word_frequencies(words, found.rows)
-            return Matches(labels, ranks, weights, words, shares, frequencies, found.by_term)
+            by_word = word_frequencies(words, found.rows)
+            return Matches(labels, ranks, weights, words, shares, by_word, found.by_term)
         count *= GROWTH
 
 

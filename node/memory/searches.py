@@ -283,6 +283,14 @@ async def run_searches(
     return found
 
 
+async def fetch_again(
+    context: MemoryContext, search: PreparedQuery, depth: int, found: Found, deadline: float
+) -> None:
+    """Replace `found.indexed` by the candidates for `depth` hits."""
+    searches = _Searches(context, search, depth, found)
+    await _run(found, deadline, {}, {"cold": partial(searches.fetch, depth)})
+
+
 async def search_lacking(
     context: MemoryContext,
     search: PreparedQuery,

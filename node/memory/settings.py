@@ -46,6 +46,8 @@ class MemorySettings:
     min_score: float = 0.1
     relevance_floor: float = 0.1
     """The relevance below which a hit of this model is hardly ever an answer."""
+    unread_scripts: tuple[str, ...] = ()
+    """The scripts in which all texts look alike to this model; see `node.ranking.scripts`."""
     graph_weight: float = 0.3
     """Weight of importance in the score of a knowledge graph claim (fact); 0 disables traversal."""
     traversal: TraversalConfig = field(default_factory=TraversalConfig)

@@ -21,6 +21,11 @@ def fold(word: str) -> str:
     return _MARKS.sub("", unicodedata.normalize("NFD", word.casefold()))
 
 
+def word_set(words: str) -> frozenset[str]:
+    """The words between spaces, as they are written."""
+    return frozenset(words.split())
+
+
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Language:
     """The vocabulary of one language."""
@@ -66,6 +71,7 @@ class Language:
     """Marks a statement that reports a change."""
     first_person: str
     you_said: str
+    capitalises_nouns: bool = False
 
 
 ENGLISH: Final = Language(
@@ -104,7 +110,9 @@ ENGLISH: Final = Language(
     asks_earliest="originally original initially at_first first",
     changes="now moved relocated changed switched replaced sold quit left joined started stopped "
     "became instead anymore no_longer new currently nowadays these_days rescheduled postponed "
-    "renamed upgraded migrated raised lowered increased decreased updated bought took_over",
+    "renamed upgraded migrated raised lowered increased decreased updated bought took_over "
+    "transferred swapped traded ditched dropped cancelled canceled gave_up given_up extended "
+    "reduced adjusted promoted moving switching",
     first_person="i my me mine we our",
     you_said="you your",
 )
@@ -143,6 +151,7 @@ GERMAN: Final = Language(
     "verschoben nicht_mehr neue neuen neuer neues",
     first_person="ich mein meine meinen meinem meiner mir mich wir unser unsere",
     you_said="du dein deine",
+    capitalises_nouns=True,
 )
 
 FRENCH: Final = Language(

@@ -13,11 +13,15 @@ import msgspec
 
 from node.ranking.dates import Mention, Period, find_periods, language_of, words_of
 from node.ranking.languages import ENGLISH, Language, fold, phrases
+from node.ranking.long_queries import identifiers_in, is_machine_made, question_in
+from node.ranking.scripts import content_words
 from storage.hot.timeline import name_words
 from storage.words.terms import MAX_FORMS, query_words
 
 MAX_CHARACTERS: Final = 500
-"""A longer query is a text to find others like, and is not read as a question."""
+"""A longer query is a text to find others like, unless it begins or ends with a question."""
+BACKGROUND_OF_LOG: Final = 0.3
+BACKGROUND_OF_PROSE: Final = 0.7
 YEAR_MS: Final = 31_557_600_000
 USERS: Final = frozenset({"user", "human"})
 ASSISTANTS: Final = frozenset({"assistant", "ai", "model"})
@@ -27,6 +31,9 @@ _WORD: Final = re.compile(r"([^\W_]+)(?:['’]s\b)?")
 _MARKED: Final = re.compile(r"(?<!\S)\S*[\dA-Z_@/À-Þ]\S*|\w+\.\w\S*")
 _UNMARKED: Final = re.compile(r"(?:^|[.!?] +)[A-ZÀ-Þ]|\bI\b")
 """Capitals that say nothing about a word."""
+_IN_IDENTIFIER: Final = re.compile(r"[\d_@/.]")
+_TITLE: Final = re.compile(r"[a-z] (?:Yesterday|Today|Tomorrow)\b")
+"""With a capital inside a sentence, such a word is the name of a song or a newspaper."""
 _YOU_SAID: Final = re.compile(
     r"\byou (?:\w+ )?(?:\w\w+[^e\W]ed|said|told|gave|wrote|made)\b|\bdid you\b|\bremind me\b"
     r"|\b(?:the assistant|our (?:previous|last|earlier))\b"
@@ -70,7 +77,7 @@ class Question(msgspec.Struct, frozen=True):
     topic: str = ""
     """The text without speakers and dates, to be embedded."""
     words: Words = ()
-    """The forms of each word to search for. The last `aside` are names and dates."""
+    """The forms of each word to search for. The last `aside` are names, dates and codes."""
     aside: int = 0
     names: frozenset[str] = frozenset()
     """The words by which it names speakers, in lower case."""
@@ -86,6 +93,10 @@ class Question(msgspec.Struct, frozen=True):
     """The moment from which its dates count, in the asker's time zone."""
     is_yearly: bool = False
     """Whether none of its dates has a year."""
+    identifiers: frozenset[str] = frozenset()
+    """Codes from anywhere in a long query; they are among the words that are `aside`."""
+    background: float = 0.0
+    """The weight of the whole text beside the topic in the vector, for a long query."""
 
     @property
     def is_plain(self) -> bool:
@@ -100,8 +111,19 @@ class Question(msgspec.Struct, frozen=True):
 
     def marked(self) -> frozenset[str]:
         """The words of its topic that are written like a name or an identifier."""
-        found = _MARKED.findall(_UNMARKED.sub(lambda each: each[0].lower(), self.topic))
-        return frozenset(forms[0] for forms in query_words(" ".join(found)) if found)
+        found = _MARKED.findall(
+            _UNMARKED.sub(lambda each: each[0].lower(), self.topic[:MAX_CHARACTERS])
+        )
+        if not found:
+            return self.identifiers
+        return self.identifiers.union(forms[0] for forms in query_words(" ".join(found)))
+
+    def marks_any(self, words: Iterable[str]) -> bool:
+        """A quick test of whether one of these words of its topic is `marked`."""
+        topic = _UNMARKED.sub(lambda each: each[0].lower(), self.topic)
+        return any(
+            _IN_IDENTIFIER.search(word) or word not in topic for word in words if "'" not in word
+        )
 
     def anchored(self, times_ms: Iterable[int]) -> Question:
         """The question with "in July" moved to the last July that memories of these times reach."""
@@ -123,7 +145,7 @@ def understand(
 ) -> Question:
     """Read a query. `languages` are those of the stored texts, as for `query_words`."""
     if len(text) > MAX_CHARACTERS:
-        return Question(text, text, tuple(query_words(text, languages)))
+        return _understand_long(text, now, speakers, languages)
     said = words_of(text)
     language = language_of(said)
     known = {*speakers([*name_words(text), *USERS])}
@@ -132,12 +154,15 @@ def understand(
         each
         for each in find_periods(text, now, said)
         if not any(each.start <= start and end == each.end for start, end in name_spans)
+        and not _TITLE.match(text, max(each.start - 2, 0), each.end)
     ]
     topic = _without(text, [*name_spans, *((each.start, each.end) for each in dates)])
     common = _common_words(language)
     if topic is not text and common.issuperset(words_of(topic)):
         topic = text
     words = query_words(topic, languages)
+    if not topic.isascii():
+        words = content_words(words, topic)
     if language is ENGLISH:
         words = [(*forms, *_IRREGULAR.get(forms[0], ()))[:MAX_FORMS] for forms in words]
     aside = [] if topic is text else _aside(text, name_spans, dates, languages)
@@ -159,6 +184,25 @@ def understand(
         language,
         now,
         all(each.is_yearly for each in dates),
+    )
+
+
+def _understand_long(
+    text: str, now: datetime, speakers: Speakers, languages: Collection[str]
+) -> Question:
+    if (asked := question_in(text)) is None:
+        question = Question(text, text, tuple(query_words(text, languages)))
+    else:
+        question = understand(asked, now, speakers, languages)
+        weight = BACKGROUND_OF_LOG if is_machine_made(text) else BACKGROUND_OF_PROSE
+        question = msgspec.structs.replace(question, text=text, background=weight)
+    known = {forms[0] for forms in question.words}
+    codes = [each for each in identifiers_in(text) if each not in known]
+    return msgspec.structs.replace(
+        question,
+        words=(*question.words, *((each,) for each in codes)),
+        aside=question.aside + len(codes),
+        identifiers=frozenset(codes),
     )
 
 

@@ -6,14 +6,17 @@ order. Both stay in the answer.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
-from typing import Final, Protocol
+from typing import Final
 
 from node.ranking.dates import has_time_word, words_of
+from node.ranking.hits import Ranked as Ranked
 from node.ranking.languages import phrases
 from node.ranking.question import Question, Wanted, has_phrase
 from node.ranking.scoring import in_period, refers_to_period
-from storage.model import NO_DETAILS, Resident
+from node.ranking.updates import update_of
+from storage.model import NO_DETAILS
 from storage.words.terms import has_unspaced, main_stems, text_terms
 
 COMPARED: Final = 8
@@ -36,19 +39,7 @@ SAME_TEXT: Final = 0.9999
 STEP: Final = 0.001
 CORRECTION: Final = 0.1
 """The least score of a possible correction of a good hit; the default of `search.min_score`."""
-
-
-class Ranked(Protocol):
-    """A hit."""
-
-    @property
-    def memory(self) -> Resident: ...
-    @property
-    def score(self) -> float: ...
-    @property
-    def cosine(self) -> float: ...
-    @property
-    def words(self) -> float: ...
+_LONG_NAME: Final = re.compile(r"(?: [a-z]{2,3}-?| [A-ZÀ-Þ]\S*|(?<=-)\S+)+")
 
 
 def depth(question: Question, limit: int) -> int:
@@ -56,12 +47,28 @@ def depth(question: Question, limit: int) -> int:
     return max(limit, DATED if question.periods else COMPARED)
 
 
-def by_time(hits: Sequence[Ranked], question: Question) -> dict[int, float]:
-    """The higher score of each hit that moves up, by index; `hits` are by descending score."""
+def by_time(hits: Sequence[Ranked], question: Question, floor: float) -> dict[int, float]:
+    """The higher score of each hit that moves up, by index; `hits` are by descending score.
+
+    `floor` is the model's relevance floor.
+    """
+    if len(hits) < 2 or len(question.words) == question.aside or hits[0].cosine >= SAME_TEXT:
+        return {}
+    raised = _of_one_pattern(hits, question)
+    first = max(raised, key=raised.__getitem__, default=0)
+    if raised.get(first, 0.0) <= hits[0].score:
+        first = 0
+    update = update_of(hits[:COMPARED], question, floor)
+    if update is not None and hits[update].memory.stated_ms >= hits[first].memory.stated_ms:
+        raised[update] = hits[0].score + min(2 * STEP, 1 - hits[0].score)
+    return raised
+
+
+def _of_one_pattern(hits: Sequence[Ranked], question: Question) -> dict[int, float]:
+    """`by_time` among short statements that share most of their words."""
     asked = len(question.words) - question.aside
     most = LONGEST_QUESTION if question.is_sentence else LONGEST_KEYWORDS
-    is_long = asked > most and not has_unspaced(question.text)
-    if len(hits) < 2 or not asked or is_long or hits[0].cosine >= SAME_TEXT:
+    if asked > most and not has_unspaced(question.text):
         return {}
     places = [*range(min(len(hits), COMPARED))]
     if question.periods:
@@ -91,6 +98,13 @@ def by_time(hits: Sequence[Ranked], question: Question) -> dict[int, float]:
     return raised
 
 
+def _differ_in_last_name(one: str, other: str) -> bool:
+    """Whether two texts are equal up to the names with which they end, however long those are."""
+    words = one.split(), other.split()
+    same = next((at for at, (x, y) in enumerate(zip(*words, strict=False)) if x != y), 0)
+    return same > 2 and all(_LONG_NAME.fullmatch(f" {' '.join(each[same:])}") for each in words)
+
+
 class _Comparison:
     """Compares the best hits of one question."""
 
@@ -98,6 +112,7 @@ class _Comparison:
         self._hits, self._question = hits, question
         self._known_answers: dict[int, set[int]] = {}
         self._known_stems: dict[int, set[str]] = {}
+        self._known_subjects: dict[int, str | None] = {}
 
     def _answers(self, at: int) -> set[int]:
         """The words of the question that a hit has."""
@@ -128,9 +143,9 @@ class _Comparison:
         one, two = better.memory, other.memory
         is_latest = question.wanted is Wanted.LATEST and not question.periods
         if (
-            two.stated_ms == one.stated_ms
-            or (is_latest and two.stated_ms < one.stated_ms)
-            or len(two.content) > STATEMENT
+            len(two.content) > STATEMENT
+            or (newer_by := two.stated_ms - one.stated_ms) == 0
+            or (is_latest and newer_by < 0)
             or (one.details or NO_DETAILS).who != (two.details or NO_DETAILS).who
             or two.content.endswith("?")
         ):
@@ -151,13 +166,17 @@ class _Comparison:
         old, new = len(self._stems(older)), len(self._stems(newer))
         if self._has(newer, question.language.changes):  # it may say more, and repeat less
             return 5 * shared >= new and (2 * shared >= old or (shared > 1 and 3 * shared >= old))
-        return 2 * shared >= old and max(old, new) - shared <= VALUE_WORDS
+        if 2 * shared >= old and max(old, new) - shared <= VALUE_WORDS:
+            return True
+        return _differ_in_last_name(one.content, two.content)
 
     def _subject(self, at: int) -> str | None:
         """The first word that is not an article."""
-        articles = phrases(self._question.language.articles)
-        words = words_of(self._hits[at].memory.content[:40])
-        return next((each for each in words if each not in articles), None)
+        if at not in self._known_subjects:
+            articles = phrases(self._question.language.articles)
+            words = words_of(self._hits[at].memory.content[:40])
+            self._known_subjects[at] = next((x for x in words if x not in articles), None)
+        return self._known_subjects[at]
 
     def _revokes(self, older: int, newer: int) -> bool:
         """Whether a hit reports a change of another's subject and names its value, as "Raj left
@@ -165,12 +184,13 @@ class _Comparison:
         question = self._question
         if not self._hits[newer].words or self._subject(older) != self._subject(newer):
             return False
+        if not self._has(newer, question.language.changes):
+            return False
         asked = {term for forms in question.words for term in forms}
         missing = self._answers(older) - self._answers(newer)
         return (
             len(missing) <= 1
             and question.marked().isdisjoint(question.words[at][0] for at in missing)
-            and self._has(newer, question.language.changes)
             and bool(self._stems(older) & self._stems(newer) - asked)
         )
 

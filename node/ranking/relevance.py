@@ -55,6 +55,10 @@ class WordCoverage:
             for forms, rarity, rows in zip(topic, self.rarities, frequencies, strict=False)
             if rows and rarity
         ]
+        self._has_code = bool(question.identifiers) and any(
+            0 < rows <= RARE and forms[0] in question.identifiers
+            for forms, rows in zip(question.words, frequencies, strict=False)
+        )
         self._full = sum(self.rarities) or 1.0
         found = [rarity for _, rarity, _ in self._present]
         self._least, self._most = min(found, default=0.0), sum(found)
@@ -75,7 +79,7 @@ class WordCoverage:
         if cover >= 1 or not usual:
             return Balance(usual, 1.0)
         rare = [word for word, idf, rows in self._present if rows <= RARE or idf >= RARE_IDF]
-        if rare and not self._question.marked().isdisjoint(rare):
+        if self._has_code or (rare and self._question.marks_any(rare)):
             return Balance(usual, 1.0)
         whole = usual + (1 - usual) * cover
         return Balance(usual / whole, math.sqrt(whole))

@@ -48,12 +48,13 @@ SIGNALS: Final = {
     "period": Signal(2.9, "it dates from the period that is named, or refers to it"),
     "mention": Signal(1.5, 'it is a note from that period, or names a date in it ("last Friday")'),
     "when": Signal(1.7, "the question asks when, and its text has a time word"),
+    "link": Signal(0.2, "it has rare names of the best match; a share of that one's score"),
     "reranker": Signal(5.7, "the judgement of the cross-encoder, if one is configured"),
     "recency": Signal(1.0, "what it takes to put the current statement before an outdated one"),
 }
 WEIGHTS: Final[Mapping[str, float]] = {name: each.weight for name, each in SIGNALS.items()}
-SUMMED: Final = tuple(SIGNALS)[:-2]
-"""The signals of `score`. The last two apply to the finished list."""
+SUMMED: Final = tuple(SIGNALS)[:-3]
+"""The signals of the weighted mean. The last three are added to it."""
 _SEQUENCE, _ASKED = slice(2, 8), slice(8, 12)
 _USUAL_BONUS: Final = 0.25
 """The part of `opening` and `reply` that counts toward a full score, since few turns have them.
@@ -81,6 +82,8 @@ class Pool(NamedTuple):
     """See `context_signals`; the rows of notes are ignored. None if all are notes."""
     scale: float = 1.0
     """See `Balance`."""
+    links: Floats | None = None
+    """The share of the best score that each gains by the signal `link`."""
 
 
 class Scored(NamedTuple):
@@ -98,6 +101,7 @@ class Shortlist(NamedTuple):
     values: NDArray[np.float64]
     weights: NDArray[np.float64]
     is_turn: NDArray[np.bool_]
+    links: Floats | None
 
 
 def score(
@@ -143,10 +147,13 @@ def shortlist(
 
     scale = np.ones_like(values)  # a note's match by itself stands in for its context
     scale[~is_turn, :2] = full / own
-    places = best_and_dated(
-        (values * scale) @ weight, values[:, 9], max(SHORTLIST, limit + limit // 2)
-    )
-    return Shortlist(places, values[places], scale[places] * (weight / unit), is_turn[places])
+    totals = (values * scale) @ weight
+    if pool.links is not None:
+        totals += _gains(totals, pool.links)
+    places = best_and_dated(totals, values[:, 9], max(SHORTLIST, limit + limit // 2))
+    links = None if pool.links is None else pool.links[places]
+    weights_of = scale[places] * (weight / unit)
+    return Shortlist(places, values[places], weights_of, is_turn[places], links)
 
 
 def finish(
@@ -161,9 +168,13 @@ def finish(
         above = (totals[high] - _KNEE) / (1 - _KNEE)
         shares[high] *= ((_KNEE + (1 - _KNEE) * above / (1 + above)) / totals[high])[:, None]
         totals = shares.sum(axis=1)
+    names = SUMMED
+    if chosen.links is not None:
+        names, shares = (*names, "link"), np.c_[shares, _gains(totals, chosen.links)]
+        totals = shares.sum(axis=1)
     best = best_and_dated(totals, values[:, 9], limit)
     return [
-        Scored(place, min(total, 1.0), {k: v for k, v in zip(SUMMED, row, strict=True) if v})
+        Scored(place, min(total, 1.0), {k: v for k, v in zip(names, row, strict=True) if v})
         for place, total, row in zip(
             places[best].tolist(), totals[best].tolist(), shares[best].tolist(), strict=True
         )
@@ -185,13 +196,27 @@ def best_and_dated(
 def _best_notes(pool: Pool, by_meaning: float, by_words: float, limit: int) -> list[Scored]:
     """`score` where only the first two signals apply."""
     meaning, words = pool.scale * by_meaning * pool.cosines, pool.scale * by_words * pool.words
-    best = np.argsort(-(meaning + words), kind="stable")[:limit]
-    return [
+    totals = meaning + words
+    gains = None if pool.links is None else _gains(totals, pool.links)
+    best = np.argsort(-totals if gains is None else -totals - gains, kind="stable")[:limit]
+    scored = [
         Scored(place, min(first + second, 1.0), {"meaning": first, "words": second})
         for place, first, second in zip(
             best.tolist(), meaning[best].tolist(), words[best].tolist(), strict=True
         )
     ]
+    if gains is None:
+        return scored
+    return [
+        Scored(each.place, each.score + gain, {**each.signals, "link": gain}) if gain else each
+        for each, gain in zip(scored, gains[best].tolist(), strict=True)
+    ]
+
+
+def _gains(totals: NDArray[np.floating], links: Floats) -> NDArray[np.floating]:
+    """What `link` adds to each score; it lifts none to that of the best."""
+    best = totals.max()
+    return np.minimum(best * links, _KNEE * (best - totals))
 
 
 def reranker_share(weights: Mapping[str, float]) -> float:

@@ -447,6 +447,8 @@ def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
         top_k=config.search.top_k,
         graph_weight=config.search.graph_weight,
         min_score=config.search.min_score,
+        relevance_floor=calibration.floor,
+        unread_scripts=calibration.unread_scripts,
         traversal=config.knowledge.traversal.settings(),
         supersede=config.knowledge.supersede,
         entity_types=config.language_model.entity_types,

@@ -279,13 +279,15 @@ class WordIndex:
         given: NDArray[np.float32] | None = None,
         among: Allowed | None = None,
         own: UserWords | None = None,
+        frequencies: range | None = None,
     ) -> WordHits:
         """The `count` best documents for the words of `query_words`; some may have left the graph.
 
         `allowed` selects the labels that the querying agent may see (None: all), `total` is their
         number; only those count for the document frequencies. `given` overrides the computed
         weights of the terms. `among` selects the hits instead, without changing any weight. `own`
-        has further documents, which `total` includes and `allowed` need not check.
+        has further documents, which `total` includes and `allowed` need not check. With
+        `frequencies`, only terms in so many documents count.
         """
         every = [term for word in words for term in word]
         keys = np.array([terms.cached_key(term) for term in every], np.int64)
@@ -300,6 +302,8 @@ class WordIndex:
                 by_part[at] = _count(part, keys, check)
             rows = by_part.sum(axis=0).tolist()
             weights = term_weights(words, rows, total) if given is None else given
+            if frequencies is not None:
+                weights *= [each in frequencies for each in rows]
             counted = weights.nonzero()[0]
             asked = keys[counted], weights[counted] / np.float32(SCALE)
             found, least = [], 0.0

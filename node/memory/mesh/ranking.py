@@ -22,9 +22,11 @@ from node.memory.prepared_query import PreparedQuery
 from node.memory.ranking import HitOrigin, RecallHit, Source, scored_hit
 from node.memory.recall_query import read_question
 from node.ranking.context import CONTEXT, is_ordered
+from node.ranking.links import links_among, names_to_follow
 from node.ranking.question import Question
 from node.ranking.recency import depth
 from node.ranking.relevance import Balance, WordCoverage, frequencies_among
+from node.ranking.rewordings import folds
 from node.ranking.scoring import Pool, is_spoken, score
 from storage.errors import MnemeshError
 from storage.model import MemoryId, NodeId, Resident
@@ -44,6 +46,12 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
     contested: Collection[RemoteRecord]
     """Remote hits of which members sent different versions, or a newer one than the local row."""
 
+    def depth(self, limit: int) -> int:
+        """How many hits an answer of `limit` is made from: all, if rewordings free places."""
+        usual = depth(self.question, limit)
+        into, has_room = folds([hit for _, hit in self.scored[:usual]], self.question, limit)
+        return len(self.scored) if self.question.words and (into or has_room) else usual
+
     def deciding(self, limit: int) -> set[RemoteRecord]:
         """The remote hits among the first `limit`, and those on which their scores depend.
 
@@ -51,7 +59,7 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
         version, and each member's best hit, whose score is compared with the one predicted from
         that member's digest.
         """
-        first = [place for place, _ in self.scored[: depth(self.question, limit)]]
+        first = [place for place, _ in self.scored[: self.depth(limit)]]
         best: dict[NodeId, int] = {}
         for place, _ in self.scored:
             for member in self.merged.via[place]:
@@ -78,7 +86,9 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
             home = found.record.home
         hit = replace(hit, origin=HitOrigin(home, self.merged.via[place], found.verified))
         known = self.own.get(hit.memory.id)
-        return hit if known is None else replace(hit, tier=known.tier, claim=known.claim)
+        if known is None:
+            return hit
+        return replace(hit, tier=known.tier, claim=known.claim, rewordings=known.rewordings)
 
 
 async def rank_checked(
@@ -165,6 +175,11 @@ def rank(
     coverage = WordCoverage(question, weights, frequencies_among(texts, question))
     balance = coverage.balance(alpha, max(words, default=0.0))
     pool = _pool(merged, memories, words, balance, partial(coverage.balance, alpha))
+    if any(words):
+        best = int(np.argmax(balance.alpha * pool.cosines + (1 - balance.alpha) * pool.words))
+        if names := names_to_follow(memories[best], coverage.of(words[best]), question):
+            links = np.array(links_among(texts, best, names), np.float32)
+            pool = pool._replace(links=settings.weights["link"] * links)
     scored = []
     for each in score(pool, question, balance.alpha, len(memories), settings.weights):
         hit = scored_hit(pool, each, "mesh", coverage.of(words[each.place]))

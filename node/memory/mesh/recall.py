@@ -30,10 +30,11 @@ from node.memory.ranking import HitOrigin
 from node.memory.recall import RecallResult, good_hits, recall, reranked
 from node.memory.recall_query import RecallQuery, now_ms, prepare_queries
 from node.ranking.echoes import is_stored_question
-from node.ranking.recency import depth
 from storage.errors import InvalidInput, MnemeshError
 from storage.filters import NO_FILTERS, readable_agents
 from storage.model import NodeId, ProjectId, Resident, Visibility
+from storage.words.terms import text_terms
+from storage.words.word_index import term_weights
 
 T = TypeVar("T")
 
@@ -122,7 +123,7 @@ async def _recall_mesh(
     ranking = None
     if (finish := answer.finish) is not None:  # the replies; None if no member was queried
         ends = max(ends, trio.current_time()) + LEEWAY_S
-        weights = {} if answer.choice is None else answer.choice.weights
+        weights = (answer.choice and answer.choice.weights) or _weights_among(question, own, finish)
         found = await _within(
             ends,
             partial(
@@ -144,6 +145,16 @@ async def _recall_mesh(
             _judge(mesh, query, finish, ranking)
         answer = replace(answer, finish=replace(finish, replies=()))
     return _result(context, query, own, answer, ranking)
+
+
+def _weights_among(question: MeshQuestion, own: RecallResult, finish: Finish) -> dict[str, float]:
+    """The weight of each term by its rarity among the hits, for when no digest came in time."""
+    texts = {hit.memory.content for hit in own.hits}
+    texts |= {hit.text for reply in finish.replies for hit in reply.hits}
+    found = [text_terms(text).weights for text in texts]
+    terms = [term for word in question.words for term in word]
+    counts = [sum(term in each for each in found) for term in terms]
+    return dict(zip(terms, term_weights(question.words, counts, len(texts)).tolist(), strict=True))
 
 
 def _is_routine(answer: MeshAnswer | None) -> bool:
@@ -252,7 +263,7 @@ def _result(
         return replace(own, hits=tuple(hits), mesh=answer)
     hits = [
         ranking.hit(each, _home_of(context, each[1].memory))
-        for each in ranking.scored[: depth(ranking.question, query.limit)]
+        for each in ranking.scored[: ranking.depth(query.limit)]
     ]
     good = good_hits(context, ranking.question, hits, query.limit)
     return replace(own, hits=tuple(good), weak=not good, mesh=answer)

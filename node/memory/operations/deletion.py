@@ -200,7 +200,7 @@ async def _candidates(call: Call, agent: AgentProfile, query: str) -> RecallResu
     # CELL: memories as the agent stored them, not summaries.
     own = Filters(agents=frozenset((agent.id,)), kinds=frozenset((MemoryKind.CELL,)))
     similar = RecallQuery(
-        query=query, agent=agent.for_user(agent.user_id), filters=own, limit=MAX_CANDIDATES
+        query, agent.for_user(agent.user_id), MAX_CANDIDATES, own, all_matches=True
     )
     return await recall(call.services.memory, similar)
 

@@ -147,6 +147,7 @@ class HitInfo(HitRecord):
     cosine: float
     words: float  # full-text score
     relevance: float = 0.0  # 0 to 1; unlike `score`, it compares between queries
+    rewordings: Omittable[list[str]] = UNSET  # ids of hits that say the same and were left out
     claim: Omittable[str] = UNSET  # the entity, aspect, group and key of a claim
     superseded_at: Omittable[Time | None] = UNSET
     around: Omittable[list[MemoryInfo]] = UNSET  # its neighbours in its sequence
@@ -299,6 +300,7 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         cosine=round(hit.cosine, 6),
         words=round(hit.words, 6),
         relevance=round(hit.relevance, 6),
+        rewordings=[*map(id_text, hit.rewordings)] or UNSET,
         claim=hit.claim or UNSET,
         unconfirmed=(hit.tier != "mesh" and services.memory.is_unconfirmed(hit.memory)) or UNSET,
         around=[memory_info(services, row) for row in hit.around] or UNSET,

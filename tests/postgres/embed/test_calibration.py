@@ -16,6 +16,7 @@ from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import with_prefixes
 from node.embed.settings import EmbeddingSettings
+from node.ranking.scripts import OTHER, SAMPLED
 from storage.model import MemoryKind
 from storage.postgres.pool import Database
 from tests.support.memory import FakeEmbedder, World, make_world
@@ -49,7 +50,7 @@ class Recorded(FakeEmbedder):
 
 async def test_weight_and_threshold_follow_the_scale_of_a_model() -> None:
     assert await calibrate(bundled()) == Calibration(
-        alpha=0.5, tau=0.19, tau_of_means=0.25, floor=0.09
+        alpha=0.5, tau=0.19, tau_of_means=0.25, floor=0.09, unread_scripts=(*SAMPLED, OTHER)
     )
     narrow = await calibrate(Narrow())
     assert (narrow.alpha, narrow.tau) == (0.8, pytest.approx(0.8, abs=0.02))

@@ -18,7 +18,7 @@ from storage.model import Details, MemoryKind, Resident, Visibility
 from tests.support.ask_cores import node
 
 LIMIT = 2
-SEARCH: Any = SimpleNamespace(question=NO_QUESTION, has_vector=True)
+SEARCH: Any = SimpleNamespace(question=NO_QUESTION, has_vector=True, superseded=True)
 CONTEXT: Any = SimpleNamespace(
     settings=SimpleNamespace(alpha=0.5, weights=WEIGHTS),
     residency=SimpleNamespace(words=SimpleNamespace(score=lambda text, weights: float(text))),

@@ -17,6 +17,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from node.access.refusals import Unauthenticated
+from node.access.tokens import load_or_create_secret, verify
+from node.runtime.workspace import Workspace
 from ops.mesh.evidence import rows_with
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT, Node
@@ -133,6 +136,7 @@ def test_a_restore_beside_another_node_brings_back_nothing_that_was_deleted(
     for text in (CHICKEN, FORGOTTEN, ERASED):
         wait_until(lambda text=text: recalled(two, "bob", text), WAIT_S, text)
 
+    token = one.api.post("/api/auth/token", {"role": "admin", "scope": "all"})["token"]
     folder = one.workspace.parent / "backup"
     manifest = ask(one, "backup", str(folder), "--json")
     assert (manifest["memories"], manifest["node_id"]) == (3, one.node_id)
@@ -156,7 +160,12 @@ def test_a_restore_beside_another_node_brings_back_nothing_that_was_deleted(
 
     two.start()
     one.wait_ready()
-    assert len(ask(one, "restore-check", "--json")["repeated"]) == 1
+    (repeated,) = ask(one, "restore-check", "--json")["repeated"]
+    status = one.command("erasure", "status", repeated["erasure_id"])
+    assert (status.returncode, "physical at node" in status.stdout) == (2, True)
+    assert one.api.get(f"/api/erasures/{repeated['erasure_id']}/certificate")
+    with pytest.raises(Unauthenticated, match="invalid signature"):
+        verify(token, load_or_create_secret(Workspace(one.workspace).auth_secret), 0)
     assert rows_with(one, [], [FORGOTTEN, ERASED]) == []
     assert [recalled(one, "ann", text) for text in (FORGOTTEN, ERASED)] == [False, False]
     assert recalled(one, "ann", CHICKEN)

@@ -138,6 +138,7 @@ def test_deletions_that_a_failover_lost_are_applied_again_before_anything_is_ser
         api.forget("default", [ids["forgotten"], ids["both"]])
         api.post("/api/memory/recover", {"id": ids["recovered"]})
         api.post("/api/restrictions", {"memories": [ids["restricted"]]})
+        api.post("/api/users/restrict", {"user_id": "ben"})
         api._call("DELETE", f"/api/auth/tokens/{token['id']}")
         erase(node, "/api/erasures", {"scope": {"kind": "agent", "id": "bob"}})
         erase(node, "/api/erasures/selection", {"memories": [ids["selected"]]})
@@ -164,6 +165,8 @@ def test_deletions_that_a_failover_lost_are_applied_again_before_anything_is_ser
             "The kettle is restricted.|f|f",
         ]
         assert second.sql("SELECT revoked_at IS NOT NULL FROM issued_tokens") == ["t"]
+        with pytest.raises(ApiError, match="restricted"):
+            api.post("/api/memory/remember", {"content": "Ben objects.", "user_id": "ben"})
         assert "database_went_back" in problems(node)
         assert node.command("restore-check").returncode == 0
         for file in (node.workspace / "ledger").iterdir():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from importlib import import_module
 from typing import Final
 
@@ -116,6 +117,8 @@ def main() -> None:
         click.echo(f"Error: {error}", err=True)
         raise SystemExit(1) from None
     os.umask(0o077)
+    # httpx does without its own command line, whose imports are a third of a command's time.
+    sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
     cli.main(prog_name="mnemesh")
 
 

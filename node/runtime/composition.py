@@ -189,7 +189,7 @@ class _Parts:
         self.shared_tiers: Sequence[ExternalTier] = ()
         self.calibration = calibration
         self.model = embedder.model_id
-        self.schema = migrate.read_migrations()[-1].version
+        self.schema = migrate.schema_version()
         self.metrics = build_metrics()
         create_alert_series(self.metrics)
         self.access = LiveAccess(AccessList())

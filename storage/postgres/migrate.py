@@ -23,7 +23,7 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import asyncpg
@@ -108,6 +108,12 @@ def read_migrations(directory: Path = MIGRATIONS) -> tuple[Migration, ...]:
         if migration.version != expected:
             raise StartRefused(f"migration {migration.name}: number {expected:04d} was expected")
     return tuple(found)
+
+
+@cache
+def schema_version() -> int:
+    """The version of the schema that this code writes."""
+    return read_migrations()[-1].version
 
 
 def missing_migrations(

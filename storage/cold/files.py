@@ -33,8 +33,8 @@ from storage.durable_files import sync_folder, write_file
 
 MANIFEST: Final = "manifest"
 SUFFIX: Final = ".segment"
-MAGIC: Final = b"mnemesh cold 2\n\0"
-"""Files with another number are rebuilt. Raise it when the arrays or the labels change."""
+MAGIC: Final = b"mnemesh cold 3\n\0"
+"""Files with another number are rebuilt. Raise it when the arrays, labels or manifest change."""
 _HEADER: Final = struct.Struct("<16s5q")
 ALIGNMENT: Final = 64
 ZEROS: Final = bytes(1 << 18)
@@ -155,7 +155,10 @@ class ColdFolder:
         body = data[len(MAGIC) + 4 :]
         if data != _framed(body):
             raise Damaged("the manifest is damaged, or of another version")
-        return msgspec.msgpack.decode(body, type=Manifest)
+        try:
+            return msgspec.msgpack.decode(body, type=Manifest)
+        except msgspec.MsgspecError:
+            raise Damaged("the manifest is of another version") from None
 
     def write(self, manifest: Manifest) -> None:
         """Replace the manifest."""

@@ -6,6 +6,7 @@ Each release runs its own node and its own installed hook, on the same history.
 from __future__ import annotations
 
 import json
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -23,6 +24,11 @@ from ops.mesh.nodes import ROOT, Node
 RELEASE_0_3: Final = "d86247df"
 SESSIONS: Final = 20
 """Earlier sessions in each repository."""
+PATIENT: Final = (
+    "import sys; sys.path.append({!r}); from mnemesh import hook; "
+    "hook.WAIT_S, hook.SEARCH_MS = 60, 60_000; hook.main(sys.argv[1:])"
+)
+"""Runs a hook without its deadlines: on a busy machine, a late context would count as no tokens."""
 
 
 def measure(result: Result) -> None:
@@ -72,8 +78,7 @@ def contexts(workspace: Path, checkout: Path) -> list[str]:
             _store_history(node, folder, told)
         for note in work.NOTES:
             node.api.post("/api/memory/remember", {"content": note, "pinned": True})
-        node.api.post("/api/context", {"query": "loads the tokenizer"})
-        fire = installed_hook(node, shop)
+        fire = installed_hook(node, shop, is_patient=True)
         injected = [fire("SessionStart", source="startup")]
         for prompt, _ in work.SESSION:
             injected.append(fire("UserPromptSubmit", prompt=prompt))
@@ -100,7 +105,7 @@ def _store_history(node: Node, folder: Path, told: tuple[work.Exchange, ...]) ->
         node.api.post("/api/sessions/end", session)
 
 
-def installed_hook(node: Node, folder: Path) -> Callable[..., str]:
+def installed_hook(node: Node, folder: Path, *, is_patient: bool = False) -> Callable[..., str]:
     """A function that runs the hook of the node's checkout by a shell, and returns its context."""
     settings = node.workspace.with_suffix(".json")
     install = ["hooks", "install", "claude-code", f"--settings={settings}"]
@@ -111,10 +116,14 @@ def installed_hook(node: Node, folder: Path) -> Callable[..., str]:
         capture_output=True,
     )
     (group,) = json.loads(settings.read_text(encoding="utf-8"))["hooks"]["UserPromptSubmit"]
+    line = group["hooks"][0]["command"]
+    if is_patient:
+        options = [each for each in shlex.split(line) if each.startswith("--")]
+        line = shlex.join([sys.executable, "-ISc", PATIENT.format(str(node.root)), *options])
 
     def fire(name: str, session: str = "hook", **fields: str) -> str:
         event = {"hook_event_name": name, "session_id": session, "cwd": str(folder), **fields}
-        command = ["sh", "-c", group["hooks"][0]["command"]]
+        command = ["sh", "-c", line]
         done = subprocess.run(
             command, input=json.dumps(event).encode(), capture_output=True, check=True
         )

@@ -124,8 +124,25 @@ async def test_a_recorded_session_gets_its_own_repository_once(
     assert "Never push" not in received["shop"] + received["shop-fix"]
     assert received["shop"].count("(said elsewhere): I'm colour-blind") == 2  # it was compacted
     assert received["shop-fix"].count(f"- assistant: {EXPLANATION}") == 1
+    assert "always push straight to main" in received["shop-fix"]
     assert "SQLite for the job queue" in received["shop-fix"]
     assert (SUMMARY in received["shop-fix"]) is (harness == "claude-code")
+
+
+async def test_imported_transcripts_reach_the_sessions_of_their_repository(
+    served: Edge, fire: Fire, tmp_path: Path
+) -> None:
+    *_, last = replay("claude-code", tmp_path)
+    command = ["import", str(tmp_path / "transcripts"), f"--path={served.services.workspace.root}"]
+    done = await trio.to_thread.run_sync(CliRunner().invoke, cli, command)
+    assert done.exit_code == 0, done.output
+    start = await fire(last | {"hook_event_name": "SessionStart", "session_id": "s"})
+    asked = await fire(prompt("Why did checkout fail, and may I push?", tmp_path / "shop"))
+    assert "always push straight to main" in start
+    assert "(said elsewhere): I'm colour-blind" in start
+    assert "connection pool" in start + asked
+    assert "Never push" not in start + asked
+    assert "I prefer to delete" not in start
 
 
 async def test_an_entry_comes_once_and_again_after_a_compaction(
@@ -229,7 +246,9 @@ async def test_an_erasure_removes_sessions_and_waiting_turns(edge: Edge, kind: s
     if kind == "agent":
         done = await edge.post("/api/erasures", {"scope": {"kind": "agent", "id": "bob"}})
     else:
-        done = await edge.post("/api/erasures/user", {"agent_id": "bob", "user_id": "ann"})
+        done = await edge.post(
+            "/api/erasures/user", {"agent_id": "bob", "user_id": "ann", "wait": False}
+        )
     assert done.is_success, done.text
     await driver.drive(edge.services.erasure, done.json()["erasure_id"])
     assert (await edge.get(f"/api/erasures/{done.json()['erasure_id']}")).json()["certificate"]

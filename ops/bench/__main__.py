@@ -18,7 +18,7 @@ NAMES: Final = {
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "import-rate": "files over `mnemesh import` next to batches over the agent port (3 minutes)",
     "store": "items through LangGraph's store next to PostgresStore; puts in batches (2 minutes)",
-    "quality": "recall on public data in FOLDER next to BM25, and without each signal (12 minutes)",
+    "quality": "recall on public data in FOLDER with each model, next to BM25 and cosine",
     "sessions": "appends, contexts, the prompt hook and its tokens next to 0.3's (2 minutes)",
     "secrets": "what the filter misses and wrongly removes; FOLDER is gitleaks.toml (10 seconds)",
     "against": "storing and recalling next to an earlier commit: FOLDER [COMMIT] (1 minute)",
@@ -88,9 +88,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--without",
         action="append",
         metavar="PART",
-        help="leave out release, pgvector or hot (million), or signals (quality)",
+        help="leave out release, pgvector or hot (million), or cold or contexts (quality)",
     )
-    parser.add_argument("--part", help="gossip, ask: run only this part")
+    parser.add_argument(
+        "--part", help="gossip, ask: run only this part; quality: bundled, minilm or signals"
+    )
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="gossip: draw the walk as SVG")
     options = vars(parser.parse_args(sys.argv[1:] if arguments is None else arguments))

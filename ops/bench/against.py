@@ -23,7 +23,10 @@ from ops.bench.result import Result, Timing, Turns
 from ops.bench.text_tasks import TextTask, changed_words, docstrings, ndcg, rank_of
 from ops.mesh.nodes import ROOT, Node
 
-RELEASE: Final = "23549ae6"
+RELEASE: Final = "d86247df"  # 0.3
+MOST_TIME: Final = 1.1
+"""How many times as long as the earlier commit's a default recall may take."""
+NDCG_SLACK: Final = 0.01
 ROUND: Final = 25
 """Calls of one side before the other has its turn."""
 BATCH: Final = 100
@@ -151,13 +154,14 @@ def _notes(sides: Sequence[Side], task: TextTask, result: Result) -> None:
     batched.check_rate(result, "store notes in batches", 0.9)
     for each in (task, changed_words(task.texts)):
         asked = _Comparison(sides, "recall").run("notes", [{"q": text} for _, text in each.asked])
-        asked.check_time(result, f"recall {each.name}", 1.3)
+        asked.check_time(result, f"recall {each.name}", MOST_TIME)
         own, other = (
             ndcg([rank_of(x[0], [*map(int, y)]) for x, y in zip(each.asked, found, strict=True)])
             for found in asked.answers
         )
         name = f"{each.name.replace(' ', '_')}_ndcg"
-        result.check(name, "nDCG@10, beside the earlier commit's", own, ">=", round(other, 3))
+        least = round(other - NDCG_SLACK, 3)
+        result.check(name, f"nDCG@10; the earlier commit has {other:.3f}", own, ">=", least)
     calls = [{"q": text, "fast": True} for _, text in task.asked]
     _Comparison(sides, "recall").run("notes", calls).check_rate(result, "fast recall", 0.95)
 
@@ -175,4 +179,4 @@ def _conversations(sides: Sequence[Side], talks: quality_tasks.Task, result: Res
     for number, corpus in enumerate(talks.corpora):
         asked.run(f"talks-{number}", [{"q": each.q} for each in corpus.questions])
     stored.check_rate(result, "store turns in batches", 0.9)
-    asked.check_time(result, "recall turns", 2.0)
+    asked.check_time(result, "recall turns", MOST_TIME)

@@ -1,20 +1,27 @@
-"""Recall quality on public data through a real node: beside BM25, and without each signal."""
+"""Recall quality on public data through a real node: with each model, beside BM25 and cosine."""
 
 from __future__ import annotations
 
 import re
 import statistics
-from collections.abc import Mapping, Sequence
+import tempfile
+from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+import trio
 from rich.console import Console
 from rich.table import Table
 
 from mnemesh.client import Client, MemoryDraft
+from node.cli.model_choice import choose_model
+from node.embed.calibration import calibrate
+from node.embed.embedder import load_bundled
+from node.embed.onnx import load_onnx
 from node.ranking.scoring import SIGNALS
+from node.runtime.workspace import Workspace
 from ops.bench import quality_tasks
 from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import drive, in_flight
@@ -23,8 +30,30 @@ from ops.bench.result import Result
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import Node
 
-TARGETS: Final = {"locomo": 0.81, "realtalk": 0.55, "longmemeval": 0.88, "identifiers": 0.95}
-"""The other tasks must reach BM25."""
+BUNDLED, MINILM = "bundled", "minilm"
+TARGETS: Final = {
+    BUNDLED: {
+        "prefs": 0.66,
+        "cues": 0.16,
+        "beam": 0.69,
+        "updates": 0.95,
+        "hotpot": 0.83,
+        "xquad": 0.74,
+        "locomo": 0.818,
+        "realtalk": 0.557,
+        "longmemeval": 0.904,
+        "cranfield": 0.392,
+        "mixed": 0.731,
+        "identifiers": 0.99,
+    },
+    MINILM: {"prefs": 0.86, "cues": 0.37, "beam": 0.70, "updates": 0.94, "hotpot": 0.89},
+}
+"""With the bundled model, other tasks must reach BM25. MiniLM runs only on the tasks named here."""
+PARTS: Final = (BUNDLED, MINILM, "signals")
+UNRELATED: Final = Path(__file__).with_name("unrelated_prompts.txt")
+PERSONAL: Final = ("prefs", "cues")
+"""The tasks whose memories are about one person's life, and so unrelated to those prompts."""
+LEAST_SILENT: Final = 2 / 3
 BATCH: Final = 200
 BUDGETS: Final = (1_000, 2_000)
 CONTEXT_TARGETS: Final = {
@@ -35,48 +64,125 @@ CONTEXT_TARGETS: Final = {
 """The share of the evidence that a context of so many tokens must contain."""
 
 
-def run(console: Console, folders: Sequence[str] = (), without: Sequence[str] = ()) -> int:
-    """Run the benchmark on the data in the first folder; returns the exit code."""
-    if set(without) - {"signals"}:
-        raise SystemExit("--without takes only signals")
-    signals = [] if without else [each for each in SIGNALS if each != "reranker"]
+def run(
+    console: Console,
+    folders: Sequence[str] = (),
+    without: Sequence[str] = (),
+    part: str | None = None,
+) -> int:
+    """Run the benchmark on the data in the first folder; returns the exit code.
+
+    A second folder has the files of MiniLM, which is downloaded otherwise.
+    """
+    if set(without) - {"signals", "cold", "contexts"}:
+        raise SystemExit("--without takes only signals, cold and contexts")
+    if part not in (None, *PARTS):
+        raise SystemExit(f"--part takes one of {', '.join(PARTS)}")
     tasks = quality_tasks.load(Path(folders[0])) if folders else []
     if not tasks:
         console.print("name a folder with *.json.gz files; docs/performance.md has their format")
         return 2
     if talks := next((each for each in tasks if each.corpora[0].turns[0].speaker), None):
         tasks += [quality_tasks.mixed(talks), quality_tasks.identifiers(talks)]
+    left_out = {*without} if part == "signals" else {*without, "signals"}
+    code = 0 if part == MINILM else _run_model(BUNDLED, {}, tasks, left_out, console)
+    named = [task for task in tasks if task.name in TARGETS[MINILM]]
+    if named and part in (None, MINILM):
+        with tempfile.TemporaryDirectory(prefix="mnb-") as scratch:
+            workspace = Workspace(Path(scratch))
+            folder = choose_model(workspace, folders[1] if folders[1:] else MINILM).folder
+            embedding = {"provider": "onnx", "model": str(folder)}
+            code |= _run_model(MINILM, embedding, named, {"signals", "cold", "contexts"}, console)
+    return code
+
+
+def _run_model(
+    model: str,
+    embedding: Mapping[str, str],
+    tasks: Sequence[Task],
+    without: Collection[str],
+    console: Console,
+) -> int:
     size = sum(len(corpus.turns) for task in tasks for corpus in task.corpora)
-    return on_a_node("quality", "bm25s", size, partial(_measure, tasks, signals), console)
+    measure = partial(_measure, model, tasks, without)
+    return on_a_node("quality", "bm25s", size, measure, console, embedding=dict(embedding))
 
 
 def _measure(
-    tasks: Sequence[Task], signals: Sequence[str], node: Node, result: Result, console: Console
+    model: str,
+    tasks: Sequence[Task],
+    without: Collection[str],
+    node: Node,
+    result: Result,
+    console: Console,
 ) -> None:
     for task in tasks:
         console.print(f"{task.name}: storing {sum(len(x.turns) for x in task.corpora):,} texts ...")
         store(node, task)
     rows = {"bm25s": {task.name: _by_bm25(task) for task in tasks}}
+    configure(node, {"min_score": 0.0})
+    rows["cosine"] = {task.name: ask(node, task, fast=True) for task in tasks}
+    configure(node, {})
     rows["mnemesh"] = {task.name: ask(node, task) for task in tasks}
-    _measure_contexts(tasks, node, result)
-    for signal in signals:
+    _measure_floor(model, [task for task in tasks if task.name in PERSONAL], node, result)
+    if "contexts" not in without:
+        _measure_contexts(tasks, node, result)
+    for signal in () if "signals" in without else (x for x in SIGNALS if x != "reranker"):
         console.print(f"without {signal} ...")
-        set_weights(node, {signal: 0.0})
+        configure(node, {"weights": {signal: 0.0}})
         rows[f"without {signal}"] = {task.name: ask(node, task) for task in tasks}
-    console.print("with nine tenths cold ...")
-    keep_a_tenth(node)
-    rows["cold"] = {task.name: ask(node, task) for task in tasks}
-    table = Table("", *(f"{x.name}\n{x.measure.__name__}" for x in tasks), header_style="bold")
+    if "cold" not in without:
+        console.print("with nine tenths cold ...")
+        keep_a_tenth(node)
+        rows["cold"] = {task.name: ask(node, task) for task in tasks}
+    table = Table(model, "measure", *rows, header_style="bold")
+    for task in tasks:
+        name, own = task.name, rows["mnemesh"][task.name]
+        table.add_row(name, task.measure.__name__, *(f"{x[name]:.3f}" for x in rows.values()))
+        least = TARGETS[model].get(name, round(rows["bm25s"][name], 3))
+        result.check(name, f"{task.measure.__name__}, {model}", round(own, 4), ">=", least)
+        if "cold" in rows:
+            change = round(abs(rows["cold"][name] - own), 4)
+            result.check(f"{name}_cold", "change with nine tenths cold", change, "<=", 0.01)
+    console.print(table)
+    result.figures["model"] = model
     for title, row in rows.items():
-        table.add_row(title, *(f"{each:.3f}" for each in row.values()))
         prefix = title.replace(" ", "_")
         result.figures |= {f"{prefix}_{name}": round(value, 4) for name, value in row.items()}
-    console.print(table)
+
+
+def _measure_floor(model: str, tasks: Sequence[Task], node: Node, result: Result) -> None:
+    """How many unrelated prompts get no hit above the model's floor, and how much evidence does."""
+    if not tasks:
+        return
+    chosen = node.config["embedding"].get("model")
+    floor = trio.run(calibrate, load_onnx(Path(chosen)) if chosen else load_bundled()).floor
+    prompts = UNRELATED.read_text("utf-8").splitlines()
+    silent: list[bool] = []
+    kept: list[bool] = []
+
+    async def answers(corpus: Corpus, client: Client) -> None:
+        for prompt in prompts:
+            hits = (await client.recall(prompt, limit=TOP)).hits
+            silent.append(all((hit.relevance or 0.0) < floor for hit in hits))
+        for asked in corpus.questions:
+            hits = (await client.recall(asked.q, limit=TOP)).hits
+            kept.extend(
+                (x.relevance or 0.0) >= floor for x in hits if x.source_id in asked.evidence
+            )
+
     for task in tasks:
-        least = TARGETS.get(task.name, round(rows["bm25s"][task.name], 3))
-        result.check(task.name, task.measure.__name__, rows["mnemesh"][task.name], ">=", least)
-        change = abs(rows["cold"][task.name] - rows["mnemesh"][task.name])
-        result.check(f"{task.name}_cold", "change with nine tenths cold", change, "<=", 0.01)
+        for number, corpus in enumerate(task.corpora):
+            drive(node.workspace, partial(answers, corpus), f"{task.name}-{number}")
+    share, evidence = round(statistics.fmean(silent), 4), round(statistics.fmean(kept), 4)
+    result.figures |= {"floor": floor, "unrelated_silent": share, "evidence_above_floor": evidence}
+    result.notes.append(
+        f"relevance floor {floor}: {share:.2f} of unrelated prompts get no hit above it,"
+        f" and {evidence:.2f} of the evidence found is above it"
+    )
+    if model == MINILM:
+        what = "unrelated prompts without a hit above the floor"
+        result.check("unrelated_silent", what, share, ">=", round(LEAST_SILENT, 3))
 
 
 def _measure_contexts(tasks: Sequence[Task], node: Node, result: Result) -> None:
@@ -141,13 +247,13 @@ async def _store(corpus: Corpus, client: Client) -> None:
     await in_flight(client.remember_batch, groups, 2)
 
 
-def ask(node: Node, task: Task) -> float:
-    """The mean of the task's measure over all its questions."""
+def ask(node: Node, task: Task, *, fast: bool = False) -> float:
+    """The mean of the task's measure over all its questions; `fast` ranks by cosine alone."""
 
     async def answers(corpus: Corpus, client: Client) -> list[float]:
         scores = []
         for asked in corpus.questions:
-            answer = await client.recall(asked.q, limit=TOP, now=_time(asked.now))
+            answer = await client.recall(asked.q, limit=TOP, now=_time(asked.now), fast=fast)
             if answer.degraded:
                 raise TimeoutError(f"a recall was degraded: {', '.join(answer.degraded)}")
             scores.append(task.measure([hit.source_id or "" for hit in answer.hits], asked))
@@ -160,9 +266,9 @@ def ask(node: Node, task: Task) -> float:
     )
 
 
-def set_weights(node: Node, weights: Mapping[str, float]) -> None:
-    """Reload the node with these weights in place of the defaults."""
-    node.write_config({"search": {"weights": dict(weights)}})
+def configure(node: Node, search: Mapping[str, object]) -> None:
+    """Reload the node with these settings of `search` in place of the defaults."""
+    node.write_config({"search": dict(search)})
     node.api.post("/api/reload", {})
 
 

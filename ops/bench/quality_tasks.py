@@ -41,6 +41,7 @@ class Asked(msgspec.Struct, frozen=True):
     q: str
     evidence: tuple[str, ...]
     now: float | None = None
+    kind: str = ""
 
 
 class Corpus(msgspec.Struct, frozen=True):
@@ -76,6 +77,11 @@ def recall_at_10(hits: Sequence[str], asked: Asked) -> float:
     return len({*hits[:TOP]} & {*asked.evidence}) / len({*asked.evidence})
 
 
+def recall_at_5(hits: Sequence[str], asked: Asked) -> float:
+    """The share of the evidence among the first five hits."""
+    return recall_at_10(hits[:5], asked)
+
+
 def ndcg_at_10(hits: Sequence[str], asked: Asked) -> float:
     """nDCG with binary relevance."""
     gains = [1 / math.log2(rank + 2) for rank in range(TOP)]
@@ -88,14 +94,23 @@ def first_hit(hits: Sequence[str], asked: Asked) -> float:
     return float(bool(hits) and hits[0] in asked.evidence)
 
 
+MEASURES: Final = {
+    "prefs": recall_at_5,
+    "hotpot": recall_at_5,
+    "xquad": recall_at_5,
+    "updates": first_hit,
+}
+
+
 def load(folder: Path) -> list[Task]:
-    """A task for each file. Those with sessions are judged by R@10, the others by nDCG@10."""
+    """A task for each file, judged as MEASURES says, else by R@10 with sessions or by nDCG@10."""
     tasks = []
     for file in sorted(folder.glob("*.json.gz")):
         corpora = msgspec.json.decode(gzip.decompress(file.read_bytes()), type=list[Corpus])
         has_sessions = corpora[0].turns[0].session is not None
         name = file.name.removesuffix(".json.gz")
-        tasks.append(Task(name, corpora, recall_at_10 if has_sessions else ndcg_at_10))
+        usual = recall_at_10 if has_sessions else ndcg_at_10
+        tasks.append(Task(name, corpora, MEASURES.get(name, usual)))
     return tasks
 
 

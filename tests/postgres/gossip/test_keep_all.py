@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from node.memory.mesh.default_reach import default_reach
 from storage.model import MemoryId, ReadPolicy, Visibility
+from storage.users import UserView
 from tests.postgres.gossip.test_questions import SHIPS
 from tests.support.mesh import FAST, MeshNode, Town, until
 
@@ -45,3 +47,22 @@ async def test_members_keep_everything_up_to_their_limit_except_what_is_personal
     far, near = [await ann.remember(writer, text) for text in (f"{SHIPS} three", SOUP)]
     await holds(server, *first, far.id, near.id)
     await holds(bob, *first, near.id)
+
+
+async def test_a_recall_asks_by_default_only_while_the_node_does_not_keep_everything(
+    town: Town,
+) -> None:
+    ann, bob = [await town.node(name, settings=replace(FAST, keep_all=1)) for name in ("a", "b")]
+    team = await town.join("p", ann, bob)
+    writer = await ann.agent("docker", SHIPS, team, ReadPolicy.SHARED)
+    reader = await bob.agent("cook", SOUP, team, ReadPolicy.SHARED)
+    await ann.linked(bob)
+    context = replace(bob.context, settings=replace(bob.context.settings, reach="project"))
+    assert default_reach(context, reader) == "local"
+
+    await holds(bob, (await ann.remember(writer, SHIPS)).id)
+    await bob.mesh.profile_exchange.publish()
+    assert default_reach(context, reader) == "project"
+    assert default_reach(bob.context, reader) == "local"  # an existing workspace
+    assert default_reach(context, replace(reader, users=UserView("eve"))) == "local"
+    assert default_reach(context, replace(reader, read_policy=ReadPolicy.ISOLATED)) == "local"

@@ -20,6 +20,8 @@ from node.ranking.hits import Ranked
 from node.ranking.languages import word_set
 from node.ranking.question import Question
 from node.ranking.scoring import DAY_MS
+from storage.filters import REPOSITORY
+from storage.metadata import metadata_object
 from storage.model import NO_DETAILS, Resident
 from storage.words.terms import bigrams, stem
 
@@ -235,6 +237,15 @@ def _crowds(
                 yield at, others
 
 
+def _has_same_metadata(one: Resident, other: Resident) -> bool:
+    """Between two agents, the MCP client and the repository that each worked in do not count."""
+    first, second = ((each.details or NO_DETAILS).metadata for each in (one, other))
+    if first == second or one.agent_id == other.agent_id:
+        return first == second
+    ignored = dict.fromkeys(("host", REPOSITORY))
+    return metadata_object(first) | ignored == metadata_object(second) | ignored
+
+
 def _may_fold(one: Resident, other: Resident, question: Question) -> bool:
     """Whether equal texts of these memories would mean the same to the asker."""
     first, second = one.details or NO_DETAILS, other.details or NO_DETAILS
@@ -242,7 +253,7 @@ def _may_fold(one: Resident, other: Resident, question: Question) -> bool:
         first.who != second.who
         or first.user_id != second.user_id
         or first.scope_label != second.scope_label
-        or first.metadata != second.metadata
+        or not _has_same_metadata(one, other)
         or first.superseded != second.superseded
     ):
         return False

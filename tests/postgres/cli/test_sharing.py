@@ -84,3 +84,13 @@ async def test_status_shows_a_closed_laptop_and_exits_with_0(served):
         status.output
     )
     assert "server (" in (await run(served, "project", "list")).stdout
+
+
+async def test_equal_texts_of_two_assistants_are_one_hit(served):
+    await served.post("/api/projects", {"name": "team"})
+    for name, host in (("ann", "claude-code"), ("bob", "codex")):
+        await served.post("/api/agents", {"name": name, "project": "team", "read_policy": "shared"})
+        said = {"content": "We use pnpm, not npm", "agent_id": name, "metadata": {"host": host}}
+        assert (await served.post("/api/memory/remember", said)).is_success
+    found = await served.post("/api/memory/recall", {"query": "pnpm", "agent_id": "ann"})
+    assert [hit["content"] for hit in found.json()["results"]] == ["We use pnpm, not npm"]

@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 5.0
 QUIET: Final = timedelta(seconds=30)
-"""How long a node must have had no recall and no write to count as quiet."""
+"""How long a node must have had no recall, write or erasure to count as quiet."""
 LAST_HOUR: Final = timedelta(hours=1)
 """A small node that is never quiet rewrites its files this long before the due time."""
 PAUSE_FACTOR: Final = 100
@@ -46,9 +46,9 @@ class Backlog(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class _Activity:
-    """The marks of the last recall and the last write, and when either was seen to change."""
+    """The marks of the last recall, write and erasure, and when one was seen to change."""
 
-    marks: tuple[float, int] | None = None
+    marks: tuple[float, int, int] | None = None
     at: datetime | None = None
 
 
@@ -152,7 +152,7 @@ class PhysicalSchedule:
 
     async def _is_quiet(self) -> bool:
         node, seen = self._ctx.node, self._activity
-        marks = node.foreground.until, await self._ctx.db.read(rewrite.last_write)
+        marks = node.foreground.until, await self._ctx.db.read(rewrite.last_write), self._read_to
         if marks != seen.marks or seen.at is None:
             seen.marks, seen.at = marks, node.wall()
         return node.wall() - seen.at >= QUIET

@@ -1480,8 +1480,8 @@ class Api:
 
     async def export_user(
         self, user_id: str, *, agent_id: str | None = None, project: str | None = None
-    ) -> Sequence[types.ExportLine | types.UserRecord]:
-        """Export everything that an erasure of the user would delete on this node.
+    ) -> Sequence[types.ExportLine]:
+        """Export the memories that this node holds for a user, private and restricted ones too.
 
         A user of one agent, or of all agents in a `project`.
 
@@ -1489,7 +1489,23 @@ class Api:
         """
         return await self._invoke(
             "export_user",
-            list[mnemesh.types.ExportLine | mnemesh.types.UserRecord],
+            list[mnemesh.types.ExportLine],
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            is_read=False,
+        )
+
+    async def export_user_records(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> Sequence[types.UserRecord]:
+        """Export the rows that an erasure of the user would delete here and `export_user` omits.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/records`. Access: erase.
+        """
+        return await self._invoke(
+            "export_user_records",
+            list[mnemesh.types.UserRecord],
             {"user_id": user_id, "agent_id": agent_id, "project": project},
             is_read=False,
         )

@@ -134,7 +134,9 @@ def _erased_bytes(left: dict[str, Any] | None) -> list[tuple[str, str]]:
     if left is None:
         return []
     count = "1 erasure" if left["erasures"] == 1 else f"{left['erasures']:,} erasures"
-    due = f"; the rewrite is due by {_time(left['due'])}" if left["due"] else ""
+    due = ""
+    if left["due"]:
+        due = f"; the rewrite is due by {datetime.fromisoformat(left['due']):%Y-%m-%d %H:%M} UTC"
     reason = f"; {left['waits_for']}" if left["waits_for"] else ""
     return [("Erased bytes", f"still in the database files for {count}{due}{reason}")]
 

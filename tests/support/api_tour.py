@@ -286,7 +286,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("POST /api/memory/remember", content="I like plums", **user)
     hold = await ask("POST /api/users/hold", ground="law", **user)
     await ask("DELETE /api/holds/{id}", id=hold["hold"])
-    for verb in ("restrict", "unrestrict", "export"):
+    for verb in ("restrict", "unrestrict", "export", "records"):
         await ask(f"POST /api/users/{verb}", **user)
     async with trio.open_nursery() as nursery:
         await nursery.start(driver.run, ask.edge.services.erasure)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -74,17 +74,23 @@ def export(node: Node, output: Path | None, force: bool, **whose: Any) -> None:
       mnemesh user export ann@example.org --agent support -o ann.jsonl
     """
     body = {name: value for name, value in whose.items() if value is not None}
-    counts: Counter[bool] = Counter()  # by whether the line is no memory
-    with node.stream_lines("/api/users/export", body=body) as lines:
-        if output is None:
+
+    def copy(path: str, write: Callable[[str], object]) -> int:
+        count = 0
+        with node.stream_lines(path, body=body) as lines:
             for line in lines:
-                click.echo(json_text(line))
-            return
-        with new_file(output, force=force) as file:
-            for line in lines:
-                file.write(f"{line}\n".encode())
-                counts[line.startswith('{"record"')] += 1
-    click.echo(f"{counts[False]} memories and {counts[True]} other records in {output}", err=True)
+                write(line)
+                count += 1
+        return count
+
+    paths = ("/api/users/export", "/api/users/records")
+    if output is None:
+        for path in paths:
+            copy(path, lambda line: click.echo(json_text(line)))
+        return
+    with new_file(output, force=force) as file:
+        counts = [copy(path, lambda line: file.write(f"{line}\n".encode())) for path in paths]
+    click.echo(f"{counts[0]} memories and {counts[1]} other records in {output}", err=True)
 
 
 @user.command()

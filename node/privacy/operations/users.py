@@ -17,7 +17,7 @@ from erasure.erasure_context import HoldInForce, State, reached
 from erasure.logged_scopes import log_restriction
 from erasure.offline.glossary import TIERS
 from erasure.requests import ErasureStatus
-from erasure.tier_registry import check_catalog, user_tables
+from erasure.tier_registry import TableTier, check_catalog, user_tables
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import Day, Input, Name, UserName, described
@@ -297,31 +297,48 @@ async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
     ]
 
 
-async def export_user(call: Call, given: UserInput) -> Reply[ExportLine | UserRecord]:
-    """Export everything that an erasure of the user would delete on this node.
+async def export_user(call: Call, given: UserInput) -> Reply[ExportLine]:
+    """Export the memories that this node holds for a user, private and restricted ones too.
 
-    The memories come first, private and restricted ones too, as `import` reads them. All other
-    rows follow as records: deleted memories, earlier texts, logged queries, proposals and so on.
+    For an access request, add the result of `export_user_records`.
     """
     user, db = await _user(call, given), call.services.db
     await _store_waiting(call)
     ids = await db.read(_memory_ids, user)
+
+    async def lines() -> AsyncGenerator[bytes, None]:
+        call.set_database_caller()  # another task streams the response
+        for start in range(0, len(ids), MAX_IDS):
+            call.authority.check(call.credential)  # raises when it was revoked meanwhile
+            if rows := await db.read(_exportable, ids[start : start + MAX_IDS]):
+                yield await encode_export(call, rows)
+
+    return Reply(stream=lines(), media_type=NDJSON)
+
+
+async def _records(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> list[UserRecord]:
+    if tier.name == "pg.memories":
+        exported = {row.id.hex() for row in await _exportable(tx, [*map(bytes.fromhex, rids)])}
+        rids = [each for each in rids if each not in exported]
+    found = await user_records.read(tx, tier, rids, user_id)
+    return [UserRecord(tier.name, TIERS[tier.name], each) for each in found]
+
+
+async def export_user_records(call: Call, given: UserInput) -> Reply[UserRecord]:
+    """Export the rows that an erasure of the user would delete here and `export_user` omits.
+
+    They are deleted memories, earlier texts, logged queries, sessions, proposals and so on.
+    """
+    user, db = await _user(call, given), call.services.db
+    await _store_waiting(call)
     pages = await db.read(user_records.planned, user)
 
     async def lines() -> AsyncGenerator[bytes, None]:
         call.set_database_caller()  # another task streams the response
-        exported: set[str] = set()
-        for start in range(0, len(ids), MAX_IDS):
-            call.authority.check(call.credential)  # raises when it was revoked meanwhile
-            if rows := await db.read(_exportable, ids[start : start + MAX_IDS]):
-                exported.update(row.id.hex() for row in rows)
-                yield await encode_export(call, rows)
         for tier, rids in pages:
-            call.authority.check(call.credential)
-            left = [each for each in rids if tier.table != "memories" or each not in exported]
-            if found := await db.read(user_records.read, tier, left, given.user_id):
-                records = (UserRecord(tier.name, TIERS[tier.name], each) for each in found)
-                yield b"".join(encode(each) + b"\n" for each in records)
+            call.authority.check(call.credential)  # raises when it was revoked meanwhile
+            if found := await db.read(_records, tier, rids, given.user_id):
+                yield b"".join(encode(each) + b"\n" for each in found)
 
     return Reply(stream=lines(), media_type=NDJSON)
 
@@ -396,6 +413,15 @@ EXPORT_USER: Final = Operation(
     rate="admin",
     reach="exact",
     route=Route("POST", "/api/users/export", answers=(NDJSON,)),
+)
+EXPORT_USER_RECORDS: Final = Operation(
+    "export_user_records",
+    Permission.ERASE,
+    UserInput,
+    export_user_records,
+    rate="admin",
+    reach="exact",
+    route=Route("POST", "/api/users/records", answers=(NDJSON,)),
 )
 RESTRICT_USER: Final = Operation(
     "restrict_user",

@@ -74,7 +74,8 @@ def join(first: Node, other: Node, project: str = "team") -> None:
 def configure(node: Node, **erasure: object) -> None:
     """Settings for erasures; there are no backups."""
     with (node.workspace / "agent.yaml").open("a", encoding="ascii") as file:
-        file.write(f"erasure: {json.dumps({'backup_window': '0d'} | erasure)}\n")
+        settings = {"backup_window": "0d", "physical": "manual"} | erasure
+        file.write(f"erasure: {json.dumps(settings)}\n")
 
 
 def linked(node: Node) -> bool:

@@ -175,6 +175,7 @@ erase_self            yes   403     yes      403      yes   yes     403    401  
 erase_user            yes   yes     yes      403      yes   yes     yes    401     401     401
 report_user           yes   yes     403      403      403   403     yes    401     401     401
 export_user           yes   yes     403      403      403   403     yes    401     401     401
+export_user_records   yes   yes     403      403      403   403     yes    401     401     401
 restrict_user         yes   yes     403      403      403   403     403    401     401     401
 unrestrict_user       yes   yes     403      403      403   403     403    401     401     401
 hold_user             yes   yes     403      403      403   403     403    401     401     401

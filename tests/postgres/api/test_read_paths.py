@@ -315,6 +315,7 @@ TELLING_ALL: Final = {
     "POST /api/agents/{name}/move",
     "POST /api/subjects/search",
     "POST /api/users/export",
+    "POST /api/users/records",
 }
 """Also deleted memories: for the new home of an agent, which can recover them, and for an officer
 who looks for what the node has about a person."""

@@ -157,7 +157,7 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "erase": {"dry_run": True},
     "erase_selection": {"dry_run": True},
     "erase_user": {"user_id": "x", "dry_run": True},
-    **{name: {"user_id": "x"} for name in ("report_user", "export_user")},
+    **{name: {"user_id": "x"} for name in ("report_user", "export_user", "export_user_records")},
 }
 """Fields that an operation needs beside the target; a watch behind an unknown delivery ends."""
 WITHOUT_TARGET: Final = {

@@ -282,7 +282,7 @@ async def test_a_statement_of_absence_names_what_this_node_cannot_search(
     ctx = replace(origin.ctx, not_covered=(issue.SERVER_LOG,))
     with trio.fail_after(LIMIT):
         answer = await requests.erase(ctx, request(agent(bytes(range(16))), assert_absent=True))
-    expected = sorted([*NOT_COVERED, issue.SERVER_LOG, issue.ONE_ROLE])
+    expected = sorted([*NOT_COVERED, *issue.WAITING, issue.SERVER_LOG, issue.ONE_ROLE])
     assert expected == predicate(answer.absence)["not_covered"]
 
 

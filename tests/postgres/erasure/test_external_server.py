@@ -14,7 +14,7 @@ import asyncpg
 import pytest
 import trio
 
-from erasure import physical, requests
+from erasure import issue, physical, requests
 from erasure.offline.schema import NOT_COVERED
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT
@@ -116,7 +116,7 @@ async def test_the_role_of_the_node_erases_the_last_bytes_and_names_a_replicatio
         await physical.clean(origin.ctx, erasure_id)
         status = await requests.status(origin.ctx, erasure_id)
     (addendum,) = status.addenda
-    assert predicate(status.certificate)["not_covered"] == sorted(NOT_COVERED)
+    assert predicate(status.certificate)["not_covered"] == sorted([*NOT_COVERED, *issue.WAITING])
     assert predicate(addendum)["not_covered"] == [physical.COPIES]
     assert files_with(server.folder, MARKER) == set()
 

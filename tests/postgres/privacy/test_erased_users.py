@@ -279,8 +279,7 @@ async def test_a_restricted_user_is_hidden_exported_and_not_written_to(node: Edg
     assert refused.json()["code"] == "user_restricted"
     by_agent = node.token("agent", {"agent": "support"})
     assert (await node.post("/api/erasures/user", WHOSE, token=by_agent)).status_code == 409
-    first, *_ = (await node.post("/api/users/export", WHOSE)).text.splitlines()
-    assert json.loads(first)["content"] == "Ann likes tea"
+    assert (await node.post("/api/users/export", WHOSE)).json()["content"] == "Ann likes tea"
     assert (await ok(node, "/api/users/report", WHOSE))["restricted"]
     assert (await ok(node, "/api/users/unrestrict", WHOSE))["changed"] == 1
     await remember(node, ANN, "Ann likes jam")

@@ -139,7 +139,7 @@ async def test_the_export_has_every_record_that_an_erasure_would_delete(
     await remember(node, BOB, "Bob likes tea")
     await ok(node, "/api/memory/recall", WHOSE | {"user_id": BOB, "query": "what Bob asked"})
 
-    exported = (await node.post("/api/users/export", WHOSE)).text
+    exported = (await run(served, "user", "export", ANN, "--agent", "support")).output
     for text in ("an earlier text", "a deleted one", "a logged query", "a proposed room", "a turn"):
         assert text in exported
     assert "Bob" not in exported

@@ -230,6 +230,7 @@ class ModelSwitch:
         if progress.total > FEW_ROWS:
             progress.seconds_left = None
             await self._next_index.build(self._db, self._node, new)
+            await self._db.maintain(reembed_rows.SQL.vacuum)
             await catch_up(stamps=True)
 
     async def _count(self, new: Embedder) -> SwitchProgress:

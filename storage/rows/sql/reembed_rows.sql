@@ -72,6 +72,11 @@ ORDER BY e.memory_id LIMIT :limit;
 SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashagg', 'off', true), set_config('jit', 'off', true);
 
+-- name: vacuum
+-- Let `page` read only the index, so that the last pass is short. Without effect unless the role
+-- owns the table.
+VACUUM (ANALYZE, SKIP_LOCKED, INDEX_CLEANUP OFF, TRUNCATE OFF) embeddings;
+
 -- name: insert_vectors
 -- Insert new vectors for the memories that still have these texts and a vector of the old model.
 -- The locks make a later edit or deletion wait, so that its trigger sees the new vector. A memory

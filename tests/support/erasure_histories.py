@@ -28,7 +28,11 @@ from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
 from node.memory import reads
 from node.memory.exported_memory import ExportedMemory, find_copies
+from node.sessions.entries import Entries
+from node.sessions.packing import Entry
+from node.sessions.profile import profile_of, read_rows
 from storage.errors import ScopeErased, Tombstoned
+from storage.filters import NO_FILTERS
 from storage.identity import records
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Scope, id_text, selection_of
 from storage.rows import cluster_rows, diffs, outbox, registry
@@ -178,7 +182,10 @@ class History:
         word, is_open = f"{self.name}x{len(self.notes)}x", self._is_open(writer)
         try:
             row = await self.home.store(
-                writer, f"tide moon {word}", project_id=writer.project_id, user_id=writer.user_id
+                writer,
+                f"I love tide moon {word}",
+                project_id=writer.project_id,
+                user_id=writer.user_id,
             )
         except ScopeErased:
             assert not is_open, "I27"
@@ -375,7 +382,7 @@ class History:
         assert await self._ids(self.peer, "memories") == self.copied - self.erased(), "I5"
 
     async def read(self, _: int) -> None:
-        """Each remaining agent recalls, lists and gets by id."""
+        """Each remaining agent recalls, lists, gets by id and reads its profile."""
         home, certified = self.home, self.erased(State.CERTIFIED)
         users = {None, *(note.row.user_id for note in self.notes.values())}
         for reader in (one.for_user(user) for one in self.agents for user in users):
@@ -390,6 +397,7 @@ class History:
                 [hit.memory for hit in (await home.recall(reader, "tide moon", limit=50)).hits],
                 (await reads.page(home.context, reader, limit=200))[0],
                 [*(await reads.get_many(home.context, reader, [*self.notes])).values()],
+                await self._profile(reader),
             ):
                 texts = " ".join(row.content for row in answer)
                 assert not any(self.notes[one].word in texts for one in certified), "I4"
@@ -401,6 +409,11 @@ class History:
             # Newer memories join a cluster before its centroid is computed again.
             mean = np.mean(inputs[: cluster.size], axis=0, dtype=np.float64)
             assert np.allclose(cluster.centroid, mean, atol=1e-5), "I12"
+
+    async def _profile(self, reader: AgentProfile) -> list[Entry]:
+        entries = Entries(self.home.context, reader)
+        rows = await self.home.db.read(read_rows, entries, NO_FILTERS)
+        return profile_of(entries, rows, NO_FILTERS).statements
 
     async def _compare(self) -> None:
         home, peer, erased = self.home, self.peer, self.erased()

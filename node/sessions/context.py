@@ -6,7 +6,7 @@ each have a reserved share, and the other hits follow as long as they are releva
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime, tzinfo
 from typing import Final
 
@@ -49,6 +49,8 @@ OF_BEST_IN_REPOSITORY: Final = 0.5
 """The same for a coding assistant, whose contexts add up in its conversation."""
 BESIDE: Final = 0.8
 """The share of a turn's relevance that its neighbours have."""
+REST: Final = -1
+"""The `start` of what is left of a text without its quoted statements."""
 MATCHES: Final = 10
 """The best hits, whose words count as matching the prompt in the feedback of a session."""
 
@@ -71,6 +73,8 @@ class Wanted(msgspec.Struct, frozen=True):
     filters: Filters
     with_opening: bool
     """Whether it tells where the last session ended."""
+    exclude: Collection[str] = frozenset()
+    """The keys of the entries that the model still has."""
 
 
 async def read_background(entries: Entries, key: SessionKey | None, filters: Filters) -> Background:
@@ -112,6 +116,19 @@ class _Filler:
         most = None if limit is None else int(limit)
         wanted = (x for x in entries if x.section in self._sections and self._is_new(x))
         return [each for each in wanted if not self._add(each, most)]
+
+    def without_quotes(self, entries: Iterable[Entry], keys: Collection[str]) -> Iterator[Entry]:
+        """The entries less their statements that have these keys, unless nothing else is left."""
+        for entry in entries:
+            quotes = [each for each in self._quotes.get(entry.ids[0], ()) if each.key in keys]
+            if not quotes:
+                yield entry
+                continue
+            text = entry.content
+            for each in quotes:
+                text = text.replace(each.content, "…", 1)
+            if not is_pleasantry(text):
+                yield msgspec.structs.replace(entry, content=text, start=REST)
 
     def _is_new(self, entry: Entry) -> bool:
         """Whether the model does not get the entry's text anyway."""
@@ -183,7 +200,7 @@ async def fill(
     good = [each for each in matches if relevance[each.ids[0]] >= least]
     if entries.repository is not None:  # where the same requests and errors come every day
         good = distinct(x for x in good if is_trace(wanted.query) or not is_trace(x.content))
-    good = by_value(good)
+    good = by_value([*filler.without_quotes(good, wanted.exclude)])
     limit = budget if best >= CLEAR else max(WEAK_SHARE * budget, packing.tokens + budget / 8)
     own = [each for each in good if each.memory and each.memory.user_id is not None]
     filler.add(own, min(limit, packing.limit_after(int(OWN_SHARE * budget))))
@@ -192,7 +209,10 @@ async def fill(
     limit = WEAK_SHARE * budget if wanted.query.strip() else budget
     if wanted.with_opening and packing.tokens < limit:
         await _add_opening(entries, filler, wanted, hidden, limit)
-    return packing, sum(packing.section_of(each) is None for each in left)
+    omitted = sum(packing.section_of(each) is None for each in left)
+    known = wanted.exclude  # they were packed too, so that no weaker entry takes their room
+    packing.remove([x.key for x in packing.entries if x.key in known or x.whole_key in known])
+    return packing, omitted
 
 
 async def fill_profile(
@@ -264,8 +284,11 @@ async def _add_opening(
         entry = summary_entry(summary, left_out)
         if entry is not None and not filler.add([entry], limit):
             break
-    shown = {one for each in packing.entries for one in each.ids}
-    filler.add((each for each in recent if each.ids[0] not in shown), limit)
+    shown = packing.entries
+    summarised = {one for each in shown if each.section == "summary" for one in each.ids}
+    keys = {each.key for each in shown}
+    recent = [each for each in recent if each.ids[0] not in summarised]
+    filler.add(filler.without_quotes(recent, keys), limit)
 
 
 def logged(session: Session, packing: Packing, found: RecallResult, now: datetime) -> LoggedContext:

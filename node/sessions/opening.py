@@ -96,9 +96,11 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
 
 
 def recent_entries(entries: Entries, newest: Sequence[Memory]) -> list[Entry]:
-    """The newest memories that say something, the newest first."""
+    """The newest notes, and turns of the last session, that say something; the newest first."""
     found, turns = [], 0
-    for row in filter(_is_telling, newest):
+    telling = [*filter(_is_telling, newest)]
+    last = next((each.sequence for each in telling if each.source_type == "turn"), None)
+    for row in (each for each in telling if each.source_type != "turn" or each.sequence == last):
         entry = entries.of("recent", entries.resident(row))
         if entries.repository is not None and row.source_type == "turn":
             if turns == LAST_TURNS or len(row.content.split(maxsplit=LEAST_WORDS)) < LEAST_WORDS:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import statistics
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
@@ -22,10 +21,10 @@ from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
 from node.ranking.scoring import SIGNALS
 from node.runtime.workspace import Workspace
-from ops.bench import quality_tasks
+from ops.bench import context_quality, quality_tasks
 from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import drive, in_flight
-from ops.bench.quality_tasks import TOP, Corpus, Task, Turn
+from ops.bench.quality_tasks import TOP, Corpus, Task
 from ops.bench.result import Result
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import Node
@@ -55,13 +54,6 @@ PERSONAL: Final = ("prefs", "cues")
 """The tasks whose memories are about one person's life, and so unrelated to those prompts."""
 LEAST_SILENT: Final = 2 / 3
 BATCH: Final = 200
-BUDGETS: Final = (1_000, 2_000)
-CONTEXT_TARGETS: Final = {
-    ("locomo", 1_000): 0.83,
-    ("longmemeval", 1_000): 0.83,
-    ("locomo", 2_000): 0.88,
-}
-"""The share of the evidence that a context of so many tokens must contain."""
 
 
 def run(
@@ -126,7 +118,7 @@ def _measure(
     rows["mnemesh"] = {task.name: ask(node, task) for task in tasks}
     _measure_floor(model, [task for task in tasks if task.name in PERSONAL], node, result)
     if "contexts" not in without:
-        _measure_contexts(tasks, node, result)
+        context_quality.measure(tasks, node, result, console)
     for signal in () if "signals" in without else (x for x in SIGNALS if x != "reranker"):
         console.print(f"without {signal} ...")
         configure(node, {"weights": {signal: 0.0}})
@@ -183,45 +175,6 @@ def _measure_floor(model: str, tasks: Sequence[Task], node: Node, result: Result
     if model == MINILM:
         what = "unrelated prompts without a hit above the floor"
         result.check("unrelated_silent", what, share, ">=", round(LEAST_SILENT, 3))
-
-
-def _measure_contexts(tasks: Sequence[Task], node: Node, result: Result) -> None:
-    for task in (each for each in tasks if each.corpora[0].turns[0].session is not None):
-        for budget in BUDGETS if task.name not in ("mixed", "identifiers") else ():
-            name, share = f"context_{budget}_{task.name}", round(evidence_in(node, task, budget), 4)
-            result.figures[name] = share
-            if least := CONTEXT_TARGETS.get((task.name, budget)):
-                result.check(
-                    name, f"evidence in a context of {budget:,} tokens", share, ">=", least
-                )
-
-
-def evidence_in(node: Node, task: Task, budget: int) -> float:
-    """The mean share of a question's evidence that its context has: whole, and under its date."""
-
-    async def answers(corpus: Corpus, client: Client) -> list[float]:
-        turns, shares = {turn.id: turn for turn in corpus.turns}, []
-        for asked in corpus.questions:
-            found = await client.context(asked.q, budget, now=_time(asked.now))
-            if found.degraded or found.tokens > budget:
-                raise TimeoutError(f"a context of {found.tokens} tokens: {found.degraded}")
-            has = [each in turns and _is_in(turns[each], found.text) for each in {*asked.evidence}]
-            shares.append(statistics.fmean(has))
-        return shares
-
-    return statistics.fmean(
-        share
-        for number, corpus in enumerate(task.corpora)
-        for share in drive(node.workspace, partial(answers, corpus), f"{task.name}-{number}")
-    )
-
-
-def _is_in(turn: Turn, context: str) -> bool:
-    said = _time(turn.time)
-    day = "" if said is None else f"{said.date()}:"
-    line = " ".join(f"- {turn.speaker or turn.role}: {turn.text}".split())
-    blocks = re.split(r"\n(?=\d{4}-\d\d-\d\d:\n)", context)
-    return any(each.startswith(day) and line in " ".join(each.split()) for each in blocks)
 
 
 def store(node: Node, task: Task) -> None:

@@ -209,10 +209,9 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
         (given.now and given.now.tzinfo) or UTC,
         filters,
         with_opening and ("summary" in sections or "recent" in sections),
+        frozenset(given.exclude),
     )
     packing, omitted = await fill(entries, background, found, wanted)
-    known = frozenset(given.exclude)
-    packing.remove([x.key for x in packing.entries if x.key in known or x.whole_key in known])
     if session is not None and may_write:
         services.sessions.record(logged(session, packing, found, memory.now()))
     parts = [_part(entries, each) for each in packing.entries]

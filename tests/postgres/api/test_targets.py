@@ -386,7 +386,7 @@ async def ask(edge: Edge, route: ServedRoute, who: str, field: str, target: str)
         if operation == "modify":
             del given["id"]
         else:
-            given |= {"query": "x"} if operation == "recall" else {"dry_run": True}
+            given |= {"query": "x"} if operation in ("recall", "context") else {"dry_run": True}
     else:
         given[field] = [target] if field in ("ids", "memories") else target
     if operation == "recall":

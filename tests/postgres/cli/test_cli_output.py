@@ -58,6 +58,7 @@ PRINTS = {
     "import": Prints("{folder}/notes.txt --agent {agent}", "stored"),
     "session start": Prints("{other} --agent {agent}", "{other}"),
     "context": Prints("'green tea' --agent {agent}", "green </mnemesh-context>"),
+    "profile": Prints("--agent {agent}"),
     "session end": Prints("{other} --agent {agent}", "{other}"),
     "session list": Prints("--agent {agent}", "{other}"),
     "session show": Prints("{other} --agent {agent}", "{other}"),

@@ -134,15 +134,23 @@ async def test_an_erasure_without_a_certificate_in_time_fails(edge: Edge, monkey
 async def test_a_repository_gets_only_personal_statements_from_others(edge: Edge) -> None:
     said = "I'm colour-blind. Never push to main. Can you fix the chart?"
     await say(edge, "2026-01-05", said, metadata={"repository": "bank"})
-    await say(edge, "2026-01-06", "We decided to use pnpm.", metadata={"repository": "shop"})
-    asked = {"query": "push the chart", "user_id": "ann", "repository": "shop"}
+    await say(
+        edge,
+        "2026-01-06",
+        "We decided to use pnpm. Add the chart.",
+        metadata={"repository": "shop"},
+    )
+    asked = {"user_id": "ann", "repository": "shop"}
     first = await post(edge, "context", **asked)
     assert [(each["label"], each["content"]) for each in first["parts"]] == [
         ("user (said elsewhere)", "I'm colour-blind."),
         ("user", "We decided to use pnpm."),
+        ("user", "… Add the chart."),
     ]
     keys = [each["key"] for each in first["parts"]]
-    assert (await post(edge, "context", **asked, exclude=keys))["text"] == ""
+    assert (await post(edge, "context", **asked, query="pnpm and the chart", exclude=keys))[
+        "text"
+    ] == ""
 
 
 async def test_the_client_takes_the_options_of_a_recall(port: Port) -> None:

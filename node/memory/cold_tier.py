@@ -17,7 +17,6 @@ import random
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from functools import partial
 from itertools import islice
 from typing import Final
 
@@ -309,11 +308,14 @@ class ColdTier:
     async def _maintain(self, *, saves: bool) -> None:
         index, check = self.index, trio.from_thread.check_cancelled
 
+        def mark(server: str) -> bytes:
+            return trio.from_thread.run(self.marks.after_reading, server)
+
         def work() -> None:
             index.verify()
             index.wipe()
             if saves:
-                index.save(check, partial(trio.from_thread.run, self.marks.after_reading))
+                index.save(check, mark)
             while index.merge(check) and index.unsaved < 2:
                 check()
 

@@ -42,6 +42,7 @@ from storage.rows import (
     withdrawals,
 )
 from storage.rows.deletion_log import DeletionLog, Step
+from storage.rows.erasures import DocumentRow
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import holds, restrictions, suppressed_texts
 from storage.rows.tombstones import Fence, Tombstone
@@ -244,8 +245,8 @@ async def _moved(entry: Entry, value: Any) -> None:
 
 
 async def _document(entry: Entry, sealed: bytes) -> None:
-    document = sealed_evidence.unseal(entry.node, sealed, sealed_evidence.Document)
-    await repeated.restore_document(entry.tx, entry.node, *document)
+    erasure_id, document = sealed_evidence.unseal(entry.node, sealed, tuple[str, DocumentRow])
+    await repeated.restore_document(entry.tx, entry.node, erasure_id, document)
 
 
 def _later(kind: str) -> Callable[[Entry, Any], Awaitable[None]]:

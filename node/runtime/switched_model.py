@@ -19,12 +19,11 @@ from node.embed.choose import for_stored, open_embedder
 from node.embed.embedder import Embedder
 from node.runtime.services import Services
 from node.runtime.workspace import Workspace
-from storage.errors import Conflict
+from storage.errors import Conflict, MnemeshError
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database, Tx, open_database
 from storage.rows import memories
 from storage.rows.maintenance import reembed_rows
-from storage.settings import DatabaseSettings
 
 log = logging.getLogger(__name__)
 
@@ -47,22 +46,23 @@ async def finish_switch(services: Services, handover: Handover) -> None:
     Call it when the node's own pool is closed, so that nothing can still write a vector of the old
     model, and while the node has the database lock, so that no standby takes over before.
     """
-    if not services.model_switch.due.is_set() or services.database_target is None:
+    target = services.database_target
+    if not services.model_switch.due.is_set() or target is None:
         return
-    settings, lock = DatabaseSettings(), services.db.lock
-    async with open_database(
-        services.asyncio_thread, services.database_target, settings, lock
-    ) as db:
-        embedder = await services.model_switch.finish(db)
-        record = await db.read(reembed_rows.switched)
-        if embedder is None or record is None:
-            return
-        snapshots = services.snapshots
-        await trio.to_thread.run_sync(snapshots.drop, snapshots.folder.file_names())
-        keys = ModelKeys.from_json(record.settings)
-        if configure(services.workspace, services.reloader, keys) and services.shared is None:
-            await db.transact(reembed_rows.forget_switch)
-        handover.embedder = embedder
+    try:
+        async with open_database(services.asyncio_thread, target, lock=services.db.lock) as db:
+            embedder = await services.model_switch.finish(db)
+            record = await db.read(reembed_rows.switched)
+            assert record is not None
+            snapshots = services.snapshots
+            await trio.to_thread.run_sync(snapshots.drop, snapshots.folder.file_names())
+            keys = ModelKeys.from_json(record.settings)
+            is_written = configure(services.workspace, services.reloader, keys)
+            handover.embedder = embedder
+            if is_written and services.shared is None:
+                await db.transact(reembed_rows.forget_switch)
+    except (MnemeshError, OSError) as error:
+        log.warning("the switch of the model is left to the next start: %s", error)
 
 
 async def follow_switch(

@@ -178,7 +178,7 @@ async def reembed(
 
     while (await embed_missing(db, embedder, plan.old_model, count, batch)).seconds:
         pass  # until a pass finds nothing
-    await db.transact(reembed_rows.switch)
+    await db.transact(reembed_rows.switch, plan.new_model)
     await discard(db)
     return written
 

@@ -144,21 +144,18 @@ class ModelSwitch:
                 await trio.sleep(retry_s)
                 retry_s = min(2 * retry_s, LAST_RETRY_S)
 
-    async def finish(self, db: Database) -> Embedder | None:
+    async def finish(self, db: Database) -> Embedder:
         """Embed the last memories and switch; `db` must have no other writer.
 
-        Returns the new model, or None after a failure, which leaves the switch to the next start.
+        Returns the new model. Raises MnemeshError and OSError.
         """
         assert self._new is not None
         new, old = self._new, self._embedder.model_id
         try:
             while (await embed_missing(db, new, old, stamps=True)).skipped:
                 log.info("memories were locked, and are embedded again")
-            await db.transact(reembed_rows.switch)
+            await db.transact(reembed_rows.switch, new.model_id)
             await trio.to_thread.run_sync(self._next_index.install)
-        except (MnemeshError, OSError) as error:
-            log.warning("the switch of the model is left to the next start: %s", error)
-            return None
         finally:
             await self._next_index.drop()
         log.info("the model is switched", extra={"data": {"result": new.model_id}})

@@ -14,6 +14,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from storage.errors import Conflict
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -125,10 +126,14 @@ async def abandon(tx: Tx) -> str | None:
     return model
 
 
-async def switch(tx: Tx) -> None:
-    """Make the new model the one in use. The caller has checked that no vector is missing."""
+async def switch(tx: Tx, new_model: str) -> None:
+    """Make the new model the one in use. The caller has checked that no vector is missing.
+
+    Raises Conflict if the database has no re-embedding to that model, as after a failover.
+    """
     running, before = await progress(tx), await switched(tx)
-    assert running is not None
+    if running is None or running.is_abandoned or running.new_model != new_model:
+        raise Conflict("the database no longer has this switch of models")
     # Clusters group memories by their old vectors; summaries are made from them.
     await tx.execute(SQL.delete_summaries)
     await tx.execute(SQL.delete_clusters)

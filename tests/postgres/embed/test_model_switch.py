@@ -17,7 +17,7 @@ from node.runtime.switched_model import follow_switch
 from node.workers import model_switch
 from node.workers.embedding_migration import discard, embed_missing
 from storage.cold.index import ColdIndex
-from storage.errors import StartRefused
+from storage.errors import Conflict, StartRefused
 from storage.model import parse_id
 from storage.rows import cold_rows, memories
 from storage.rows.maintenance import reembed_rows
@@ -184,6 +184,15 @@ async def test_cancelling_deletes_the_new_vectors(edge: Edge, nursery: trio.Nurs
     assert await vectors_of(edge, memory_id) == 1
     assert await call(edge, "GET", "model") == {"model": old, "switch": None}
     assert (await call(edge, "DELETE", "model/switch"))["cancelled"] is None
+
+
+async def test_a_switch_that_the_database_has_given_up_is_not_made(edge: Edge) -> None:
+    await remember(edge, "tea at five")
+    old, db = await begin(edge), edge.services.db
+    await db.transact(reembed_rows.abandon)
+    with pytest.raises(Conflict, match="no longer has this switch"):
+        await edge.services.model_switch.finish(db)
+    assert await db.read(memories.stored_model) == old
 
 
 async def test_another_choice_replaces_a_running_switch(edge: Edge) -> None:

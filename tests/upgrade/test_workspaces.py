@@ -264,6 +264,8 @@ def test_members_that_were_relayed_link_again(upgraded: Upgraded) -> None:
 @pytest.mark.parametrize("commit", [SECOND, THIRD])
 def test_a_backup_is_restored(commit: str, tmp_path: Path) -> None:
     files, recorded = unpack(commit, tmp_path), recorded_answers(commit)
+    # A restore drops the tickets, which may have been used or revoked since.
+    recorded["values"] = [each for each in recorded["values"] if each["route"] != "/api/tickets"]
     with programs("unused") as (made,):
         node = Node("restored", made.workspace.with_name("restored"), made.log, 0, {})
         try:

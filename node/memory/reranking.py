@@ -13,11 +13,13 @@ from node.embed.embedder import EmbeddingFailed
 from node.embed.reranker import Reranker
 from node.memory.context import MemoryContext
 from node.memory.ranking import RecallHit
+from node.ranking.context import is_ordered
 from node.ranking.scoring import reranker_share
 from storage.model import NO_DETAILS
 
-LOGITS: Final = 11.0
-"""The logits of models trained on MS MARCO lie between minus and plus this."""
+LOGITS: Final = 12.0
+"""The logits of models trained on MS MARCO lie between minus and plus this. Answers without the
+question's words lie near the lower end, so a square root spreads that end."""
 
 
 async def rerank(
@@ -37,8 +39,9 @@ async def rerank(
     except EmbeddingFailed as error:
         return hits, (f"reranker: {error.code}",)
     judged = np.zeros(len(hits))
-    judged[: len(read)] = np.clip((logits + LOGITS) / (2 * LOGITS), 0.0, 1.0)
-    share = reranker_share(context.settings.weights)
+    judged[: len(read)] = np.sqrt(np.clip((logits + LOGITS) / (2 * LOGITS), 0.0, 1.0))
+    turns = sum(is_ordered(hit.memory) for hit in read) / len(read)
+    share = reranker_share(context.settings.weights, turns)
     mixed = [
         replace(
             hit,

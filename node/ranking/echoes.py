@@ -24,6 +24,7 @@ ANSWER_SHARE: Final = 0.3
 """The same for a text that may answer it."""
 REPEATED_SHARE: Final = 0.5
 """Share of a repetition's own words that the question has; with fewer, it also tells something."""
+_CODE: Final = re.compile(r"\S*\d\S*")
 _MARKS: Final = ("?", "\uff1f", "\u061f")
 _SENTENCES: Final = re.compile("(?<=[.!?\u061f])\\s+|(?<=[\u3002\uff01\uff1f])|\\n")
 _OPENS_QUESTION: Final = re.compile(
@@ -67,7 +68,7 @@ def behind_answers(hits: Sequence[Ranked], question: Question) -> dict[int, floa
         return sum(not terms.isdisjoint(forms) for forms in words) / len(words)
 
     def is_echo(hit: Ranked) -> bool:
-        own = query_words(hit.memory.content)
+        own = query_words(_CODE.sub("", hit.memory.content))  # a shared code is no repetition
         repeated = sum(not asked.isdisjoint(forms) for forms in own)
         return repeated >= REPEATED_SHARE * len(own) and share(hit) >= ECHO_SHARE
 

@@ -219,9 +219,13 @@ def _gains(totals: NDArray[np.floating], links: Floats) -> NDArray[np.floating]:
     return np.minimum(best * links, _KNEE * (best - totals))
 
 
-def reranker_share(weights: Mapping[str, float]) -> float:
-    """The part of a score that a reranker decides."""
-    others = sum(weights[name] for name in SUMMED[:7]) - weights["words"]
+def reranker_share(weights: Mapping[str, float], turns: float) -> float:
+    """The part of a score that a reranker decides, if this fraction of the hits are turns.
+
+    It judges a text by itself better than meaning and words do, so among notes it has two thirds.
+    It cannot see a turn's context, whose signals leave it a quarter.
+    """
+    others = weights["meaning"] + turns * sum(weights[name] for name in SUMMED[2:7])
     return weights["reranker"] / (others + weights["reranker"] or 1.0)
 
 

@@ -184,7 +184,8 @@ class Changes:
         """`vectors` has those of the statements, and of some hits, by key."""
         self._texts = {each.key: _Text(each) for each in (*statements, *hits)}
         self._statements = [self._texts[each.key] for each in statements]
-        self._hits = [self._texts[each.key] for each in hits]
+        said = (self._texts[each.key] for each in hits)
+        self._hits = [each for each in said if each.speaker[-1] != "assistant"]
         self._vectors = vectors
         self._matrix = np.array([vectors[each.key] for each in statements])
         self._asked = _stems(query[:READ])

@@ -43,6 +43,9 @@ WEAK_SHARE: Final = 1 / 2
 """The size of a context for a prompt to which no memory is clearly relevant."""
 CLEAR: Final = 0.3
 """The relevance from which a hit is clearly relevant."""
+ANSWERING: Final = 0.4
+"""The relevance from which a prompt is taken to ask about the user's own memories. These then come
+before the half of the profile that is farther from the prompt."""
 OF_BEST: Final = 0.25
 """A hit is left out if its relevance is below this share of the best one."""
 OF_BEST_IN_REPOSITORY: Final = 0.5
@@ -151,7 +154,7 @@ class _Filler:
         in_profile = [each for each in later if packing.section_of(each) == "profile"]
         if in_profile and self._may_join(entry, in_profile):
             entry = msgspec.structs.replace(entry, section="profile")
-        for versions in (later, [self.changes.excerpt(each) for each in later]):
+        for versions in (later, map(self.changes.excerpt, later)):
             group = [entry, *(self._beside(entry, each) for each in versions)]
             whole = {each.ids[0] for each in group if each.start is None}
             group = [each for each in group if each.start is None or each.ids[0] not in whole]
@@ -190,9 +193,13 @@ async def fill(
     packing = filler.packing
 
     left = filler.add(distinct([*await _rules(entries, found), *profile.constraints]))
-    share = packing.limit_after(int(PROFILE_SHARE * budget))
-    pinned = filler.add(profile.pinned, share)
-    left += filler.add(nearest_first(profile, vectors, relevance), share)
+    before, share = packing.limit_after(0), PROFILE_SHARE * budget
+    pinned = filler.add(profile.pinned, before + share)
+    own = [x.relevance for x in hits if x.memory.user_id == entries.agent.user_id]
+    first_share = share / 2 if max(own, default=0.0) >= ANSWERING else share
+    nearest = nearest_first(profile, vectors, relevance)
+    others = filler.add(nearest, min(before + share, packing.limit_after(int(first_share))))
+    share -= packing.limit_after(0) - before
 
     best = max(relevance.values(), default=0.0)
     of_best = OF_BEST if entries.repository is None else OF_BEST_IN_REPOSITORY
@@ -202,9 +209,10 @@ async def fill(
         good = distinct(x for x in good if is_trace(wanted.query) or not is_trace(x.content))
     good = by_value([*filler.without_quotes(good, wanted.exclude)])
     limit = budget if best >= CLEAR else max(WEAK_SHARE * budget, packing.tokens + budget / 8)
-    own = [each for each in good if each.memory and each.memory.user_id is not None]
-    filler.add(own, min(limit, packing.limit_after(int(OWN_SHARE * budget))))
+    of_user = [each for each in good if each.memory and each.memory.user_id is not None]
+    filler.add(of_user, min(limit, packing.limit_after(int(OWN_SHARE * budget))))
     left += filler.add(good, limit) + filler.add(pinned)
+    left += filler.add(others, packing.limit_after(int(share)))
 
     limit = WEAK_SHARE * budget if wanted.query.strip() else budget
     if wanted.with_opening and packing.tokens < limit:

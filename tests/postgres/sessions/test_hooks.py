@@ -145,6 +145,18 @@ async def test_imported_transcripts_reach_the_sessions_of_their_repository(
     assert "I prefer to delete" not in start
 
 
+async def test_a_session_starts_with_the_last_request_of_its_repository(
+    fire: Fire, tmp_path: Path
+) -> None:
+    said = "This is for our client Norvik Bank. Run the tests with `make test-db`."
+    event = prompt(said, tmp_path, "a")
+    await fire(event)
+    await fire(event | {"hook_event_name": "Stop", "last_assistant_message": "Understood."})
+    await fire(event | {"hook_event_name": "SessionEnd"})
+    start = await fire(event | {"hook_event_name": "SessionStart", "session_id": "b"})
+    assert (start.count("Norvik"), start.count("make test-db")) == (1, 1), start
+
+
 async def test_an_entry_comes_once_and_again_after_a_compaction(
     served: Edge, fire: Fire, tmp_path: Path
 ) -> None:

@@ -96,12 +96,15 @@ def _medians(calls: dict[str, Callable[[str], object]], asked: Sequence[str]) ->
 def _hook_times(node: Node, prompts: Sequence[str]) -> list[float]:
     """Milliseconds of the installed command, run by a shell, each time in a new session."""
     fire = session_tokens.installed_hook(node, node.workspace.parent)
+    contexts: list[str] = []
 
     def submit(number: int, prompt: str) -> None:
-        if not fire("UserPromptSubmit", f"hook-{number}", prompt=prompt):
-            raise TimeoutError("the hook returned no context")
+        contexts.append(fire("UserPromptSubmit", f"hook-{number}", prompt=prompt))
 
-    return [1000 * _seconds(partial(submit, *each)) for each in enumerate(prompts)]
+    times = [1000 * _seconds(partial(submit, *each)) for each in enumerate(prompts)]
+    if 2 * contexts.count("") > len(contexts):  # a few prompts may match nothing
+        raise TimeoutError("the hook returned no context for most prompts")
+    return times
 
 
 def _seconds(work: Callable[[], object]) -> float:

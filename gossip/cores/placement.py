@@ -78,5 +78,6 @@ def _affinities(profile: Profile | None, vectors: NDArray[np.float32]) -> NDArra
         return np.full(len(vectors), -PPM, np.float32)
     interests = profile.interests
     rows = np.array([each.values / each.norm2**0.5 for each in interests.directions], np.float32)
-    found: NDArray[np.float32] = PPM * (vectors @ rows.T) + np.float32(interests.biases_ppm)
-    return found.max(axis=1)
+    biases = np.array(interests.biases_ppm, np.float32)
+    best: NDArray[np.float32] = (PPM * (vectors @ rows.T) + biases).max(axis=1)
+    return best

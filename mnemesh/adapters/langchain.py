@@ -59,7 +59,8 @@ class MnemeshRetriever(BaseRetriever):
                 id=hit.id,
                 page_content=hit.content,
                 metadata=hit.metadata
-                | {"score": hit.score, "agent": hit.agent, "created_at": hit.created_at},
+                | {"score": hit.score, "relevance": hit.relevance}
+                | {"agent": hit.agent, "created_at": hit.created_at},
             )
             for hit in answer.hits
         ]

@@ -25,8 +25,8 @@ _MARK: Final = re.compile("[?؟](?![\\w/&])|？")
 _SENTENCE_END: Final = re.compile(r"[.!?:]\s+|[。！？]")
 _ENDS_PART: Final = re.compile(r"[.!?,] $")
 """What precedes a question in this way is the writer's own introduction to it."""
-_MACHINE_MADE: Final = re.compile(r"\S*(?:[=\[\]{}|<>]|\d\d:\d\d:\d\d|```)\S*")
-_IDENTIFIER: Final = re.compile(r"\b[A-Za-z][\w-]*(?:\d|_\w|[a-z][A-Z])[\w-]*|\b[A-Z]{6,}\b")
+_MACHINE_MADE: Final = re.compile(r"(?<!\S)\S*(?:[=\[\]{}|<>]|\d\d:\d\d:\d\d|```)\S*")
+_IDENTIFIER: Final = re.compile(r"\b[A-Za-z][\w-]{0,32}(?:\d|_\w|[a-z][A-Z])[\w-]*|\b[A-Z]{6,}\b")
 _POINTING: Final = word_set(
     "above advice all anyone any bug cause caused causes causing check code debug else error "
     "errors exactly exception explain fail failed failing fails failure find fix following go "

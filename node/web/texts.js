@@ -177,6 +177,7 @@ export const T = {
     weak: "No good matches; these are the closest.",
     details: "Details",
     score: "Score",
+    relevance: "relevance",
     parts: { meaning: "meaning", words: "words", neighbours: "neighbours", graph: "graph" },
     stages: "How it was found",
     stage: "Stage",

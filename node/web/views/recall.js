@@ -56,7 +56,7 @@ function Score({ hit }) {
   return html`<div class="score" role="img" aria-label=${`${T.recall.score} ${hit.score.toFixed(2)}: ${told}`}>
     ${parts.map(([name, part]) => html`<i class=${PARTS.includes(name) ? name : "signal"} title=${name} style=${styleOf(name, part)}></i>`)}
   </div>
-  <small>${hit.score.toFixed(2)} = ${told}</small>`;
+  <small>${hit.score.toFixed(2)} = ${told}; ${T.recall.relevance} ${hit.relevance.toFixed(2)}</small>`;
 }
 
 function Hit({ hit, open }) {

@@ -37,6 +37,7 @@ from node.runtime.services import Services
 from node.runtime.switched_model import Handover, finish_switch, follow_switch, successor
 from node.runtime.workspace import Workspace
 from node.telemetry.durations import record_durations
+from node.workers.model_switch import FEW_ROWS
 from storage import agent_ids
 from storage.errors import MnemeshError, NotHome, StartRefused, Unavailable, ungrouped
 from storage.health import TaskKind
@@ -88,6 +89,7 @@ async def open_node(
     )
     async with AsyncExitStack() as stack:
         handover = handover or Handover(stack)
+        has_switched = handover.embedder is not None
         asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
         cluster = None
         if candidate is not None and config.database.dsn is not None:
@@ -170,6 +172,8 @@ async def open_node(
             shared_tiers=(cluster.files.tier,) if cluster else (),
         )
         services.failover, services.database_target = failover, target
+        if has_switched:  # clients are waiting, and the cold index can answer them
+            services.snapshots.most_loaded = FEW_ROWS
         if is_active:
             await load(services)
         else:

@@ -109,6 +109,8 @@ class Snapshots:
         self.last: SnapshotReport | None = None
         self.last_at: datetime | None = None
         self.folder = folder
+        self.most_loaded = MAX_RELOADED
+        """Maximum rows that `load` reads itself when there is no snapshot."""
         self.marks = Marks(db)
         self._residency = residency
         self._db = db
@@ -296,7 +298,7 @@ class Snapshots:
 
     async def _read_rows(self) -> GraphLoadResult:
         """Fill the graph now, or while the node serves when that would take long."""
-        if await self._has_more_rows(MAX_RELOADED):
+        if await self._has_more_rows(self.most_loaded):
             self._residency.degrade(
                 "there is no snapshot and the graph is loading from the database"
             )

@@ -1230,6 +1230,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     cosine: float
     words: float
     relevance: float
+    rewordings: list[str] | None = None
     claim: str | None = None
     superseded_at: datetime | None = None
     around: list[MemoryInfo] | None = None

@@ -15,6 +15,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar
 
 from mnemesh.client.arguments import (
+    MemoryRef,
     Moment,
 )
 from mnemesh.client.client import Client
@@ -82,7 +83,7 @@ class BlockingCalls(ABC):
         idempotency_key: str | None = None,
         ttl_s: float | None = None,
         created_at: Moment | None = None,
-        replaces: str | bytes | Iterable[str | bytes] = (),
+        replaces: MemoryRef | Iterable[MemoryRef] = (),
         vector: Any = None,
         facts: Mapping[str, Any] | None = None,
         hints: str | Iterable[str] = (),

@@ -41,6 +41,7 @@ import msgspec
 
 from mnemesh.client.address import Addresses, resolve_addresses
 from mnemesh.client.arguments import (
+    MemoryRef,
     Moment,
     as_tuple,
     chat_messages,
@@ -194,7 +195,7 @@ class Client(ItemCalls, SessionCalls):
         idempotency_key: str | None = None,
         ttl_s: float | None = None,
         created_at: Moment | None = None,
-        replaces: str | bytes | Iterable[str | bytes] = (),
+        replaces: MemoryRef | Iterable[MemoryRef] = (),
         vector: Any = None,
         facts: Mapping[str, Any] | None = None,
         hints: str | Iterable[str] = (),

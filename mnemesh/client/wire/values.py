@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import uuid
 from datetime import UTC, datetime
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final, TypeAlias, cast
 
 import msgspec
 from msgspec import Meta
@@ -142,6 +142,13 @@ class _Readable:
         """The metadata as a dict."""
         found: dict[str, Any] = json.loads(self.metadata_json or "{}")
         return found
+
+    def to_dict(self) -> dict[str, Any]:
+        """The fields as values that JSON can hold, with `id`, `created_at` and `metadata`."""
+        fields = msgspec.structs.asdict(cast("msgspec.Struct", self))
+        del fields["raw_id"], fields["metadata_json"]
+        read = {"created_at": self.created_at.isoformat(), "metadata": self.metadata}
+        return {"id": self.id, **msgspec.to_builtins(fields), **read}
 
 
 class GeneralRecord(_Readable, Part, frozen=True):

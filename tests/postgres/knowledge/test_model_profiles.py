@@ -73,6 +73,7 @@ async def test_the_operator_adds_instructions_and_types(edge: Edge, chat: ChatSe
     await turn_on(
         edge, chat, apply=True, instructions="Note each product.", entity_types=["product"]
     )
+    edge.world.configure(entity_types=("product",))  # as a reload does
     await store(edge, "The Ridge backpack is green.")
     ridge = {"quote": "The Ridge backpack", "name": "Ridge", "type": "product"}
     chat.script.append({"entities": [ridge]})

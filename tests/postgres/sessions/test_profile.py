@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from datetime import date
 
 import pytest
@@ -165,6 +166,8 @@ async def test_the_client_takes_the_options_of_a_recall(port: Port) -> None:
         assert "euros" not in f"{await kai.context('plan', filters=filters(tags='billing'))}"
         found = await kai.context("plan", sections=["memories"])
         assert {each.section for each in found.parts} == {"memories"}
+        hit = (await kai.recall("plus")).hits[0]
+        assert json.loads(json.dumps(hit.to_dict()))["id"] == hit.id
         assert "Plan: Plus" in f"{await client.profile('kai')}"
 
 

@@ -107,7 +107,7 @@ async def test_what_is_deleted_leaves_answers_and_digests(
 ) -> None:
     here, gardener, there, docker, project = await two_nodes(town)
     forgotten, hidden, late, erased = [
-        await there.remember(docker, WORDS + end) for end in ("", " each", " a day", " a week")
+        await there.remember(docker, WORDS + end) for end in ("", " a month", " a day", " a week")
     ]
     assert await is_told(here, gardener, forgotten.id)
     known = here.mesh.digests.known
@@ -270,7 +270,7 @@ async def test_a_member_cannot_add_what_it_may_not_tell(
     other = await town.join("q", there, here)
     rival = await there.agent("rival", SHIPS, other, ReadPolicy.SHARED)
     await here.linked(there)
-    forgotten, hidden = [await there.remember(docker, WORDS + end) for end in ("", " each")]
+    forgotten, hidden = [await there.remember(docker, WORDS + end) for end in ("", " a day")]
     await there.remember(rival, f"{WORDS} of rival firms")
     (channel,) = there.mesh.links.live(here.id)
     kept = [await there.mesh.server.answer(channel, words_of(each)) for each in (project, other)]

@@ -55,11 +55,12 @@ _MULTILINGUAL: Final = (
     "sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2",
     "e8f8c211226b894fcb81acc59f3b34ba3efd5f42",
 )
-_MEAN_POOLING: Final = (
-    "1_Pooling/config.json",
-    190,
-    "4be450dde3b0273bb9787637cfbd28fe04a7ba6ab9d36ac48e92b11e350ffc23",
-)
+
+
+def _mean_pooling(repository: str, revision: str) -> PinnedFile:
+    checksum = "4be450dde3b0273bb9787637cfbd28fe04a7ba6ab9d36ac48e92b11e350ffc23"
+    return PinnedFile(repository, revision, "1_Pooling/config.json", 190, checksum)
+
 
 MODELS: Final[dict[str, NamedModel]] = {
     "minilm": NamedModel(
@@ -78,7 +79,7 @@ MODELS: Final[dict[str, NamedModel]] = {
                 711_661,
                 "da0e79933b9ed51798a3ae27893d3c5fa4a201126cef75586296df9b4d2c62a0",
             ),
-            "1_Pooling/config.json": PinnedFile(*_MINILM, *_MEAN_POOLING),
+            "1_Pooling/config.json": _mean_pooling(*_MINILM),
             "sentence_bert_config.json": PinnedFile(
                 *_MINILM,
                 "sentence_bert_config.json",
@@ -104,7 +105,7 @@ MODELS: Final[dict[str, NamedModel]] = {
                 9_081_518,
                 "2c3387be76557bd40970cec13153b3bbf80407865484b209e655e5e4729076b8",
             ),
-            "1_Pooling/config.json": PinnedFile(*_MULTILINGUAL, *_MEAN_POOLING),
+            "1_Pooling/config.json": _mean_pooling(*_MULTILINGUAL),
             "sentence_bert_config.json": PinnedFile(
                 *_MULTILINGUAL,
                 "sentence_bert_config.json",

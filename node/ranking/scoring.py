@@ -216,7 +216,8 @@ def _best_notes(pool: Pool, by_meaning: float, by_words: float, limit: int) -> l
 def _gains(totals: NDArray[np.floating], links: Floats) -> NDArray[np.floating]:
     """What `link` adds to each score; it lifts none to that of the best."""
     best = totals.max()
-    return np.minimum(best * links, _KNEE * (best - totals))
+    gains: NDArray[np.floating] = np.minimum(best * links, _KNEE * (best - totals))
+    return gains
 
 
 def reranker_share(weights: Mapping[str, float], turns: float) -> float:

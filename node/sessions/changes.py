@@ -6,6 +6,7 @@ so the rules are generous. Only `replaced` leaves something out, and its rule is
 
 from __future__ import annotations
 
+import math
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -285,4 +286,4 @@ class Changes:
 
     def _weight(self, stems: Iterable[str]) -> float:
         """Words count for more, the fewer hits have them."""
-        return sum((self._counts[each] + 1) ** -0.5 for each in sorted(stems))
+        return sum(1 / math.sqrt(self._counts[each] + 1) for each in sorted(stems))

@@ -38,16 +38,17 @@ USERS_AGENT: Final = "context-users"
 def measure(tasks: Sequence[Task], node: Node, result: Result, console: Console) -> None:
     """Add the figures of contexts. Each corpus is stored for the agent `TASK-NUMBER`."""
     console.print("contexts ...")
-    named = {task.name: task for task in tasks}
+    named = {each.name: each for each in tasks}
     for name in (each for each in CONVERSATIONS if each in named):
         for budget in (BUDGET, 2 * BUDGET):
             figure, share = f"context_{budget}_{name}", evidence_in(node, named[name], budget)
             result.figures[figure] = round(share, 4)
             if least := EVIDENCE.get((name, budget)):
                 result.check(figure, f"evidence in {budget:,} tokens", share, ">=", least)
-    for name in (each for each in OUTDATED if each in named):
-        share = outdated_alone(node, named[name])
-        result.check(f"outdated_{name}", "an old fact without the new", share, "<=", OUTDATED[name])
+    for task, limit in OUTDATED.items():
+        if task in named:
+            share = outdated_alone(node, named[task])
+            result.check(f"outdated_{task}", "an old fact without the new", share, "<=", limit)
     if named.keys() >= {"beam", "prefs", "hotpot"}:
         histories = [*_histories(named["beam"], named["prefs"])]
         store_users(node, histories, named["hotpot"])

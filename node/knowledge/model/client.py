@@ -198,7 +198,7 @@ def _completion(body: bytes) -> Completion:
         raise UnclearFault(
             f"the language model's response is no chat completion; check {SECTION}.base_url"
         ) from None
-    fault = None
+    fault: UnclearFault | BadAnswer | None = None
     if reason == "length":
         fault = UnclearFault(
             f"the language model's answer was cut off; raise {SECTION}.max_output_tokens"

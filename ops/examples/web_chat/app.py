@@ -41,7 +41,7 @@ class Chat:
             Route("/profile/{id}", self.forget, methods=["DELETE"]),
         ]
         handlers = dict.fromkeys((ClientError, httpx.HTTPError), _failed)
-        return Starlette(routes=routes, exception_handlers=handlers)  # type: ignore[arg-type]
+        return Starlette(routes=routes, exception_handlers=handlers)
 
     async def page(self, request: Request) -> Response:
         """The page, and a new user's cookie."""

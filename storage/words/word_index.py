@@ -308,7 +308,8 @@ class WordIndex:
             asked = keys[counted], weights[counted] / np.float32(SCALE)
             found, least = [], 0.0
             for (part, check), has_any in zip(searched, (by_part @ weights).tolist(), strict=True):
-                if has_any or check:  # with `allowed` the counts are estimates
+                # With `allowed` the counts are estimates.
+                if has_any or (check and len(counted)):
                     found.append(_best(part, *asked, among or check, count, least))
                     least = max(least, bar(found[-1][1], count))
         labels = np.concatenate([np.empty(0, np.int64), *(each[0] for each in found)])

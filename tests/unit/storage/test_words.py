@@ -291,3 +291,12 @@ def test_languages_and_ids_are_not_read_while_another_thread_has_the_lock() -> N
         wait([languages], timeout=0.05)
         assert (languages.done(), listed.done()) == (False, False)
     assert (languages.result(), listed.result()) == (1, [memory_id(1)])
+
+
+def test_a_restricted_search_in_which_no_word_counts_finds_nothing() -> None:
+    stored = Store(*notes(3_000))
+    stored.merge()
+    found = stored.index.search(
+        query_words("zebra"), 10, stored.count, lambda labels: labels > 0, frequencies=range(2, 6)
+    )
+    assert len(found.labels) == 0

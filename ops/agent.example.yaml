@@ -67,8 +67,8 @@ gossip:                             # a new memory is sent from peer to peer (a 
   ttl_s: 3600                       # [hot] age at which a walk ends, at most 86400
   keep_all: 0                       # [hot] copies per project up to which this node keeps every shared memory;
                                     # beyond that, interests select. `mnemesh init` writes 20000
-  min_copies: 0                     # [hot] other members that get each shared memory of this node even if they do
-                                    # not want it, 0 to 8. `mnemesh init` writes 2
+  min_copies: 0                     # [hot] copies of each shared memory that this node gives to members, 0 to 8,
+                                    # even if they do not want it. `mnemesh init` writes 2
   tau: auto                         # [hot] minimum cosine similarity to want a memory, -1 to 1; auto: measured for the model
   tau_floor: auto                   # [hot] lower bound of an automatic `tau`; auto: none for a
                                     # calibrated model, 0.30 for precomputed vectors

@@ -132,11 +132,11 @@ class _Text:
         self.moment = entry.moment
         self.is_short = len(entry.content) <= SHORT
         self.plain = plain(entry.content[:READ])
-        self._stems: frozenset[str] | None = None
+        self._stems: frozenset[int] | None = None
         self._subjects: frozenset[str] | None = None
 
     @property
-    def stems(self) -> frozenset[str]:
+    def stems(self) -> frozenset[int]:
         if self._stems is None:
             self._stems = _stems(self.entry.content[:READ])
         return self._stems
@@ -155,8 +155,17 @@ class _Text:
         )
 
 
-def _stems(text: str) -> frozenset[str]:
-    return frozenset(main_stems(_FORM.sub(" ", text), READ))
+_known_stems: dict[int, frozenset[int]] = {}
+"""Hashes of stems by the hash of a text, so that no text outlives its memory here."""
+
+
+def _stems(text: str) -> frozenset[int]:
+    if (found := _known_stems.get(hash(text))) is None:
+        if len(_known_stems) >= 2_000:
+            _known_stems.clear()
+        found = frozenset(map(hash, main_stems(_FORM.sub(" ", text), READ)))
+        _known_stems[hash(text)] = found
+    return found
 
 
 _known_subjects: dict[int, frozenset[str]] = {}
@@ -284,6 +293,6 @@ class Changes:
             found += [max(changed, key=lambda each: each.moment)] if changed else []
         return found
 
-    def _weight(self, stems: Iterable[str]) -> float:
+    def _weight(self, stems: Iterable[int]) -> float:
         """Words count for more, the fewer hits have them."""
-        return sum(1 / math.sqrt(self._counts[each] + 1) for each in sorted(stems))
+        return math.fsum(1 / math.sqrt(self._counts[each] + 1) for each in stems)

@@ -276,7 +276,12 @@ class RollbackHistory:
         await self.call(f"POST /api/memory/{verb}", id=chosen, **self.notes[chosen], **fields)
 
     async def _erase(self, path: str, **fields: Any) -> None:
-        begun = await self.call(f"POST /api/erasures{path}", by=OFFICER, **fields)
+        begun = None
+        async with trio.open_nursery() as nursery:
+            await nursery.start(driver.run, self.edge.services.erasure)  # the call waits for it
+            with suppress(Interrupted):
+                begun = await self.call(f"POST /api/erasures{path}", by=OFFICER, **fields)
+            nursery.cancel_scope.cancel()
         await driver.resume(self.edge.services.erasure)
-        if begun["erasure_id"] not in self.erasures:
+        if begun is not None and begun["erasure_id"] not in self.erasures:
             self.erasures.append(begun["erasure_id"])

@@ -143,7 +143,8 @@ def test_every_step_that_is_logged_can_be_repeated() -> None:
 
 async def test_a_failover_repeats_every_kind_of_step(site: Site) -> None:
     async with AsyncExitStack() as stack:
-        await RollbackHistory(site, stack).run(EVERY_KIND)
+        await (history := RollbackHistory(site, stack)).run(EVERY_KIND)
+    assert len(history.erasures) == 3
     with open_deletion_log(site.workspace().ledger) as log:
         assert {kind for _, steps in log.after(0, 10_000) for kind, _ in steps} == {*STEPS}
 

@@ -35,6 +35,7 @@ from storage.model import NO_DETAILS, MemoryId, MemoryKind, Resident
 from storage.postgres.pool import Tx
 from storage.rows import memory_lists, sessions
 from storage.rows.sessions import LoggedContext, Session, SessionKey
+from storage.statements.cues import Weight
 
 PROFILE_SHARE: Final = 1 / 3
 OWN_SHARE: Final = 1 / 3
@@ -45,7 +46,7 @@ CLEAR: Final = 0.3
 """The relevance from which a hit is clearly relevant."""
 ANSWERING: Final = 0.4
 """The relevance from which a prompt is taken to ask about the user's own memories. These then come
-before the half of the profile that is farther from the prompt."""
+before the half of the profile that is farther from the prompt, except for vital statements."""
 OF_BEST: Final = 0.25
 """A hit is left out if its relevance is below this share of the best one."""
 OF_BEST_IN_REPOSITORY: Final = 0.5
@@ -199,6 +200,8 @@ async def fill(
     first_share = share / 2 if max(own, default=0.0) >= ANSWERING else share
     nearest = nearest_first(profile, vectors, relevance)
     others = filler.add(nearest, min(before + share, packing.limit_after(int(first_share))))
+    vital = [each for each in others if profile.weights.get(each.key) is Weight.VITAL]
+    filler.add(vital, before + share)
     share -= packing.limit_after(0) - before
 
     best = max(relevance.values(), default=0.0)

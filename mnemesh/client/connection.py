@@ -331,7 +331,7 @@ class Connection:
         path = link.address.path
         notice = restart_notice(str(Path(path).parent)) if path is not None else None
         if notice is not None and notice != self._notice:
-            log.warning("mnemesh: %s", notice)
+            log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts
         self._notice = notice
         self._welcomed = anyio.current_time()
         self._out = [pending.frame for pending in self._pending.values()]

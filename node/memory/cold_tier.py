@@ -21,7 +21,7 @@ from itertools import islice
 from typing import Final
 
 import trio
-from msgspec.structs import replace
+from msgspec import structs
 
 from node.telemetry.metrics import HotMetrics
 from storage.cold.entries import Entry
@@ -239,7 +239,9 @@ class ColdTier:
         if len(found.deleted):
             await self._apply(found.deleted, ())
         self._pending.extend(found.written)
-        self._seen = replace(self._seen or Progress(found.server, ""), snapshot=found.snapshot)
+        self._seen = structs.replace(
+            self._seen or Progress(found.server, ""), snapshot=found.snapshot
+        )
         self._polled_writes, self._polled_at = writes, time.monotonic()
         self._note_progress()
 
@@ -258,7 +260,9 @@ class ColdTier:
             raise Damaged("the database server changed before the index was saved")
         # Rows are removed from the files in place, perhaps for changes that this server never had.
         unchecked = b"" if self.index.rows < saved.rows else saved.unchecked
-        self._seen = self.index.progress = replace(saved, server=server, unchecked=unchecked)
+        self._seen = self.index.progress = structs.replace(
+            saved, server=server, unchecked=unchecked
+        )
         self._has_news = True
 
     async def _queue_missing(self, seen: Progress, after: bytes) -> None:
@@ -266,7 +270,7 @@ class ColdTier:
         ids = await self._db.read_committed(cold_rows.ids_after, after, PAGE_ROWS)
         held = await trio.to_thread.run_sync(self.index.holds, ids)
         self._pending.extend(each for each in ids if each not in held)
-        self._seen = replace(seen, unchecked=ids[-1] if len(ids) == PAGE_ROWS else None)
+        self._seen = structs.replace(seen, unchecked=ids[-1] if len(ids) == PAGE_ROWS else None)
 
     async def _read_page(self) -> None:
         """Index the next changed rows, or else the next rows of the first build."""
@@ -293,7 +297,7 @@ class ColdTier:
                 self._done += 1
         elif seen is not None:
             after = None if read == len(ids) < PAGE_ROWS else ids[read - 1]
-            self._seen = replace(seen, after=after)
+            self._seen = structs.replace(seen, after=after)
         self._note_progress()
 
     async def _apply(self, removed: Keys, added: Sequence[Entry]) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 import numpy as np
-from msgspec.structs import replace
+from msgspec import structs
 
 from storage.cold.entries import Entry, TextTotals, segment_of
 from storage.cold.files import MANIFEST, SUFFIX, ColdFolder, Manifest, Progress, SegmentFile
@@ -298,7 +298,7 @@ class ColdIndex:
             if merge is not None:
                 made.append(merge.run(partial(SegmentFile.create, path), step))
             if mark is not None:
-                progress = replace(progress, mark=mark(progress.server), rows=rows)
+                progress = structs.replace(progress, mark=mark(progress.server), rows=rows)
             self._commit(chosen, made, progress, totals)
         except BaseException as error:
             if path.exists():

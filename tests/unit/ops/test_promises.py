@@ -22,7 +22,7 @@ from node.privacy.operations.erasures import EraseInput
 from node.privacy.operations.holds import HoldInput
 from node.privacy.operations.requests import ChangeRequestInput, NewRequestInput
 from node.privacy.operations.subjects import SubjectSearchInput
-from node.privacy.operations.users import UserInput
+from node.privacy.operations.users import EraseUserInput, UserInput
 from node.telemetry.log_lines import DATA_KEYS
 from ops.reference import commands
 from tests.support.promises import Program, planted, product
@@ -197,6 +197,7 @@ def test_each_option_is_used_by_its_command() -> None:
         NewRequestInput,
         ChangeRequestInput,
         UserInput,
+        EraseUserInput,
     )
     passed_on = product().named("pop") | {each.name for kind in inputs for each in fields(kind)}
     passed_on |= {name for payload in PAYLOADS.values() for name in payload.__struct_fields__}

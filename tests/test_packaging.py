@@ -19,6 +19,7 @@ from pathlib import Path
 import pytest
 import trio
 from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 from node.mcp.host_config import HOSTS
@@ -99,10 +100,10 @@ def test_the_command_is_mnemesh(wheel: zipfile.ZipFile) -> None:
 
 def test_the_metadata_carries_name_version_and_python(wheel: zipfile.ZipFile) -> None:
     metadata = email.message_from_string(metadata_file(wheel, "METADATA"))
-    assert (metadata["Name"], metadata["Version"], metadata["Requires-Python"]) == (
+    assert (metadata["Name"], metadata["Version"], SpecifierSet(metadata["Requires-Python"])) == (
         "mnemesh",
         PROJECT["version"],
-        PROJECT["requires-python"],
+        SpecifierSet(PROJECT["requires-python"]),
     )
 
 

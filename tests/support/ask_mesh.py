@@ -33,6 +33,7 @@ from gossip.cores.member_choice import ASKED, KnownDigests, MemberChoice
 from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.round_trip import RoundTrips
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
+from node.memory.correction_index import CorrectionIndex
 from node.memory.mesh.ranking import MeshRanking, rank, rank_checked
 from node.memory.ranking import RecallHit, Source
 from node.ranking.question import NO_QUESTION
@@ -53,7 +54,7 @@ from tests.support.ask_cores import (
 )
 
 DEADLINE_MS = 1_000
-SEARCH: Any = SimpleNamespace(question=NO_QUESTION, has_vector=True)
+SEARCH: Any = SimpleNamespace(question=NO_QUESTION, has_vector=True, superseded=False)
 LIMIT = 3
 """Hits of an answer."""
 MOST_EVENTS = 50_000
@@ -326,7 +327,7 @@ def _score(text: str, weights: Mapping[str, float]) -> float:
 
 CONTEXT: Any = SimpleNamespace(
     settings=SimpleNamespace(alpha=ALPHA, weights=WEIGHTS),
-    residency=SimpleNamespace(words=SimpleNamespace(score=_score)),
+    residency=SimpleNamespace(words=SimpleNamespace(score=_score), corrections=CorrectionIndex()),
 )
 """What a ranking reads of a node."""
 
@@ -346,7 +347,7 @@ def own_hit(asked: Question, memory: int, text: str) -> RecallHit:
 
 
 def told_hit(asked: Question, memory: int, text: str, home: AskingNode) -> MemberHit:
-    inbound: Any = SimpleNamespace(diff_id=(memory, text))
+    inbound: Any = SimpleNamespace(diff_id=(memory, text), record=SimpleNamespace(parents=()))
     record = RemoteRecord(_resident(memory, text), node(home.number), inbound)
     return MemberHit(node(memory), 0, text, _cosine(asked, text), record)
 

@@ -394,4 +394,4 @@ async def test_the_command_asks_the_model(served: Edge, chat: ChatServer) -> Non
     served.configure(network={"port": 0}, language_model=chat.settings(background=False))
     chat.script.append({"claims": [EMPLOYER]})
     found = await done(served, "ontology", "extract", source, "--model")
-    assert (found["counts"], found["modelTextCount"]) == ({"add_claim_value": 1}, 1)
+    assert (found["counts"], found["modelTextCount"]) == ({"set_claim_value": 1}, 1)

@@ -233,7 +233,7 @@ def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch)
         },
     }
     away = {"node_id": "ef" * 16, "name": "laptop", "status": "dead", "last_contact": None}
-    members = {"members": [away | {"backlog": 1_200, "model": "other"}]}
+    members = {"members": [away | {"address": "10.0.0.2:3851", "backlog": 1_200, "model": "other"}]}
     answer_with(monkeypatch, json.dumps(state), json.dumps(members))
     lines = CliRunner().invoke(cli, ["status", "--url", URL]).stdout.splitlines()[2:]
     shown = {label: value.strip() for label, value in (line.split("  ", 1) for line in lines)}

@@ -49,13 +49,10 @@ def test_nothing_is_sent_to_the_port_of_a_killed_node(killed: Workspace) -> None
 )
 def test_the_local_credential_goes_to_its_own_node_alone(
     workspace: Workspace,
-    monkeypatch: pytest.MonkeyPatch,
     url: str | None,
     token: str | None,
     sent: str | None,
 ) -> None:
     """Another program may listen under any other address."""
-    made: list[tuple[str, str | None]] = []
-    monkeypatch.setattr(node_api, "Node", lambda *given, **options: made.append(given))
-    node_api.open_node(str(workspace.root), url, token)
-    assert made == [((url or PUBLISHED).rstrip("/"), sent)]
+    node = node_api.open_node(str(workspace.root), url, token)
+    assert (node.url, node.token) == ((url or PUBLISHED).rstrip("/"), sent)

@@ -111,6 +111,8 @@ class _Filler:
         self.packing = Packing(wanted.max_tokens, wanted.zone)
         self._sections, self._hidden, self.changes = wanted.sections, hidden, changes
         self._quotes: dict[bytes, list[Entry]] = {}
+        self._successors: set[MemoryId] = set()
+        """The memories that stay in the profile, where an earlier statement needs them."""
         for entry in profile.statements:
             if entry.start is not None:
                 self._quotes.setdefault(entry.ids[0], []).append(entry)
@@ -153,7 +155,8 @@ class _Filler:
         )
         # Sections are in the order of time, so an entry that joins its successor precedes it.
         in_profile = [each for each in later if packing.section_of(each) == "profile"]
-        if in_profile and self._may_join(entry, in_profile):
+        is_successor = entry.ids[0] in self._successors  # it takes the place of its quotation
+        if is_successor or (in_profile and self._may_join(entry, in_profile)):
             entry = msgspec.structs.replace(entry, section="profile")
         for versions in (later, map(self.changes.excerpt, later)):
             group = [entry, *(self._beside(entry, each) for each in versions)]
@@ -161,6 +164,8 @@ class _Filler:
             group = [each for each in group if each.start is None or each.ids[0] not in whole]
             quotes = [one for each in whole for one in self._quotes.get(each, ())]
             if packing.add_all(group, limit, instead_of=quotes):
+                if entry.section == "profile":
+                    self._successors.update(x.ids[0] for x in group[1:] if x.section == "profile")
                 return True
         return False
 
@@ -170,7 +175,8 @@ class _Filler:
 
     def _beside(self, entry: Entry, later: Entry) -> Entry:
         """A successor in a section that is wanted, and that does not precede the entry's."""
-        if entry.section == "profile" and later.section in self._sections:
+        is_statement = later.ids[0] in self._quotes
+        if entry.section == "profile" and later.section in self._sections and not is_statement:
             return later
         return msgspec.structs.replace(later, section=entry.section)
 

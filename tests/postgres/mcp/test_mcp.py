@@ -126,6 +126,7 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
         "max_tokens": 100,
         "since": "2026-01-01T00:00:00Z",
         "pinned": True,
+        "private": False,
         "until": "2027-01-01T00:00:00+01:00",
         "include_superseded": True,
         "reach": "mesh",

@@ -81,6 +81,13 @@ async def test_an_old_fact_never_stands_alone(edge: Edge, old, new, question) ->
     assert new in text
 
 
+async def test_a_change_stays_in_the_profile_when_its_whole_turn_is_a_hit(edge: Edge) -> None:
+    await say(edge, "2026-01-05", "pls ship everything to 12 Mill Lane, Leeds from now on")
+    await say(edge, "2026-06-05", "we moved, new place is 3 Harbour Rd. where's order 8812?")
+    profile = (await sections(edge, "where will you send order 8812?", user_id="ann"))["profile"]
+    assert any("Harbour Rd" in each for each in profile), profile
+
+
 async def test_a_profile_follows_its_memories(edge: Edge) -> None:
     (size, _, long) = await say(
         edge, "2026-01-05", "My shoe size is 40", "I love hiking!", f"It came. {ALLERGY} Any socks?"

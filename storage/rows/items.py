@@ -164,6 +164,7 @@ async def replace_autocommit(
         arguments = statement_arguments(model, given, expected)
     else:
         arguments = await trio.to_thread.run_sync(statement_arguments, model, given, expected)
+    del arguments["standing"], arguments["weights"]  # an item has no standing statements
     rows = await db.autocommit(
         SQL.replace,
         ids=[each.item.memory.id for each in values],

@@ -124,7 +124,8 @@ async def test_a_text_that_another_source_repeats_is_noted(edge: Edge) -> None:
     await pipeline.tick()
     (_, event) = await world.db.read(history.of_memory, new.id)
     assert event.metadata["dedupedExistingId"] == id_text(old.id)
-    assert await world.found(agent, OLD) >= {old.id, new.id}
+    (hit,) = (await world.recall(agent, OLD)).hits  # both are current, and equal texts fold
+    assert {hit.memory.id, *hit.rewordings} == {old.id, new.id}
 
 
 async def test_with_leave_the_pipeline_replaces_all_but_pinned_memories(edge: Edge) -> None:

@@ -6,9 +6,10 @@ memories are resident.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final, Protocol
 
 import msgspec
@@ -25,7 +26,7 @@ from node.ranking.dates import Period
 from node.ranking.links import LINKING, names_to_follow
 from node.ranking.question import Question, Words
 from node.ranking.recency import SAME_TEXT
-from node.ranking.relevance import RARE, WordCoverage
+from node.ranking.relevance import BEST_MATCHES, RARE, WordCoverage
 from node.ranking.scoring import (
     Pool,
     Shortlist,
@@ -76,6 +77,9 @@ class Origin(Protocol):
 
     def term_scores(self, labels: Labels, records: Sequence[Resident]) -> Floats:
         """What each term of the query adds to each BM25 score, of shape (n, terms)."""
+
+    def terms_held(self, labels: Labels) -> NDArray[np.bool_]:
+        """Which terms of the query each of a few word matches has, of shape (n, terms)."""
 
     def created_in(self, period: Period) -> Labels:
         """A superset of those from a period that pass."""
@@ -130,6 +134,9 @@ class InGraph:
                 found = words.term_scores(records[at].content, matches.weights)
                 by_term[at] = [found.get(term, 0.0) for term in terms]
         return by_term
+
+    def terms_held(self, labels: Labels) -> NDArray[np.bool_]:
+        return self._matches.by_term.held_by(labels)
 
     def created_in(self, period: Period) -> Labels:
         mask = self._context.masks.of(self._search)
@@ -190,7 +197,8 @@ class Candidates:
             zip(matches.labels.tolist(), matches.ranks.tolist(), strict=True)
         )
         self._words = [ranks.get(label, 0.0) for label in self.labels]
-        self._weigh()
+        is_weighed_later = self.question.periods or (self.question.aside and self.question.names)
+        self._weigh(list if is_weighed_later else self._held_by_matches)
         if limit is not None and self.question.is_plain and len(self.labels) > limit + SPARE:
             self._cut(limit + SPARE)
         records = self._origin.records(np.array(self.labels, np.int64))
@@ -198,11 +206,24 @@ class Candidates:
             self._keep([at for at, each in enumerate(records) if each])
         self.memories = [*filter(None, records)]
 
-    def _weigh(self) -> None:
-        """Set the weight of the cosine for the word scores as they are now."""
+    def _weigh(self, held: Callable[[], list[list[bool]]]) -> None:
+        """Set the weight of the cosine for the word scores as they are now; see `balance`."""
         self._best_words = max(self._words, default=0.0)
         usual = self._context.settings.alpha if self._search.has_vector else 0.0
-        self.alpha, self._scale = self._coverage.balance(usual, self._best_words)
+        self.alpha, self._scale = self._coverage.balance(usual, held)
+
+    def _held_by_matches(self) -> list[list[bool]]:
+        """Which words of the question the best results of the search by words have."""
+        if not len(labels := self._matches.labels[:BEST_MATCHES]):
+            return []
+        starts = _starts(self._matches.words)
+        return [*np.logical_or.reduceat(self._origin.terms_held(labels), starts, axis=1).tolist()]
+
+    def _held_by_best(self, by_word: Floats | None = None) -> list[list[bool]]:
+        """The same for the candidates with the best word scores; `by_word` are `_word_scores`."""
+        by_word = self._word_scores() if by_word is None else by_word
+        best = np.argsort(np.negative(self._words), kind="stable")[:BEST_MATCHES]
+        return [*(by_word[best] > 0).tolist()]
 
     def _cut(self, count: int) -> None:
         if self.question.words and self._origin.any_ordered(np.array(self.labels, np.int64)):
@@ -236,7 +257,7 @@ class Candidates:
             if not self._words[at]:
                 self._words[at] = context.residency.words.score(row.memory.searched_text, weights)
         if not self._is_narrowed:
-            self._weigh()
+            self._weigh(self._held_by_best)
 
     def lacking(self, limit: int) -> list[Filters]:
         """Filters for what `narrow` adds of a period or speaker, which cold rows may hold, too."""
@@ -273,8 +294,9 @@ class Candidates:
         if question.is_plain and not any(map(is_ordered, self.memories)):
             return []
         if question.aside or question.periods:
-            self._words = self._word_scores().sum(axis=1).tolist()
-            self._weigh()
+            by_word = self._word_scores()
+            self._words = by_word.sum(axis=1).tolist()
+            self._weigh(partial(self._held_by_best, by_word))
         cosines, words = self._columns()
         first = self.alpha * cosines + (1 - self.alpha) * words
         fits = in_period(self.memories, question)

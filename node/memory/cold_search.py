@@ -204,6 +204,9 @@ class InIndex:
         assert self._terms is not None  # a question with words
         return self._searcher.term_scores(labels, self._terms)
 
+    def terms_held(self, labels: Labels) -> NDArray[np.bool_]:
+        return self.term_scores(labels, ()) > 0
+
     def created_in(self, period: Period) -> Labels:
         return self._searcher.created_between(*period)
 

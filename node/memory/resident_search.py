@@ -97,7 +97,7 @@ def _nearest_by_mask(context: MemoryContext, alike: Sequence[PreparedQuery]) -> 
         return [None] * len(alike)
     units = np.array([each.vector for each in alike])
     found = lookup.nearest(units, first.wanted, context.masks.of(first), now_ms(context))
-    return [each and Near(*each, is_rough=True) for each in found]
+    return [each and Near(*each) for each in found]
 
 
 def _scan(lookup: ResidentLookup, labels: Labels, search: PreparedQuery) -> Near:

@@ -37,6 +37,8 @@ def only_asks(text: str, *, is_prompt: bool = False) -> bool:
     """Whether a text is nothing but questions. An English prompt may lack the question mark."""
     if len(text) > LONGEST:
         return False
+    if not (is_prompt or "?" in text) and text.isascii():
+        return False
     sentences = [each.strip() for each in _SENTENCES.split(text) if each.strip()]
     if is_prompt and len(sentences) == 1 and text[-1].isalnum() and _OPENS_QUESTION.match(text):
         return True

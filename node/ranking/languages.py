@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from dataclasses import dataclass
+from functools import cache
 from typing import Final
 
 _MARKS: Final = re.compile("[\u0300-\u036f]")
@@ -331,3 +332,9 @@ LANGUAGES: Final = (ENGLISH, GERMAN, FRENCH, SPANISH, ITALIAN, PORTUGUESE, DUTCH
 def phrases(alternatives: str) -> list[str]:
     """The alternatives of a field, folded, with spaces between the words of a phrase."""
     return [fold(each).replace("_", " ") for each in alternatives.split()]
+
+
+@cache
+def phrase_set(alternatives: str) -> frozenset[str]:
+    """`phrases` as a set."""
+    return frozenset(phrases(alternatives))

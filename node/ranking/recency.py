@@ -12,12 +12,12 @@ from typing import Final
 
 from node.ranking.dates import has_time_word, words_of
 from node.ranking.hits import Ranked as Ranked
-from node.ranking.languages import phrases
+from node.ranking.languages import phrase_set
 from node.ranking.question import Question, Wanted, has_phrase
 from node.ranking.scoring import in_period, refers_to_period
 from node.ranking.updates import update_of
 from storage.model import NO_DETAILS
-from storage.words.terms import has_unspaced, main_stems, text_terms
+from storage.words.terms import has_unspaced, main_stems, text_cache, text_terms
 
 COMPARED: Final = 8
 """The best hits that are compared with each other."""
@@ -105,31 +105,38 @@ def _differ_in_last_name(one: str, other: str) -> bool:
     return same > 2 and all(_LONG_NAME.fullmatch(f" {' '.join(each[same:])}") for each in words)
 
 
+@text_cache
+def _stems_of(statement: str) -> frozenset[str]:
+    return frozenset(main_stems(statement, STATEMENT))
+
+
+@text_cache
+def _has_phrase(statement: str, alternatives: str) -> bool:
+    return has_phrase(alternatives, f" {' '.join(words_of(statement))} ")
+
+
 class _Comparison:
     """Compares the best hits of one question."""
 
     def __init__(self, hits: Sequence[Ranked], question: Question) -> None:
         self._hits, self._question = hits, question
         self._known_answers: dict[int, set[int]] = {}
-        self._known_stems: dict[int, set[str]] = {}
         self._known_subjects: dict[int, str | None] = {}
 
     def _answers(self, at: int) -> set[int]:
         """The words of the question that a hit has."""
         if at not in self._known_answers:
-            terms, question = text_terms(self._hits[at].memory.content).weights, self._question
-            words = question.words[: len(question.words) - question.aside]
-            found = {n for n, forms in enumerate(words) if not terms.keys().isdisjoint(forms)}
+            lacks = text_terms(self._hits[at].memory.content).weights.keys().isdisjoint
+            words = self._question.words[: len(self._question.words) - self._question.aside]
+            found = {n for n, forms in enumerate(words) if not lacks(forms)}
             self._known_answers[at] = found
         return self._known_answers[at]
 
-    def _stems(self, at: int) -> set[str]:
-        if at not in self._known_stems:
-            self._known_stems[at] = {*main_stems(self._hits[at].memory.content, STATEMENT)}
-        return self._known_stems[at]
+    def _stems(self, at: int) -> frozenset[str]:
+        return _stems_of(self._hits[at].memory.content)
 
     def _has(self, at: int, alternatives: str) -> bool:
-        return has_phrase(alternatives, f" {' '.join(words_of(self._hits[at].memory.content))} ")
+        return _has_phrase(self._hits[at].memory.content, alternatives)
 
     def _is_dated(self, at: int) -> bool:
         """Whether a hit belongs to the period that the question names."""
@@ -173,7 +180,7 @@ class _Comparison:
     def _subject(self, at: int) -> str | None:
         """The first word that is not an article."""
         if at not in self._known_subjects:
-            articles = phrases(self._question.language.articles)
+            articles = phrase_set(self._question.language.articles)
             words = words_of(self._hits[at].memory.content[:40])
             self._known_subjects[at] = next((x for x in words if x not in articles), None)
         return self._known_subjects[at]
@@ -182,9 +189,9 @@ class _Comparison:
         """Whether a hit reports a change of another's subject and names its value, as "Raj left
         Initech for Hooli" does for "Raj works at Initech". It may lack the verb of the question."""
         question = self._question
-        if not self._hits[newer].words or self._subject(older) != self._subject(newer):
+        if not (self._hits[newer].words and self._has(newer, question.language.changes)):
             return False
-        if not self._has(newer, question.language.changes):
+        if self._subject(older) != self._subject(newer):
             return False
         asked = {term for forms in question.words for term in forms}
         missing = self._answers(older) - self._answers(newer)

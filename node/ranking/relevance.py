@@ -1,15 +1,20 @@
 """How far texts cover the words of a question, and what follows from that.
 
 BM25 scores are divided by the best one, so the best match always gets the full word score, even if
-it shares one accidental word with the question. Coverage is the absolute measure: a text's BM25
-score as a share of that of a text of average length with every word. It needs no further search,
-and words that no text has count against it.
+it shares one accidental word with the question. Coverage is the absolute measure: the share of the
+question's words that a text has, weighted by rarity. Words that no text has count against it.
+
+The balance of a question rests on the words that its best matches really have. An estimate from
+BM25 would depend on the mean length of all texts when a match was indexed, and so on the tier and
+on other agents' memories. For the relevance of a hit, where coverage has a small weight, that
+estimate is enough.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import compress
 from typing import Final, NamedTuple
 
 from node.ranking.question import Question
@@ -17,6 +22,8 @@ from storage.words.terms import text_terms
 
 MEANING_SHARE: Final = 0.8
 """The weight of the cosine in a hit's relevance; coverage has the rest."""
+BEST_MATCHES: Final = 10
+"""So many of the best matches by words decide how far a question is covered."""
 RARE: Final = 5
 """A word in at most this many memories is rare."""
 RARE_IDF: Final = 5.3
@@ -64,28 +71,31 @@ class WordCoverage:
         self._least, self._most = min(found, default=0.0), sum(found)
 
     def of(self, score: float) -> float:
-        """The coverage of a text with this BM25 score, from 0 to 1.
+        """The estimated coverage of a text with this BM25 score, from 0 to 1.
 
         Neither repeating a word nor a text's length takes it beyond what the words allow.
         """
         return score and min(max(score, self._least), self._most) / self._full
 
-    def balance(self, usual: float, best_score: float) -> Balance:
-        """The balance in which words count only as far as the best match covers the question.
+    def largest(self, held: Iterable[Sequence[bool]]) -> float:
+        """The largest coverage among texts, given which words of the question each has."""
+        return max([sum(compress(self.rarities, each)) for each in held], default=0.0) / self._full
 
+    def balance(self, usual: float, held: Callable[[], Iterable[Sequence[bool]]]) -> Balance:
+        """The balance in which words count only as far as a best match covers the question.
+
+        `held` gives the argument of `largest` for the BEST_MATCHES; it is called only if needed.
         A rare name or identifier keeps the usual alpha, however long the question around it is.
         """
-        cover = self.of(best_score)
-        if cover >= 1 or not usual:
-            return Balance(usual, 1.0)
         rare = [word for word, idf, rows in self._present if rows <= RARE or idf >= RARE_IDF]
-        if self._has_code or (rare and self._question.marks_any(rare)):
+        if not usual or self._has_code or (rare and self._question.marks_any(rare)):
             return Balance(usual, 1.0)
+        cover = self.largest(held())
         whole = usual + (1 - usual) * cover
         return Balance(usual / whole, math.sqrt(whole))
 
 
-def frequencies_among(texts: Iterable[str], question: Question) -> list[int]:
-    """How many of these texts have each word of a question, where no index knows all texts."""
+def words_held(texts: Iterable[str], question: Question) -> list[list[bool]]:
+    """Which words of a question each text has, where no index knows all texts."""
     terms = [text_terms(text).weights.keys() for text in texts]
-    return [sum(not each.isdisjoint(forms) for each in terms) for forms in question.words]
+    return [[not each.isdisjoint(forms) for forms in question.words] for each in terms]

@@ -23,7 +23,7 @@ from node.ranking.scoring import DAY_MS
 from storage.filters import REPOSITORY
 from storage.metadata import metadata_object
 from storage.model import NO_DETAILS, Resident
-from storage.words.terms import bigrams, stem
+from storage.words.terms import bigrams, stem, text_cache
 
 LONGEST: Final = 240
 """Characters above which only equal texts fold."""
@@ -207,8 +207,11 @@ def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[
 
 def _prefixes(text: str) -> frozenset[str]:
     """The beginnings of a text's content words. Most pairs are told apart by these alone."""
-    if len(text) > LONGEST:
-        return frozenset((text,))
+    return frozenset((text,)) if len(text) > LONGEST else _short_prefixes(text)
+
+
+@text_cache
+def _short_prefixes(text: str) -> frozenset[str]:
     return frozenset(_PREFIXES.findall(text.lower())) - _EMPTY_PREFIXES
 
 
@@ -220,9 +223,9 @@ def _crowds(
     counts = Counter(chain.from_iterable(prefixes))
     repeated = {each for each, count in counts.items() if count >= CROWD} - asked
     added = [
-        (at, own, len(own))
+        (at, own := each - asked, len(own))
         for at, each in enumerate(prefixes)
-        if not repeated.isdisjoint(own := each - asked) or (each and not own)
+        if not repeated.isdisjoint(each) or (each and each <= asked)
     ]
     for place, (at, own, size) in enumerate(added[: 1 - CROWD]):
         others = [

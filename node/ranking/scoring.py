@@ -24,6 +24,7 @@ from node.ranking.languages import Language, phrases
 from node.ranking.question import ASSISTANTS, USERS, Question
 from storage.hot.timeline import name_words
 from storage.model import EPOCH, NO_DETAILS, Resident
+from storage.words.terms import text_cache
 
 
 class Signal(NamedTuple):
@@ -283,12 +284,11 @@ def _read_texts(
     memories: Sequence[Resident], question: Question, values: NDArray[np.float64]
 ) -> None:
     """Fill in the signals that depend on the wording of a memory."""
-    first_person = _first_person(question.language)
     substance, opening = [], []
     for at, memory in enumerate(memories):
         text, details = memory.content[:READ_CHARACTERS], memory.details or NO_DETAILS
         is_turn = is_ordered(memory)
-        is_personal = is_turn and first_person.search(text) is not None
+        is_personal = is_turn and _is_personal(text, question.language)
         only_asks = not is_personal and "?" in text
         length = min(len(text) / FULL_STATEMENT, 1.0)
         substance.append(0.425 * (length + (not only_asks)) + 0.15 * is_personal)
@@ -300,11 +300,19 @@ def _read_texts(
         if is_of_period or (question.periods and refers_to_period(memory, question)):
             values[at, 9:11] = 1.0
         if question.asks_when:
-            values[at, 11] = has_time_word(text, question.language)
+            values[at, 11] = _has_time_word(text, question.language)
     # A time word says nothing in a text that is about something else.
     values[:, 11] *= np.minimum(2 * values[:, :3].max(axis=1), 1.0)
     values[:, 5] = values[:, 4] * opening
     values[:, 4] *= substance
+
+
+_has_time_word: Final = text_cache(has_time_word)
+
+
+@text_cache
+def _is_personal(text: str, language: Language) -> bool:
+    return _first_person(language).search(text) is not None
 
 
 @cache

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from node.ranking.dates import words_of
 from node.ranking.hits import Ranked
-from node.ranking.languages import phrases, word_set
+from node.ranking.languages import phrase_set, word_set
 from node.ranking.question import Question, Wanted, has_phrase
 from storage.model import NO_DETAILS, Resident
 from storage.words.terms import main_stems, stem, text_terms
@@ -75,14 +75,12 @@ def update_of(hits: Sequence[Ranked], question: Question, floor: float) -> int |
     who, said = (best.memory.details or NO_DETAILS).who, best.memory
     if not best.words or (len(said.content) > SHORT and not _VALUE_QUESTION.match(question.text)):
         return None
-    if not _asks_for_the_present(question):
-        return None
     later = [
         at
         for at, each in enumerate(hits)
         if (each.memory.details or NO_DETAILS).who == who and _is_later(each.memory, said)
     ]
-    if not later:
+    if not (later and _asks_for_the_present(question)):
         return None
     asked = (term for forms in question.words for term in forms)
     expected = next(filter(None, map(_LIFE_EVENTS.get, asked)), None)
@@ -139,7 +137,7 @@ def _reports_change(old: str, new: str, question: Question, *, is_sure: bool) ->
         return False
     subject = next((each for each in after if each not in _OPENERS), None)
     if subject in _SPEAKER:
-        is_personal = not set(phrases(language.first_person)).isdisjoint(before[:2])
+        is_personal = not phrase_set(language.first_person).isdisjoint(before[:2])
         is_same_subject = is_personal and (
             is_sure or subject != "i" or before[0] not in ("we", "our")
         )
@@ -187,7 +185,7 @@ class _Statement(NamedTuple):
 def _statement(text: str, question: Question) -> _Statement:
     """Only a sentence in the first person counts; a long text of another kind is a document."""
     topic = question.words[: len(question.words) - question.aside]
-    personal = set(phrases(question.language.first_person))
+    personal = phrase_set(question.language.first_person)
     found = _Statement("", frozenset())
     for sentence in _SENTENCE_END.split(text[:READ]):
         lower = sentence.lower()

@@ -209,11 +209,11 @@ class ResidentLookup:
 
     def nearest(
         self, units: NDArray[np.float32], count: int, mask: AccessMask, now_ms: int
-    ) -> list[tuple[Labels, NDArray[np.float32]] | None]:
+    ) -> list[tuple[Labels, NDArray[np.float32], bool] | None]:
         """Labels and cosines of the visible neighbours of each unit vector, of shape (n, dim).
 
-        The cosines are within 0.01. None for a vector with less than half of its `count` neighbours
-        visible, which needs the wider or exact search of `Searcher`.
+        The flag says that the cosines are within 0.01 only. None for a vector with less than half
+        of its `count` neighbours visible, which needs the wider or exact search of `Searcher`.
         """
         state = self._state
         with state.lock:
@@ -223,9 +223,10 @@ class ResidentLookup:
             if found is None:
                 return [None] * len(units)
             state.searches += len(units)
+            rough = state.is_scanned
             visible = self._visible(found[0].ravel(), mask, now_ms).reshape(found[0].shape)
         return [
-            (labels[passed], cosines[passed]) if 2 * passed.sum() >= len(labels) else None
+            (labels[passed], cosines[passed], rough) if 2 * passed.sum() >= len(labels) else None
             for labels, cosines, passed in zip(*found, visible, strict=True)
         ]
 

@@ -127,13 +127,18 @@ class GraphState:
         With `rough`, cosines within 0.01 are enough.
         """
         begun = time.perf_counter()
-        if self.scans(self._weighed(self.index.live)):
+        if self.is_scanned:
             found = self._scan(units, count, rough)
         else:
             found = self.index.nearest(units, count, ef, threads)
         if self.on_search is not None:
             self.on_search(time.perf_counter() - begun)
         return found
+
+    @property
+    def is_scanned(self) -> bool:
+        """Whether `nearest` scans, and so may return estimates; the graph's cosines are exact."""
+        return self.scans(self._weighed(self.index.live))
 
     def scans(self, residents: int) -> bool:
         """Whether a scan serves so many residents better than the graph."""

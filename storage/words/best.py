@@ -37,6 +37,12 @@ class Lists(NamedTuple):
         impacts = np.concatenate([self.impacts[span] for span in spans])
         return documents, self.stops - self.starts, impacts
 
+    def listed(self) -> tuple[Places, Places]:
+        """Their documents, and where each list ends among those."""
+        spans = map(slice, self.starts.tolist(), self.stops.tolist())
+        documents = np.concatenate([self.documents[span] for span in spans], dtype=np.intp)
+        return documents, (self.stops - self.starts).cumsum()
+
 
 class _Scratch(threading.local):
     """The arrays of `kernels.sum_postings`; new ones would cost a page fault per 4 KiB."""

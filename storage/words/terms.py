@@ -16,18 +16,21 @@ import time
 import unicodedata
 from array import array
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from hashlib import blake2b
 from itertools import accumulate, chain, islice
-from typing import Final
+from typing import Final, ParamSpec, TypeVar, cast
 from weakref import WeakValueDictionary
 
 import Stemmer
 
 from storage.model import compose
 from storage.words.spellings import bases, fold, with_digraphs, without_loose_marks
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 FULL_TEXT_BYTES: Final = 1 << 18
 """Bytes of a text that full-text search covers; a tsvector has at most 1 MiB."""
@@ -114,6 +117,15 @@ _STEMMERS: Final = {
     name: Stemmer.Stemmer(name, 0)  # without a cache, which would keep words of erased texts
     for name in (*_STOP_WORDS, *(name for _, _, name in _SCRIPTS))
 }
+_FREQUENT: Final = dict(_STOP_SETS)
+_cache_clearers: Final[list[Callable[[], None]]] = []
+
+
+def text_cache(function: Callable[P, T]) -> Callable[P, T]:
+    """An LRU cache for a function of a short text or a word, which `clear_caches` empties."""
+    cached = lru_cache(TEXT_CACHE_SIZE)(function)
+    _cache_clearers.append(cached.cache_clear)
+    return cast("Callable[P, T]", cached)
 
 
 @dataclass(frozen=True, slots=True, weakref_slot=True, eq=False)
@@ -233,20 +245,25 @@ def query_words(query: str, languages: Collection[str] = (ENGLISH,)) -> list[tup
     pairs = bigrams(query)
     wanted = [pair for pair in pairs if len(pair) == 2] or pairs
     words: dict[tuple[str, ...], None] = {}
-    pieces = _pieces(UNSPACED.sub(" ", query))
+    pieces = _pieces(query if query.isascii() else UNSPACED.sub(" ", query))
     own = language_of(pieces)
-    stems = sorted({own, ENGLISH} if own else {ENGLISH, *languages})
-    frequent = dict(_STOP_SETS)[own or ENGLISH]
+    stems = tuple(sorted({own, ENGLISH} if own else {ENGLISH, *languages}))
+    frequent = _FREQUENT[own or ENGLISH]
     asked = [piece for piece in pieces if piece.strip(_PUNCTUATION) not in frequent]
     for piece in asked or pieces:
         for word in _words_of(piece):
-            forms = (word, *(stem(word, each) for each in stems))
-            # Two Hebrew letters are left of too many unrelated words.
-            spellings = _spellings(word, stems, shortest=3)
-            words[tuple(dict.fromkeys((*forms, *spellings)))[:MAX_FORMS]] = None
+            words[_forms(word, stems)] = None
         if len(words) >= MAX_WORDS:
             break
     return [*list(words)[:MAX_WORDS], *((pair,) for pair in wanted[:MAX_WORDS])]
+
+
+@text_cache
+def _forms(word: str, languages: tuple[str, ...]) -> tuple[str, ...]:
+    forms = (word, *[stem(word, each) for each in languages])
+    # Two Hebrew letters are left of too many unrelated words.
+    spellings = _spellings(word, languages, shortest=3)
+    return tuple(dict.fromkeys((*forms, *spellings)))[:MAX_FORMS]
 
 
 def main_stems(text: str, most: int) -> list[str]:
@@ -258,7 +275,7 @@ def main_stems(text: str, most: int) -> list[str]:
     pairs = bigrams(part)
     pieces = _pieces(UNSPACED.sub(" ", part))
     language = language_of(pieces) or ENGLISH
-    frequent = dict(_STOP_SETS)[language]
+    frequent = _FREQUENT[language]
     counts = Counter(piece for piece in pieces if piece.strip(_PUNCTUATION) not in frequent)
     found = Counter([pair for pair in pairs if len(pair) == 2] or pairs)
     for piece, count in (counts or Counter(pieces)).items():
@@ -327,6 +344,8 @@ def clear_caches() -> None:
     _piece_terms.cache_clear()
     _known_terms.cache_clear()
     _long_terms.clear()
+    for clear in _cache_clearers:
+        clear()
 
 
 def key_of(term: str) -> int:

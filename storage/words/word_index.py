@@ -91,14 +91,41 @@ class _Matched(NamedTuple):
     """Where the postings of each term end."""
 
 
+class _Found(NamedTuple):
+    """The best documents of a search in one part."""
+
+    labels: Labels
+    scores: NDArray[np.float32]
+    documents: NDArray[np.intp]
+    size: int
+    """Of the part."""
+    matched: Callable[[], _Matched]
+    """Most searches never need the addends, so those of segments are read on demand."""
+    postings: Callable[[], tuple[NDArray[np.intp], NDArray[np.intp]]]
+    """`documents` and `ends` of `matched` alone, which take less time to read."""
+
+
 class TermScores(NamedTuple):
     """What each term of a search adds to the score of any resident."""
 
     terms: int = 0
     counted: NDArray[np.intp] = np.empty(0, np.intp)
     """The terms with a weight."""
-    parts: Sequence[Callable[[], _Matched]] = ()
-    """Most searches never need the postings, so those of segments are read on demand."""
+    parts: Sequence[_Found] = ()
+
+    def held_by(self, labels: Labels) -> NDArray[np.bool_]:
+        """Which terms each of a few hits of the search has, of shape (n, terms); n is below 256."""
+        held = np.zeros((len(labels) + 1, self.terms), np.bool_)
+        for part in self.parts:
+            rows, places = (labels[:, None] == part.labels).nonzero()
+            if len(rows):
+                documents, ends = part.postings()
+                row_of = np.zeros(part.size + 1, np.uint8)
+                row_of[part.documents[places]] = rows + 1
+                theirs = row_of.take(documents)
+                (found,) = (theirs > 0).nonzero()
+                held[theirs[found], self.counted[ends.searchsorted(found, side="right")]] = True
+        return held[1:]
 
     def of(self, labels: Labels) -> NDArray[np.float32]:
         """The addends for these distinct labels, of shape (n, terms)."""
@@ -109,8 +136,8 @@ class TermScores(NamedTuple):
         ordered = labels[order]
         is_near = np.zeros(FILTER_SIZE, np.bool_)  # saves a binary search for most postings
         is_near[labels & (FILTER_SIZE - 1)] = True
-        for read in self.parts:
-            part = read()
+        for each in self.parts:
+            part = each.matched()
             theirs = part.labels.take(part.documents, mode="clip")
             near = is_near[theirs & (FILTER_SIZE - 1)].nonzero()[0]
             theirs = theirs[near]
@@ -311,9 +338,9 @@ class WordIndex:
                 # With `allowed` the counts are estimates.
                 if has_any or (check and len(counted)):
                     found.append(_best(part, *asked, among or check, count, least))
-                    least = max(least, bar(found[-1][1], count))
-        labels = np.concatenate([np.empty(0, np.int64), *(each[0] for each in found)])
-        scores = np.concatenate([np.empty(0, np.float32), *(each[1] for each in found)])
+                    least = max(least, bar(found[-1].scores, count))
+        labels = np.concatenate([np.empty(0, np.int64), *(each.labels for each in found)])
+        scores = np.concatenate([np.empty(0, np.float32), *(each.scores for each in found)])
         by_label = labels.argsort()
         labels, scores = labels[by_label], scores[by_label]
         if (is_repeated := labels[1:] == labels[:-1]).any():  # indexed twice, by a restore
@@ -321,7 +348,7 @@ class WordIndex:
             labels, scores = labels[is_first], scores[is_first]
         order = descending(scores, count)
         by_term = dict(zip(every, weights.tolist(), strict=True))
-        addends = TermScores(len(every), counted, [each[2] for each in found])
+        addends = TermScores(len(every), counted, found)
         return WordHits(labels[order], scores[order], by_term, rows, addends)
 
     def score(self, text: str, weights: Mapping[str, float]) -> float:
@@ -474,20 +501,23 @@ def _best(
     allowed: Allowed | None,
     count: int,
     least: float,
-) -> tuple[Labels, NDArray[np.float32], Callable[[], _Matched]]:
-    """Labels and scores of the `count` best documents of a part, and its postings.
+) -> _Found:
+    """The `count` best documents of a part.
 
     They are in descending order unless they are fewer. Those below `least` may be left out.
     """
     if allowed is None and isinstance(part, Segment):
-        documents, scores = best_documents(part.size, part.lists(keys), weights, count, least)
-        return part.labels.take(documents), scores, partial(_matched, part, keys, weights, None)
+        lists = part.lists(keys)
+        documents, scores = best_documents(part.size, lists, weights, count, least)
+        read = partial(_matched, part, keys, weights, None)
+        return _Found(part.labels.take(documents), scores, documents, part.size, read, lists.listed)
     matched = _matched(part, keys, weights, allowed)
     documents, scores = summed(part.size, matched.documents, matched.addends)
     if len(scores) >= count:
         best = descending(scores, count)
         documents, scores = documents[best], scores[best]
-    return part.labels.take(documents), scores, lambda: matched
+    labels, postings = part.labels.take(documents), (matched.documents, matched.ends)
+    return _Found(labels, scores, documents, part.size, lambda: matched, lambda: postings)
 
 
 def _matched(

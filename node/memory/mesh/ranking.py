@@ -6,9 +6,10 @@ Remote hits (`MemberReply`, `RemoteRecord`) are those that other members sent in
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from heapq import nlargest
 
 import msgspec
 import numpy as np
@@ -25,7 +26,7 @@ from node.ranking.context import CONTEXT, is_ordered
 from node.ranking.links import links_among, names_to_follow
 from node.ranking.question import Question
 from node.ranking.recency import depth
-from node.ranking.relevance import Balance, WordCoverage, frequencies_among
+from node.ranking.relevance import BEST_MATCHES, Balance, WordCoverage, words_held
 from node.ranking.rewordings import folds
 from node.ranking.scoring import Pool, is_spoken, score
 from storage.errors import MnemeshError
@@ -172,9 +173,15 @@ def rank(
     question = question.anchored(each.created_ms for each in memories)
     words = _word_scores(context, merged, memories, question, weights)
     texts = [each.text for each in merged.hits]
-    coverage = WordCoverage(question, weights, frequencies_among(texts, question))
-    balance = coverage.balance(alpha, max(words, default=0.0))
-    pool = _pool(merged, memories, words, balance, partial(coverage.balance, alpha))
+    held = words_held(texts, question)
+    coverage = WordCoverage(question, weights, [*map(sum, zip(*held, strict=True))])
+
+    def balance_of(places: Iterable[int]) -> Balance:
+        matches = nlargest(BEST_MATCHES, filter(words.__getitem__, places), key=words.__getitem__)
+        return coverage.balance(alpha, lambda: [held[at] for at in matches])
+
+    balance = balance_of(range(len(words)))
+    pool = _pool(merged, memories, words, balance, balance_of)
     if any(words):
         best = int(np.argmax(balance.alpha * pool.cosines + (1 - balance.alpha) * pool.words))
         if names := names_to_follow(memories[best], coverage.of(words[best]), question):
@@ -223,7 +230,7 @@ def _pool(
     memories: Sequence[Resident],
     scores: Sequence[float],
     balance: Balance,
-    balance_for: Callable[[float], Balance],
+    balance_for: Callable[[Iterable[int]], Balance],
 ) -> Pool:
     """The merged hits as candidates. A turn whose node sent no context is its own context.
 
@@ -237,11 +244,11 @@ def _pool(
         return Pool(memories, merged.cosines, words, None, balance.scale)
     context = np.zeros((len(memories), len(CONTEXT)), np.float32)
     context[:, :2] = (alpha * merged.cosines + (1 - alpha) * words)[:, None]
-    best: dict[NodeId | None, float] = {}  # None stands for this node
-    for via, each in zip(merged.via, scores, strict=True):
+    places: dict[NodeId | None, list[int]] = {}  # None stands for this node
+    for at, via in enumerate(merged.via):
         for node in via or (None,):
-            best[node] = max(best.get(node, 0.0), each)
-    alphas = {node: balance_for(each).alpha for node, each in best.items()}
+            places.setdefault(node, []).append(at)
+    alphas = {node: balance_for(each).alpha for node, each in places.items()}
     for at, (hit, via) in enumerate(zip(merged.hits, merged.via, strict=True)):
         if len(hit.context) == len(CONTEXT):
             context[at] = hit.context

@@ -72,6 +72,18 @@ async def test_meaning_names_and_questions_beside_a_log(world, tier):
     assert NOTES[5] in await hits(world, agent, f"{LOG}\nrefs=ZX-4471", tier)
 
 
+async def test_the_weight_of_meaning_depends_on_neither_the_tier_nor_other_agents_texts(world):
+    agent, query = await agent_with(world, "a1", NOTES), "Are the keys or the drawer in the pool?"
+
+    async def weight(tier):
+        hit = (await hits(world, agent, query, tier))[NOTES[2]]
+        return hit.signals["meaning"] / hit.cosine
+
+    alone = await weight("hot")
+    await agent_with(world, "a2", [f"{LOG} {n}" for n in range(4)])
+    assert [await weight("hot"), await weight("cold")] == pytest.approx([alone, alone])
+
+
 @pytest.mark.parametrize("tier", ["hot", "cold"])
 async def test_rewordings_leave_room_for_other_facts(world, tier):
     rewordings = (

@@ -22,6 +22,7 @@ from storage.words.terms import (
     lexemes,
     long_text_terms,
     query_words,
+    text_cache,
     text_terms,
 )
 from storage.words.word_index import BUFFER_ROWS, LONG_DOCUMENT, Document, WordIndex
@@ -300,3 +301,19 @@ def test_a_restricted_search_in_which_no_word_counts_finds_nothing() -> None:
         query_words("zebra"), 10, stored.count, lambda labels: labels > 0, frequencies=range(2, 6)
     )
     assert len(found.labels) == 0
+
+
+def test_a_search_knows_which_terms_its_hits_have():
+    store = Store("bar dol", "bar", *["fux"] * BUFFER_ROWS, "dol gem")
+    assert store.index.merge()
+    store.index.erase([memory_id(2)])
+    found = store.index.search([("bar",), ("kar",), ("dol",), ("gem",)], 5, store.count)
+    held = found.by_term.held_by(np.array([store.count, 1]))
+    assert held.tolist() == [[False, False, True, True], [True, False, True, False]]
+
+
+def test_an_erasure_empties_the_caches_of_texts():
+    read = text_cache(str.split)
+    assert read("bar dol") is (before := read("bar dol"))
+    Store("bar dol").index.erase([memory_id(1)])
+    assert read("bar dol") is not before

@@ -28,6 +28,8 @@ CHECKS = (
 ENDLESS = "/api/memory/watch"
 NETWORKING = ("/api/projects/redeem", "/api/node/gossip")
 """They would dial or listen at generated addresses."""
+MODEL_SWITCH = "/api/model/switch"
+"""It would read a generated folder, or restart the node in the middle of the run."""
 SETTINGS = """
 [checks.positive_data_acceptance]
 expected-statuses = ["2xx", "3xx", "401", "403", "404", "409", "410", "429", "5xx"]
@@ -42,7 +44,7 @@ async def test_schemathesis_finds_no_fault(served: Edge, tmp_path: Path) -> None
     command = [
         *(sys.executable, "-m", "schemathesis.cli", "run", f"{served.url}/openapi.json"),
         *("--header", authorization, "--exclude-path", ENDLESS),
-        *(word for path in NETWORKING for word in ("--exclude-path", path)),
+        *(word for path in (*NETWORKING, MODEL_SWITCH) for word in ("--exclude-path", path)),
         *("--checks", ",".join(CHECKS), "--phases", "fuzzing", "--mode", "all"),
         *("--max-examples", "1", "--seed", "1", "--no-shrink", "--no-color"),
     ]

@@ -42,7 +42,17 @@ from tests.support.services import write_config
 
 pytestmark = pytest.mark.postgres
 
-OTHERS = ("rebuild", "warning", "mesh", 0.4, 1_000, "10d", [{"name": "walker"}], ["ab" * 16])
+OTHERS = (
+    "rebuild",
+    "warning",
+    "mesh",
+    "auto",
+    0.4,
+    1_000,
+    "10d",
+    [{"name": "walker"}],
+    ["ab" * 16],
+)
 """Values for keys whose default is no number."""
 PLAIN = (str, bytes, int, float, bool, type(None))
 
@@ -73,7 +83,9 @@ def other_value(key: str, default: Any) -> dict[str, Any]:
         return {"language_model": {"base_url": "http://localhost/v1", "model": "small"}}
     elif key == "language_model.ca_file":
         others = ("/ca.pem",)
-    elif key == "language_model.agents":
+    elif key == "language_model.profiles":
+        others = (True,)
+    elif key in ("language_model.agents", "language_model.entity_types"):
         others = (["walker"],)
     elif key == "search.weights":
         others = ({"recency": 0},)

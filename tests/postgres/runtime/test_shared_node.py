@@ -228,8 +228,10 @@ async def test_a_standby_with_deletions_that_a_failover_lost_takes_over_to_apply
 
     async with machines.node("a") as first:
         assert first.failover is not None
+        key = first.failover.deletions.key
+        before = await first.db.read(deletion_log.position, key) or 0
         await first.db.transact(delete)
-        await first.db.transact(deletion_log.set_position, 0, first.failover.deletions.key)
+        await first.db.transact(deletion_log.set_position, before, key)
     (first.workspace.ledger / WAS_ACTIVE).write_text("an earlier timeline", encoding="ascii")
 
     async with machines.node("b") as second, machines.node("a") as former:

@@ -34,7 +34,7 @@ from node.ranking.context import REACH
 from node.ranking.dates import Period
 from node.ranking.links import LINKING
 from node.ranking.question import Words
-from node.ranking.recency import COMPARED
+from node.ranking.recency import ranked_depth
 from storage.cold.entries import speaker_label
 from storage.cold.search import Searcher, Selection, Terms
 from storage.cold.segment import Damaged
@@ -264,7 +264,8 @@ async def choose(
     context: MemoryContext, search: PreparedQuery, limit: int, found: Scan
 ) -> Candidates:
     """The candidates, ready to rank up to `limit` hits. Raises TooFew and IndexUnusable."""
-    origin, question, depth = found.origin, search.question, max(limit, COMPARED)
+    origin, question = found.origin, search.question
+    depth = ranked_depth(question, limit)
 
     def narrowed() -> Candidates:
         near, matches = _passing(found)

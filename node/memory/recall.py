@@ -46,7 +46,7 @@ from node.memory.searches import (
 )
 from node.ranking.context import is_ordered
 from node.ranking.question import USERS, Question
-from node.ranking.recency import COMPARED
+from node.ranking.recency import ranked_depth
 from storage.errors import MnemeshError, Unavailable
 from storage.hot.reports import HotHit
 from storage.hot.timeline import name_words
@@ -274,7 +274,7 @@ def recall_residents(
     nearest = [*search_vectors_blocking(context, widened)]
     matches = [search_words_blocking(context, each) for each in widened]
     for search, wide, near, words in zip(searches, widened, nearest, matches, strict=True):
-        for depth in (max(search.wanted, COMPARED), search.wanted + DEEPER):
+        for depth in (ranked_depth(search.question, search.wanted), search.wanted + DEEPER):
             candidates = Candidates(context, wide, near, words, depth)
             candidates.narrow(search.wanted)
             candidates.follow_names()
@@ -321,7 +321,7 @@ async def _ranked(
         hits, fold = candidates.rank(depth), not search.all_matches
         return final_hits(hits, candidates.question, context.settings, limit, fold=fold)
 
-    depth = max(limit, COMPARED)
+    depth = ranked_depth(search.question, limit)
     hits, has_room = final(await _candidates(context, search, limit, depth, found, deadline), depth)
     if not has_room:
         return hits

@@ -31,6 +31,10 @@ _OPENS_QUESTION: Final = re.compile(
     r"(?:which|what|where|who|when|why|how)\b.*\b(?:do|does|did|is|are|was|were|can|should)\b",
     re.IGNORECASE,
 )
+_TELLS_FIRST: Final = re.compile(
+    r"(?:I|We)(?:['’]ve| have| had| never| always)\b(?: [^\s,?]+){5,},"
+)
+"""A question that opens with a statement: "I have never used it for work, so how do I start?"."""
 
 
 def only_asks(text: str, *, is_prompt: bool = False) -> bool:
@@ -38,6 +42,8 @@ def only_asks(text: str, *, is_prompt: bool = False) -> bool:
     if len(text) > LONGEST:
         return False
     if not (is_prompt or "?" in text) and text.isascii():
+        return False
+    if _TELLS_FIRST.match(text):
         return False
     sentences = [each.strip() for each in _SENTENCES.split(text) if each.strip()]
     if is_prompt and len(sentences) == 1 and text[-1].isalnum() and _OPENS_QUESTION.match(text):

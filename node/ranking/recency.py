@@ -15,14 +15,12 @@ from node.ranking.hits import Ranked as Ranked
 from node.ranking.languages import phrase_set
 from node.ranking.question import Question, Wanted, has_phrase
 from node.ranking.scoring import in_period, refers_to_period
-from node.ranking.updates import update_of
+from node.ranking.updates import COMPARED, has_subject, update_of
 from storage.model import NO_DETAILS
 from storage.words.terms import has_unspaced, main_stems, text_cache, text_terms
 
-COMPARED: Final = 8
-"""The best hits that are compared with each other."""
 DATED: Final = 32
-"""How far down the list a hit from the named period is looked for."""
+"""How far down the list hits from the named period and changes of a known subject count."""
 LONGEST_QUESTION: Final = 7
 LONGEST_KEYWORDS: Final = 3
 """A query with more content words than these spells out the text that it wants."""
@@ -44,7 +42,12 @@ _LONG_NAME: Final = re.compile(r"(?: [a-z]{2,3}-?| [A-ZÀ-Þ]\S*|(?<=-)\S+)+")
 
 def depth(question: Question, limit: int) -> int:
     """How many of a whole ranked list `by_time` needs for an answer of `limit`."""
-    return max(limit, DATED if question.periods else COMPARED)
+    return max(limit, DATED) if question.periods else ranked_depth(question, limit)
+
+
+def ranked_depth(question: Question, limit: int) -> int:
+    """The same for a list of `score`, which adds hits from the named period by itself."""
+    return max(limit, DATED if has_subject(question) else COMPARED)
 
 
 def by_time(hits: Sequence[Ranked], question: Question, floor: float) -> dict[int, float]:
@@ -58,9 +61,11 @@ def by_time(hits: Sequence[Ranked], question: Question, floor: float) -> dict[in
     first = max(raised, key=raised.__getitem__, default=0)
     if raised.get(first, 0.0) <= hits[0].score:
         first = 0
-    update = update_of(hits[:COMPARED], question, floor)
+    update = update_of(hits[:DATED], question, floor)
     if update is not None and hits[update].memory.stated_ms >= hits[first].memory.stated_ms:
         raised[update] = hits[0].score + min(2 * STEP, 1 - hits[0].score)
+        if has_subject(question):
+            raised[update] = max(raised[update], CORRECTION)
     return raised
 
 

@@ -17,6 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from node.ranking.languages import LANGUAGES, phrases
+from node.ranking.subjects import MENTIONS
 from node.sessions.packing import Entry
 from storage.model import NO_DETAILS
 from storage.statements.finder import plain
@@ -33,43 +34,6 @@ ALIKE: Final = 0.5
 RELATED: Final = 0.3
 """The same, if they share a word or the later one reports a change."""
 
-_SUBJECTS: Final = {
-    "home": r"\b(?:live|living|lives|based) (?:in|at|on|near)\b|\b(?:moved|moving|relocated)\b|"
-    r"(?<!mail )\b(?:address|adresse|adres|direccion|indirizzo|endereco)\b|\b(?:ship|deliver|send) "
-    r"(?:\w+ ){0,3}to\b|wohne|gezogen|anschrift|lieferadresse|habite|demenag|\bviv(?:o|imos) "
-    r"(?:en|a|in|em)\b|\bmud(?:e|ei|amos|ado)\b|\babito|trasferit|\bmoro\b|morada|\bwoon|verhuis",
-    "work": r"\bwork(?:s|ing)? (?:as|at|for)\b|\b(?:job|employer|retired|promoted|joined)\b|"
-    r"started (?:at|working)|arbeite|\bstelle\b|\bberuf|travaille|emploi|\btrabaj|"
-    r"\blavor|\btrabalh|"
-    r"\bwerk\b|\bbaan\b",
-    "diet": r"\bveg(?:an|etari)|pescatarian|\b(?:meat|fish|keto|diet|fleisch|fisch|viande|poisson|"
-    r"carne|pescado|pesce|peixe|vlees|vis)\b",
-    "name": r"\bmy name\b|\bcall me\b|\bgo by\b|hei(?:ss|ß)e|mein name|nenn\w* (?:sie "
-    r")?mich|appelle|"
-    r"\bllam(?:o|ame)\b|\bchiam(?:o|ami)\b|\bcham[eo]\b|ik heet|noem m",
-    "size": r"\bsize\b|gro(?:ss|ß)e\b|pointure|taille|chausse|\btalla|\btaglia|tamanho|maat\b",
-    "phone": r"\b(?:phone|mobile|cell|my(?: new)?) number|nummer\b|\bnumero\b|telefon",
-    "email": r"\w@\w|\bmy (?:new )?e-?mail",
-    "bank": r"bank\b|\bbanking\b|\bmy account to\b|\bkonto|banque|\bbanc[oa]\b",
-    "car": r"\bdrive an?\b|\b(?:my|a|new) car\b|\b(?:auto|voiture|coche|macchina|carro)\b",
-    "money": r"\b(?:euros?|dollars?|pounds|francs|franken|currency|usd|eur|gbp|chf)\b",
-    "budget": r"budget|presupuesto|orcamento",
-    "language": r"\b(?:in|auf|en|em|het) (?:engl|german|french|spanish|italian|dutch|"
-    r"portug|deutsch|"
-    r"franc|angl|espan|ingl|neder|engels)",
-    "length": r"\b(?:brief|briefly|concise|short|shorter|detailed|longer|kurz|ausfuhrlich)\b.*"
-    r"\b(?:answer|repl|respon|expl|antwort)|\b(?:answer|repl|respon|expl|antwort|be\b).*"
-    r"\b(?:brief|concise|short|detail|longer|kurz|ausfuhrlich)",
-    "units": r"\b(?:metric|imperial|celsius|fahrenheit)\b",
-    "contact": r"\b(?:contact|reach|call|text|e-?mail) me\b|\bby (?:phone|e-?mail|sms|text)\b",
-    "partner": r"\b(?:married|divorced|engaged|broke up|(?:i'?m|am) single|verheiratet|"
-    r"geschieden)\b",
-    "age": r"\bi(?:'?m| am| turned| just turned) \d\d?\b|years old|jahre alt|\d (?:ans|"
-    r"anos|anni)\b",
-    "school": r"\b(?:\w+th|in) grade\b|\bin year \d|\bklasse\b",
-}
-"""Subjects on which a new statement often shares no word with the old one."""
-_SUBJECT: Final = {name: re.compile(pattern) for name, pattern in _SUBJECTS.items()}
 _FORM: Final = re.compile(
     r"\b(?:i'?m|i'?ve|i|am|my|me|have|a|an|the|and|to|of|in|for|with|that|is|are|do|don'?t|not|"
     r"always|never|only|when|ask|about|please|strong(?:ly)?|really|prefer\w*|dislike|"
@@ -176,7 +140,7 @@ def _subjects(text: str) -> frozenset[str]:
     if (found := _known_subjects.get(hash(text))) is None:
         if len(_known_subjects) >= 20_000:
             _known_subjects.clear()
-        found = frozenset(name for name, pattern in _SUBJECT.items() if pattern.search(text))
+        found = frozenset(name for name, pattern in MENTIONS.items() if pattern.search(text))
         _known_subjects[hash(text)] = found
     return found
 

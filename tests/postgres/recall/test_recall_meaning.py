@@ -127,6 +127,8 @@ async def test_an_update_in_other_words_or_in_a_long_message_comes_first(world):
         ("I bank with Nordsee", "I have moved my account to Talbank", "Which bank do I use?"),
         ("I live in Lisbon", "Last month we moved to Oslo", "Where do I live?"),
         ("My phone is a Pixel 7", "I switched to an iPhone", "Which phone do I have?"),
+        ("My manager is Priya", "I now report to Tomas", "Who is my manager?"),
+        (f"I live in Lisbon.{aside}", f"Hello again.{aside} I moved to Oslo.", "Where do I live?"),
         (
             f"My goal for the library reading challenge is 10 books.{aside}",
             f"Good news.{aside} I have raised my reading goal to 14 books, by the way.",
@@ -142,6 +144,17 @@ async def test_an_update_in_other_words_or_in_a_long_message_comes_first(world):
         old, new, query = case
         agent = await agent_with(world, f"a{number}", (old, new))
         assert next(iter(await hits(world, agent, query))) == (new if case in updates else old)
+
+
+@pytest.mark.parametrize("tier", ["hot", "cold"])
+async def test_a_change_of_a_known_subject_is_found_behind_many_better_hits(world, tier):
+    others = [f"The {each} stream is live" for each in ("audio", "video", "log", "event", "metric")]
+    others += [f"{each} lives next door" for each in ("Ann", "Raj", "Tom", "Eva", "Kim")]
+    agent = await agent_with(world, "a1", (*others, "I live in Lisbon", "I moved to Oslo"))
+    assert [*await hits(world, agent, "Where do I live?", tier, limit=2)] == [
+        "I moved to Oslo",
+        "I live in Lisbon",
+    ]
 
 
 async def test_an_unrelated_question_in_another_script_finds_nothing(world):

@@ -39,7 +39,13 @@ def test_a_text_of_questions_only_asks(text):
 
 @pytest.mark.parametrize(
     "text",
-    ["", "Staging uses port 8443.", f"{ASKED} 8443.", f"{ASKED} It is the usual one for TLS."],
+    [
+        "",
+        "Staging uses port 8443.",
+        f"{ASKED} 8443.",
+        f"{ASKED} It is the usual one for TLS.",
+        "I have never opened a port on staging, so how do I start?",
+    ],
 )
 def test_a_text_with_a_statement_says_something(text):
     assert not only_asks(text, is_prompt=True)

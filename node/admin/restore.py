@@ -26,6 +26,7 @@ from erasure.erasure_context import State, reached
 from erasure.log_entries import LedgerKind
 from gossip import service
 from gossip.wire.hello import KEEPS_LEDGERS
+from mnemesh.versions import is_older
 from node.access.tokens import SECRET_BYTES
 from node.admin.backup import (
     DUMP,
@@ -137,7 +138,8 @@ async def restore_backup(
     """Make a workspace (a node's folder) from a backup; a failure leaves none.
 
     `catch_up` is whether the next start waits for the deletions of peers, which keep them for a
-    limited time. All tokens end unless `keep_tokens` is set. Raises Conflict when the workspace or
+    limited time. All tokens end unless `keep_tokens` is set; see also `keeps_tokens_unasked`.
+    Raises Conflict when the workspace or
     the external database is not empty, BackupRefused, DumpFailed.
     """
     _check_empty(workspace)
@@ -156,6 +158,7 @@ async def restore_backup(
         raise BackupRefused(
             f"{folder}: a node with a cluster key needs an external database; set MNEMESH_DSN"
         )
+    keep_tokens = keep_tokens or keeps_tokens_unasked(manifest, catch_up=catch_up)
     mark = partial(_mark_restored, catch_up=catch_up, revoked_at=None if keep_tokens else now)
     with _new_workspace(workspace):
         if dsn is not None:
@@ -170,6 +173,11 @@ async def restore_backup(
         if not keep_tokens:
             _replace_token_secret(workspace)
     return manifest
+
+
+def keeps_tokens_unasked(manifest: Manifest, *, catch_up: bool) -> bool:
+    """Whether this is a single node's backup from before 0.4, whose restore kept the tokens."""
+    return not catch_up and is_older(manifest.version, "0.4")
 
 
 async def finish_restore(

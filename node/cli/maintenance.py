@@ -41,6 +41,10 @@ R = TypeVar("R")
 STATEMENT_S: Final = 86_400.0
 """Statement timeout of `reembed`, which counts and deletes vectors of all memories."""
 
+TOKENS_KEPT: Final = (
+    "warning: this backup is from before 0.4, so its tokens stay valid, including any that were "
+    "revoked since. Check `mnemesh token list`, and revoke those again."
+)
 TOKENS_ENDED: Final = (
     "All tokens have ended, because the restored node cannot know which were revoked since. "
     "Issue new ones with `mnemesh token create`."
@@ -246,11 +250,14 @@ def restore(
         _run_offline(path, _finish_restore, not alone, keep_tokens)
         click.echo(f"next: {with_path('mnemesh up', find_workspace(path))}")
         return
+    from node.admin.restore import keeps_tokens_unasked
+
     workspace = find_workspace(path)
     with _progress_line() as say:
         manifest = _run(_restore, workspace, folder.absolute(), say, not alone, keep_tokens)
     if not keep_tokens:
-        click.echo(TOKENS_ENDED, err=True)
+        is_kept = keeps_tokens_unasked(manifest, catch_up=not alone)
+        click.echo(TOKENS_KEPT if is_kept else TOKENS_ENDED, err=True)
     if as_json:
         print_json(msgspec.to_builtins(manifest))
         return

@@ -30,11 +30,7 @@ SEPARATORS = " .(["
 def removed(recorded: Set[str], present: Set[str]) -> list[str]:
     """Recorded facts that no longer hold, without those that follow from another one."""
     found: list[str] = []
-    listed = {fact.partition(" =")[0] for fact in present if " =" in fact}
     for fact in sorted(recorded - present):
-        field, is_value, _ = fact.partition(" =")
-        if is_value and " ?" in field and field in present - listed:  # it now takes any value
-            continue
         follows = any(fact.startswith(gone) and fact[len(gone)] in SEPARATORS for gone in found)
         if not follows and " required in " not in fact:
             found.append(fact)

@@ -23,6 +23,7 @@ from node.api.inputs import (
     Name,
     User,
     clamped,
+    described,
 )
 from node.api.operation import Call, I, Operation, R
 from node.api.results import CamelResult, JsonObject, Time
@@ -30,7 +31,7 @@ from node.api.route import Route
 from node.knowledge import navigation
 from node.knowledge.entity_changes import check_entity_type
 from node.knowledge.entity_context import context_of
-from node.knowledge.entity_names import canonical
+from node.knowledge.entity_names import ENTITY_TYPES, canonical
 from node.knowledge.navigation import (
     Expansion,
     Outline,
@@ -77,7 +78,8 @@ class GraphInput(Input):
 class EntityListInput(GraphInput):
     """A page of entities; `q` is a part of their names."""
 
-    type: Name | None = None
+    # The description lists the built-in types; those of `language_model.entity_types` work too.
+    type: Annotated[str, described(enum=list(ENTITY_TYPES))] | None = None
     q: Selector | None = None
     pinned: Flag = False
     limit: Limit = 50

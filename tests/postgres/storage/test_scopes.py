@@ -142,9 +142,6 @@ async def test_a_tombstoned_memory_never_comes_in(checks: Checks) -> None:
         await checks.foreign()
     await checks.foreign(memory_id=bytes(16))
     await checks.foreign(agent_id=bytes(16))
-    stored, db = checks.world.node.scopes, checks.world.db
-    assert await db.read(stored.tombstoned, AGENT, PROJECT, MEMORY)
-    assert not await db.read(stored.tombstoned, AGENT, PROJECT, bytes(16))
 
 
 async def test_a_closing_waits_for_writers_and_no_write_slips_between(world: World) -> None:

@@ -213,7 +213,7 @@ class RollbackHistory:
         await self.restart()
         assert await self._granted() - granted == set(), "I32"
         after = await self._protected()
-        assert protected - after == after - protected == set(), "I32"
+        assert after == protected, f"I32: {after ^ protected}"
         untouched = {each for each in granted if each[-1] in kept - self.touched}
         assert untouched - await self._granted() == set(), "I27"
         await self.edge.services.memory.residency.load(self.edge.services.db)

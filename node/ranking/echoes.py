@@ -65,7 +65,8 @@ def behind_answers(hits: Sequence[Ranked], question: Question) -> dict[int, floa
     """The lower score of each hit that moves down, by index; `hits` are by descending score.
 
     A repetition of the question moves behind the best statement that has some of its words or that
-    follows such a repetition in a conversation.
+    follows such a repetition in a conversation. A single one of this node stays before its own
+    reply, since callers read the two together with `around`.
     """
     words = question.words[: len(question.words) - question.aside]
     if not words or not hits or not is_stored_question(hits[0]):
@@ -88,6 +89,9 @@ def behind_answers(hits: Sequence[Ranked], question: Question) -> dict[int, floa
     for at, hit in enumerate(hits):
         if at not in asking and (share(hit) >= ANSWER_SHARE or _place(hit, 0) in replies):
             echoes = [each for each in asking if each < at and is_echo(hits[each])]
+            is_reply = _place(hit, 0) is not None and _place(hit, 0) == _place(hits[0], 1)
+            if is_reply and len(echoes) == 1 and not hits[0].memory.foreign:
+                return {}
             return dict.fromkeys(echoes, hit.score - STEP)
     return {}
 

@@ -21,6 +21,7 @@ from node.ranking.languages import word_set
 from node.ranking.question import Question
 from node.ranking.scoring import DAY_MS
 from storage.filters import REPOSITORY
+from storage.item_values import ITEM
 from storage.metadata import metadata_object
 from storage.model import NO_DETAILS, Resident
 from storage.words.terms import bigrams, stem, text_cache
@@ -253,7 +254,8 @@ def _may_fold(one: Resident, other: Resident, question: Question) -> bool:
     """Whether equal texts of these memories would mean the same to the asker."""
     first, second = one.details or NO_DETAILS, other.details or NO_DETAILS
     if (
-        first.who != second.who
+        ITEM in (first.source_type, second.source_type)  # each has its own key
+        or first.who != second.who
         or first.user_id != second.user_id
         or first.scope_label != second.scope_label
         or not _has_same_metadata(one, other)

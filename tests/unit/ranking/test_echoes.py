@@ -13,13 +13,13 @@ ASKED = "Which port does staging use?"
 QUESTION = Question(words=tuple(query_words(ASKED)))
 
 
-def hits(*texts):
+def hits(*texts, foreign=True):
     """By descending score; a pair is a text and its position in a conversation."""
     made = []
     for rank, each in enumerate(texts):
         text, position = each if isinstance(each, tuple) else (each, None)
         details = None if position is None else Details(sequence="talk", position=position)
-        memory = SimpleNamespace(content=text, details=details)
+        memory = SimpleNamespace(content=text, details=details, foreign=foreign)
         made.append(SimpleNamespace(memory=memory, score=0.9 - rank / 10))
     return made
 
@@ -65,6 +65,11 @@ def test_repetitions_move_behind_the_first_statement_on_the_subject():
 
 def test_a_reply_needs_none_of_the_words():
     assert behind_answers(hits((ASKED, 4), ("8443.", 5)), QUESTION).keys() == {0}
+
+
+def test_a_single_question_of_this_node_stays_before_its_own_reply():
+    assert not behind_answers(hits((ASKED, 0), ("Port 8443.", 1), foreign=False), QUESTION)
+    assert behind_answers(hits((ASKED, 0), "Staging is on 8443.", foreign=False), QUESTION)
 
 
 def test_a_question_stays_first_without_an_answer_or_if_it_is_another_one():

@@ -189,13 +189,18 @@ class Candidates:
         """The labels of those whose cosines are no estimates."""
         self._has_context = self._is_narrowed = False
         self._chosen: tuple[Pool, Shortlist] | None = None
-        if len(others := self._new(matches.labels)):
+        matched = matches.labels.tolist()
+        if matches.cosines is not None:
+            others_by_label = dict(zip(matched, matches.cosines.tolist(), strict=True))
+            for label in self.labels:
+                others_by_label.pop(label, None)
+            self.labels += others_by_label
+            self._cosines += others_by_label.values()
+        elif len(others := self._new(matches.labels)):
             self.labels += others.tolist()
             self._cosines += self._origin.near_cosines(others).tolist()
         self._links: dict[int, float] = {}
-        self._ranks = ranks = dict(
-            zip(matches.labels.tolist(), matches.ranks.tolist(), strict=True)
-        )
+        self._ranks = ranks = dict(zip(matched, matches.ranks.tolist(), strict=True))
         self._words = [ranks.get(label, 0.0) for label in self.labels]
         is_weighed_later = self.question.periods or (self.question.aside and self.question.names)
         self._weigh(list if is_weighed_later else self._held_by_matches)
@@ -289,10 +294,12 @@ class Candidates:
             if self.question is not question:
                 question = self.question
                 self._add_periods()
-        if question.speakers and said_by(self.memories, question).sum() < limit:
-            self._add_nearest(self._origin.said_by(question.speakers))
         if question.is_plain and not any(map(is_ordered, self.memories)):
             return []
+        is_said = said_by(self.memories, question)
+        if question.speakers and np.count_nonzero(is_said) < limit:
+            self._add_nearest(self._origin.said_by(question.speakers))
+            is_said = said_by(self.memories, question)
         if question.aside or question.periods:
             by_word = self._word_scores()
             self._words = by_word.sum(axis=1).tolist()
@@ -300,7 +307,7 @@ class Candidates:
         cosines, words = self._columns()
         first = self.alpha * cosines + (1 - self.alpha) * words
         fits = in_period(self.memories, question)
-        first += SEED_BONUS * (said_by(self.memories, question) + fits)
+        first += SEED_BONUS * (is_said + fits)
         self._keep(best_and_dated(first, fits, max(SEEDS, limit)).tolist())
         turns = [at for at, each in enumerate(self.memories) if is_ordered(each)]
         seeds = [self.memories[at] for at in turns]
@@ -317,6 +324,8 @@ class Candidates:
         """
         weight = self._context.settings.weights["link"]
         if self._search.all_matches or not (weight and self._best_words and self.memories):
+            return False
+        if not self.question.is_sentence:  # as `names_to_follow` would find
             return False
         if self._is_narrowed:  # and so in order
             at = 0
@@ -435,8 +444,11 @@ class Candidates:
         by_term = self._origin.term_scores(np.array(self.labels, np.int64), self.memories)
         by_word: Floats = np.add.reduceat(by_term, _starts(matches.words), axis=1)
         if question.names:
-            is_name = [forms[0] in question.names for forms in matches.words]
-            by_word[np.ix_([is_spoken(each) for each in self.memories], is_name)] = 0.0
+            for column, forms in enumerate(matches.words):
+                if forms[0] in question.names:
+                    scores = by_word[:, column]
+                    rows = scores.nonzero()[0].tolist()
+                    scores[[at for at in rows if is_spoken(self.memories[at])]] = 0.0
         return by_word
 
     def _pool(self) -> Pool:
@@ -469,7 +481,7 @@ class Candidates:
             np.array(is_key, np.bool_),
             self.alpha,
         )
-        return Pool(self.memories, cosines, words, context, self._scale, links)
+        return Pool(self.memories, cosines, words, context, self._scale, links, rows)
 
 
 def _moment(milliseconds: int) -> datetime:

@@ -60,6 +60,8 @@ class Matches(NamedTuple):
     frequencies: Sequence[int] = ()
     """For each word, the number of the reader's memories that contain it."""
     by_term: TermScores = TermScores()
+    cosines: Scores | None = None
+    """Within 0.01, if the search has computed them."""
 
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
@@ -162,27 +164,28 @@ def search_words_blocking(
             words, count, visible, allowed, given, among, own, frequencies
         )
         passed = passing(context, search, found.labels, accept)
-        if passed.sum() >= search.wanted or len(found.labels) < count:
+        if np.count_nonzero(passed) >= search.wanted or len(found.labels) < count:
             weights = {term: weight for term, weight in found.weights.items() if weight > 0}
             labels, ranks = found.labels[passed], found.scores[passed]
+            cosines = None
             if len(labels) > search.wanted:
-                best = _kept(context, search, labels, ranks)
-                labels, ranks = labels[best], ranks[best]
+                cosines = lookup.near_cosines(labels, search.vector)
+                best = _kept(context, search, labels, ranks, cosines)
+                labels, ranks, cosines = labels[best], ranks[best], cosines[best]
             shares = [rows / max(visible, 1) for rows in found.rows]
             by_word = word_frequencies(words, found.rows)
-            return Matches(labels, ranks, weights, words, shares, by_word, found.by_term)
+            return Matches(labels, ranks, weights, words, shares, by_word, found.by_term, cosines)
         count *= GROWTH
 
 
 def _kept(
-    context: MemoryContext, search: PreparedQuery, labels: Labels, ranks: Scores
+    context: MemoryContext, search: PreparedQuery, labels: Labels, ranks: Scores, cosines: Scores
 ) -> NDArray[np.intp]:
     """The indexes of the matches that become candidates."""
     lookup = context.residency.graph.lookup
     (best,) = lookup.records(labels[:1])
     is_ordered = best is not None and best.details is not None and best.details.position is not None
     count = search.wanted * (IN_SEQUENCES if is_ordered else 1)
-    cosines = lookup.near_cosines(labels, search.vector)
     return best_matches(cosines, ranks, context.settings.alpha, count)  # alpha: weight of cosines
 
 

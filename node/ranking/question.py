@@ -16,7 +16,7 @@ from node.ranking.languages import ENGLISH, Language, fold, phrases
 from node.ranking.long_queries import identifiers_in, is_machine_made, question_in
 from node.ranking.scripts import content_words
 from storage.hot.timeline import name_words
-from storage.words.terms import MAX_FORMS, query_words
+from storage.words.terms import MAX_FORMS, query_words, text_cache
 
 MAX_CHARACTERS: Final = 500
 """A longer query is a text to find others like, unless it begins or ends with a question."""
@@ -106,8 +106,7 @@ class Question(msgspec.Struct, frozen=True):
     @property
     def is_sentence(self) -> bool:
         """Whether it is put as a question, and not as keywords."""
-        first = words_of(self.text[:20])[:1]
-        return "?" in self.text or not _common_words(self.language).isdisjoint(first)
+        return "?" in self.text or _opens_sentence(self.text[:20], self.language)
 
     def marked(self) -> frozenset[str]:
         """The words of its topic that are written like a name or an identifier."""
@@ -225,6 +224,11 @@ def _pattern(alternatives: str) -> re.Pattern[str]:
 @cache
 def _common_words(language: Language) -> frozenset[str]:
     return frozenset(phrases(f"{language.common} {language.articles} {language.during}"))
+
+
+@text_cache
+def _opens_sentence(start: str, language: Language) -> bool:
+    return not _common_words(language).isdisjoint(words_of(start)[:1])
 
 
 def _named(text: str, known: Collection[str]) -> tuple[Collection[str], list[tuple[int, int]]]:

@@ -146,6 +146,9 @@ class _Text:
         return is_alike and not self.contradicts(other)
 
 
+_short_text: Final = text_cache(_Text)
+
+
 def is_rewording(one: str, other: str) -> bool:
     """Whether two texts say the same: they differ only in word order, endings and filler words."""
     if one == other or max(len(one), len(other)) > LONGEST:
@@ -160,20 +163,20 @@ def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[
     """
     memories = [each.memory for each in hits]
     prefixes = [_prefixes(each.content) for each in memories]
-    texts: dict[int, _Text] = {}
 
     def text(at: int) -> _Text:
-        if at not in texts:
-            texts[at] = _Text(memories[at].content)
-        return texts[at]
+        content = memories[at].content
+        return _short_text(content) if len(content) <= LONGEST else _Text(content)
 
     into: dict[int, int] = {}
-    if len({*prefixes}) < len(prefixes):
-        for better, at in combinations(range(len(hits)), 2):
+    alike: dict[frozenset[str], list[int]] = {}
+    for at, each in enumerate(prefixes):
+        alike.setdefault(each, []).append(at)
+    for places in alike.values() if len(alike) < len(prefixes) else ():
+        for better, at in combinations(places, 2):
             one, other = memories[better], memories[at]
             if (
-                prefixes[better] == prefixes[at]
-                and into.keys().isdisjoint((better, at))
+                into.keys().isdisjoint((better, at))
                 and _may_fold(one, other, question)
                 and (one.content == other.content or text(better).rewords(text(at)))
             ):

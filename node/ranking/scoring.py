@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from datetime import timedelta
+from datetime import UTC, timedelta, tzinfo
 from functools import cache
 from typing import Final, NamedTuple
 
@@ -19,7 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from node.ranking.context import Floats, is_ordered
-from node.ranking.dates import FOREVER, Period, find_periods, has_time_word
+from node.ranking.dates import FOREVER, Mention, Period, find_periods, has_time_word
 from node.ranking.languages import Language, phrases
 from node.ranking.question import ASSISTANTS, USERS, Question
 from storage.hot.timeline import name_words
@@ -85,6 +85,8 @@ class Pool(NamedTuple):
     """See `Balance`."""
     links: Floats | None = None
     """The share of the best score that each gains by the signal `link`."""
+    turns: slice | list[int] | None = None
+    """The rows of those in a sequence, if they are known already."""
 
 
 class Scored(NamedTuple):
@@ -137,7 +139,7 @@ def shortlist(
     values[:, 0], values[:, 1] = pool.cosines, pool.words
     is_turn = np.zeros(len(values), np.bool_)
     if pool.context is not None:
-        is_turn[:] = [is_ordered(each) for each in pool.memories]
+        is_turn[[*map(is_ordered, pool.memories)] if pool.turns is None else pool.turns] = True
         values[:, (2, 3, 6, 7)] = pool.context
         values[:, 4] = values[:, 2]
         values[~is_turn, _SEQUENCE] = 0.0
@@ -263,14 +265,18 @@ def in_period(memories: Sequence[Resident], question: Question) -> NDArray[np.fl
 
 def refers_to_period(memory: Resident, question: Question) -> bool:
     """Whether a memory's text names a date in a period of the question, or the same fixed date."""
-    written = EPOCH + timedelta(milliseconds=memory.created_ms)
-    if question.now is not None and 1 < written.year < 9999:
-        written = written.astimezone(question.now.tzinfo)
+    zone = UTC if question.now is None else question.now.tzinfo
     return any(
         found.literal in question.literals
         or any(_falls_in(found.period, period) for period in question.periods)
-        for found in find_periods(memory.content[:READ_CHARACTERS], written)
+        for found in _dates_in(memory.content[:READ_CHARACTERS], memory.created_ms, zone)
     )
+
+
+@text_cache
+def _dates_in(text: str, created_ms: int, zone: tzinfo | None) -> Sequence[Mention]:
+    written = EPOCH + timedelta(milliseconds=created_ms)
+    return find_periods(text, written.astimezone(zone) if 1 < written.year < 9999 else written)
 
 
 def _falls_in(named: Period, asked: Period) -> bool:

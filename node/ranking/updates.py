@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from node.ranking.dates import words_of
 from node.ranking.hits import Ranked
-from node.ranking.languages import phrase_set
+from node.ranking.languages import Language, phrase_set
 from node.ranking.question import Question, Wanted, has_phrase
 from node.ranking.subjects import asked_subjects
 from node.ranking.successors import (
@@ -26,7 +26,7 @@ from node.ranking.successors import (
     is_about_another,
 )
 from storage.model import NO_DETAILS, Resident
-from storage.words.terms import stem
+from storage.words.terms import stem, text_cache
 
 LONGEST_QUESTION: Final = 12  # content words
 SUBJECT_QUESTION: Final = 4  # content words
@@ -70,12 +70,14 @@ def update_of(hits: Sequence[Ranked], question: Question, floor: float) -> int |
     is_known = has_subject(question)
     if not (is_known or (best.words and (asks_value or len(said.content) <= SHORT))):
         return None
+    if not _asks_for_the_present(question):
+        return None
     later = [
         at
         for at, each in enumerate(hits if is_known else hits[:COMPARED])
         if (each.memory.details or NO_DETAILS).who == who and _is_later(each.memory, said)
     ]
-    if not (later and _asks_for_the_present(question)):
+    if not later:
         return None
     least = max(floor + ABOVE_FLOOR, LEAST_RELEVANCE)
     first = OldStatement(said.content, question)
@@ -109,10 +111,13 @@ def _is_later(one: Resident, other: Resident) -> bool:
 def _asks_for_the_present(question: Question) -> bool:
     if question.wanted is not Wanted.LATEST or question.periods or not question.is_sentence:
         return False
-    opening = f" {' '.join(words_of(question.text[:60])[:4])} "
-    return len(question.words) <= LONGEST_QUESTION and not has_phrase(
-        question.language.past_tense, opening
-    )
+    is_short = len(question.words) <= LONGEST_QUESTION
+    return is_short and not _is_in_past_tense(question.text[:60], question.language)
+
+
+@text_cache
+def _is_in_past_tense(start: str, language: Language) -> bool:
+    return has_phrase(language.past_tense, f" {' '.join(words_of(start)[:4])} ")
 
 
 class _Statement(NamedTuple):

@@ -226,7 +226,9 @@ class ResidentLookup:
             rough = state.is_scanned
             visible = self._visible(found[0].ravel(), mask, now_ms).reshape(found[0].shape)
         return [
-            (labels[passed], cosines[passed], rough) if 2 * passed.sum() >= len(labels) else None
+            (labels[passed], cosines[passed], rough)
+            if 2 * np.count_nonzero(passed) >= len(labels)
+            else None
             for labels, cosines, passed in zip(*found, visible, strict=True)
         ]
 

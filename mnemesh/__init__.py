@@ -13,8 +13,8 @@ operations of the node in `client.api`, with results from `mnemesh.types`. Every
 """
 
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
 
+TYPE_CHECKING = False  # importing `typing` would cost each hook 5 ms
 if TYPE_CHECKING:
     from mnemesh import types as types
     from mnemesh.client.api import *  # noqa: F403
@@ -37,7 +37,7 @@ else:
     )
     _EMBEDDED = ("EmbeddedClient", "open", "open_async")
 
-    def __getattr__(name: str) -> Any:
+    def __getattr__(name: str) -> object:
         # The clients are imported on first use, which keeps `import mnemesh` fast.
         if name == "types":
             return import_module("mnemesh.types")

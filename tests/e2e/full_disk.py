@@ -83,7 +83,7 @@ def main() -> None:
         subprocess.run(["mount", "-t", "tmpfs", "-o", size, "none", disk], check=True)
         tempfile.tempdir = disk
         try:
-            with programs("1") as (node,):
+            with programs("1", kind=Node) as (node,):
                 node.start()
                 check(node, Path(disk) / "filler")
         finally:

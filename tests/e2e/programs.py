@@ -13,17 +13,18 @@ from typing import Any
 
 from ops.mesh.nodes import Node, await_exit, free_port
 from tests.support import prepared_cluster
+from tests.support.warm_program import WarmNode
 
 
 @contextmanager
-def programs(*names: str) -> Iterator[list[Node]]:
+def programs(*names: str, kind: type[Node] = WarmNode) -> Iterator[list[Node]]:
     """Initialised workspaces with a gossip address each; whatever was started ends with it.
 
     The folder has a short path, because a socket's name has room for 107 bytes only.
     """
     root = Path(tempfile.mkdtemp(prefix="mne-"))
     root.chmod(0o755)
-    nodes = [Node(name, root / name, root / f"{name}.log", free_port(), {}) for name in names]
+    nodes = [kind(name, root / name, root / f"{name}.log", free_port(), {}) for name in names]
     try:
         for node in nodes:
             prepared_cluster.initialise(node.workspace)

@@ -18,6 +18,7 @@ from ops.mesh.nodes import Node
 from storage.identity.keyring import KeyStore, agent_id_of, public_bytes
 from storage.model import id_text
 from tests.e2e.programs import ask, hits, programs, say
+from tests.support.warm_program import WarmNode
 from tests.upgrade import surface
 from tests.upgrade.archives import caller, install, recorded_answers, recorded_surface, unpack
 from tests.upgrade.exceptions import assert_deliberate
@@ -267,7 +268,7 @@ def test_a_backup_is_restored(commit: str, tmp_path: Path) -> None:
     # A restore drops the tickets, which may have been used or revoked since.
     recorded["values"] = [each for each in recorded["values"] if each["route"] != "/api/tickets"]
     with programs("unused") as (made,):
-        node = Node("restored", made.workspace.with_name("restored"), made.log, 0, {})
+        node = WarmNode("restored", made.workspace.with_name("restored"), made.log, 0, {})
         try:
             ask(node, "restore", str(files / "backup"), "--alone", "--json")
             node.write_config({"network": {"port": 0}, "retention": {"history_ttl": "3650d"}})

@@ -24,6 +24,7 @@ from ops.mesh.evidence import rows_with
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT, Node
 from tests.e2e.programs import ask, programs, say
+from tests.support.warm_program import shell_command
 
 pytestmark = pytest.mark.e2e
 
@@ -39,7 +40,7 @@ os.execvp(command[0], command)
 MNEMESH = """\
 #!/bin/sh
 [ "$1" = init ] && set -- "$@" --port 0
-cd {here} && exec {python} -m node.cli.main "$@"
+cd {here} && exec {program} "$@"
 """
 
 
@@ -109,7 +110,7 @@ def _write_stubs(folder: Path, nodes: list[Node]) -> None:
     addresses = {f"{node.name}:3851": node.address for node in nodes}
     for name, text in {
         "docker": DOCKER.format(python=sys.executable, root=root, addresses=addresses),
-        "mnemesh": MNEMESH.format(python=sys.executable, here=ROOT),
+        "mnemesh": MNEMESH.format(program=shell_command(), here=ROOT),
     }.items():
         (folder / name).write_text(text)
         (folder / name).chmod(0o755)

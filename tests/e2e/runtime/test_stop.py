@@ -37,7 +37,7 @@ main()
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[Node]:
-    with programs("1") as (made,):
+    with programs("1", kind=Node) as (made,):
         yield made
 
 

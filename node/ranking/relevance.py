@@ -13,11 +13,12 @@ estimate is enough.
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import compress
 from typing import Final, NamedTuple
 
-from node.ranking.question import Question
+from node.ranking.question import MAX_CHARACTERS, Question
 from storage.words.terms import text_terms
 
 MEANING_SHARE: Final = 0.8
@@ -28,6 +29,8 @@ RARE: Final = 5
 """A word in at most this many memories is rare."""
 RARE_IDF: Final = 5.3
 """So is one with this inverse document frequency: a word in one of 200 memories."""
+_SYMBOL: Final = re.compile(r"[A-Za-z]\w[._]_*[A-Za-z]\w")
+"""Part of a name in source code, such as `os.path` or `is_file`."""
 
 
 def relevance(cosine: float, coverage: float = 0.0) -> float:
@@ -86,7 +89,10 @@ class WordCoverage:
 
         `held` gives the argument of `largest` for the BEST_MATCHES; it is called only if needed.
         A rare name or identifier keeps the usual alpha, however long the question around it is.
+        So does a symbol of source code that no text has, since its meaning is no better guide.
         """
+        if _SYMBOL.search(self._question.topic, 0, MAX_CHARACTERS):
+            return Balance(usual, 1.0)
         rare = [word for word, idf, rows in self._present if rows <= RARE or idf >= RARE_IDF]
         if not usual or self._has_code or (rare and self._question.marks_any(rare)):
             return Balance(usual, 1.0)

@@ -135,9 +135,7 @@ _END: Final = (
 )
 """What may follow the subject. "Where is my car parked?" does not ask which car it is."""
 _ASKS: Final = {
-    name: re.compile(f"^(?!why |how )(?:.*?(?:{each.asks})){_END}")
-    for name, each in SUBJECTS.items()
-    if each.asks
+    name: re.compile(f"(?:{each.asks}){_END}") for name, each in SUBJECTS.items() if each.asks
 }
 
 
@@ -145,4 +143,6 @@ _ASKS: Final = {
 def asked_subjects(question: str) -> tuple[str, ...]:
     """The subjects whose value a short question asks for."""
     text = plain(question)
-    return tuple(name for name, pattern in _ASKS.items() if pattern.match(text))
+    if text.startswith(("why ", "how ")):
+        return ()
+    return tuple(name for name, pattern in _ASKS.items() if pattern.search(text))

@@ -134,7 +134,6 @@ class OldStatement:
 
     def __init__(self, text: str, question: Question) -> None:
         self._text, self._question = text[:READ], question
-        self._subjects = asked_subjects(question.text)
 
     def is_replaced_by(self, text: str, *, is_close: bool, is_sure: bool) -> bool:
         """Whether a later text of the same speaker replaces it.
@@ -154,6 +153,10 @@ class OldStatement:
             for new in _reports(text[:READ], self._question.language)
             if self._sentence
         )
+
+    @cached_property
+    def _subjects(self) -> tuple[str, ...]:
+        return asked_subjects(self._question.text[:SHORT])
 
     @cached_property
     def _asked(self) -> set[str]:

@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import Meta
 
+from node.api.validation import not_allowed, one_of
 from node.knowledge.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored_name
 from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Payload
@@ -65,7 +66,7 @@ def check_entity_type(context: MemoryContext, name: str, field: str) -> None:
     """Raises InvalidInput unless a type is built in, or one of `language_model.entity_types`."""
     known = (*ENTITY_TYPES, *context.settings.entity_types)
     if name not in known:
-        raise InvalidInput(f"{field} must be one of {', '.join(known)}")
+        raise not_allowed(field, one_of(known), name)
 
 
 async def create_entity(change: OntologyChange, given: CreateEntity) -> dict[str, Any]:

@@ -226,7 +226,7 @@ async def test_forget_takes_the_text_of_a_claim_out_of_the_log(world: World) -> 
             "create_entity",
             {"name": "Good", "entity_type": "car"},
             InvalidInput,
-            "payload.entity_type must be one of person, organization, place",
+            "payload.entity_type must be person, organization, place",
         ),
         ("create_entity", {"name": "a\x00b"}, InvalidInput, "cannot be stored"),
         (

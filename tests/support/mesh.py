@@ -44,7 +44,7 @@ from storage.local_node import LocalNode
 from storage.model import AgentProfile, Memory, MemoryId, NodeId, ProjectId, ReadPolicy
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.embedded import EmbeddedServer
-from storage.postgres.pool import Database, open_database
+from storage.postgres.pool import Database, close_pool, open_database
 from tests.support.memory import (
     FakeEmbedder,
     Opened,
@@ -53,7 +53,7 @@ from tests.support.memory import (
     make_workspace,
     open_services,
 )
-from tests.support.postgres import SETTINGS, create_database, drop_database
+from tests.support.postgres import SETTINGS, WarmDatabase, WarmDatabases, drop_database
 
 PREFIX = "mnemesh_gossip_"
 FAST = GossipSettings(
@@ -130,6 +130,8 @@ class MeshNode(Opened):
     skew: timedelta = timedelta()
     features: tuple[str, ...] = FEATURES
     counted: Counts = field(default_factory=Counts)
+    warm: WarmDatabase | None = None
+    """The open connections of the first run; `stop` closes them, and a later run opens its own."""
     _scope: trio.CancelScope | None = None
     _ended: trio.Event = field(default_factory=trio.Event)
     services: Services = field(init=False)
@@ -173,6 +175,13 @@ class MeshNode(Opened):
 
     async def stop(self) -> None:
         """End like a process that is killed: links break, nothing is written any more."""
+        await self.end_tasks()
+        if self.warm is not None:
+            warm, self.warm = self.warm, None
+            await self.asyncio_thread.call(close_pool, warm.pool, SETTINGS.close_grace)
+
+    async def end_tasks(self) -> None:
+        """As `stop`, but the connections of the first run stay open for another test."""
         assert self._scope is not None
         self._scope.cancel()
         await self._ended.wait()
@@ -189,9 +198,12 @@ class MeshNode(Opened):
         try:
             with scope:
                 async with AsyncExitStack() as stack:
-                    db = await stack.enter_async_context(
-                        open_database(self.asyncio_thread, self.target, SETTINGS)
-                    )
+                    if self.warm is not None:
+                        db = Database(self.asyncio_thread, self.warm.pool, SETTINGS)
+                    else:
+                        db = await stack.enter_async_context(
+                            open_database(self.asyncio_thread, self.target, SETTINGS)
+                        )
                     await self._open(db)
                     if not gossiping:
                         await self.mesh.membership.admit()
@@ -356,17 +368,19 @@ class Town:
 
     asyncio_thread: AsyncioThread
     server: EmbeddedServer
-    template: str
+    databases: WarmDatabases
     folder: Path
     nursery: trio.Nursery
     nodes: list[MeshNode] = field(default_factory=list)
 
     async def node(self, name: str, *, started: bool = True, **options: Any) -> MeshNode:
         """A new node with a database of its own."""
-        target = await create_database(self.asyncio_thread, self.server, self.template)
+        warm = await self.databases.take()
         folder = self.folder / name
         folder.mkdir(mode=0o700)
-        made = MeshNode(name, self.asyncio_thread, target, folder, self.nursery, **options)
+        made = MeshNode(
+            name, self.asyncio_thread, warm.target, folder, self.nursery, warm=warm, **options
+        )
         self.nodes.append(made)
         if started:
             await made.start()
@@ -393,8 +407,12 @@ class Town:
     async def close(self) -> None:
         for each in self.nodes:
             if each.running:
-                await each.stop()
-            await drop_database(self.asyncio_thread, self.server, each.target)
+                await each.end_tasks()
+        for each in reversed(self.nodes):
+            if each.warm is not None:
+                await self.databases.give_back(each.warm)
+            else:
+                await drop_database(self.asyncio_thread, self.server, each.target)
 
 
 @pytest.fixture
@@ -416,7 +434,7 @@ def walks_only(monkeypatch: pytest.MonkeyPatch) -> None:
 async def town(
     asyncio_thread: AsyncioThread,
     postgres_server: EmbeddedServer,
-    migrated_template: str,
+    warm_databases: WarmDatabases,
     tmp_path: Path,
     nursery: trio.Nursery,
     monkeypatch: pytest.MonkeyPatch,
@@ -424,7 +442,7 @@ async def town(
     """Room for nodes; a test has 60 seconds. Their clocks are not those of the kernel."""
     monkeypatch.setattr(clock, "largest_error_ms", lambda: None)
     with trio.fail_after(120):
-        made = Town(asyncio_thread, postgres_server, migrated_template, tmp_path, nursery)
+        made = Town(asyncio_thread, postgres_server, warm_databases, tmp_path, nursery)
         yield made
     with trio.fail_after(120):
         await made.close()

@@ -1,15 +1,16 @@
 """A PostgreSQL for the test session and an empty, migrated database for each test.
 
 The server is the embedded one with fsync off. A database is copied from a migrated template. After
-its test it is emptied and used again with its connections, which takes half of the time; it is
-dropped when the test changed its schema or wrote what cannot be deleted.
+its test it is emptied and used again with its connections, whose caches are then filled; it
+is dropped when the test changed its schema or left a lock.
 """
 
 from __future__ import annotations
 
 import itertools
 from collections.abc import AsyncIterator, Iterator, Mapping
-from dataclasses import dataclass
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
 from typing import Any
 
 import asyncpg
@@ -27,6 +28,8 @@ TEMPLATE = "migrated_template"
 SETTINGS = DatabaseSettings(pool_min=1, pool_max=4, connect_retry_s=1.0)
 
 VACUUM_PATIENCE = 20
+MOST_WAITING = 5
+"""Emptied databases that are kept; each has up to 4 of the server's 80 connections."""
 
 SCHEMA = """SELECT concat(
     (SELECT (count(*), max(xmin::text::bigint)) FROM pg_attribute),
@@ -38,11 +41,16 @@ SCHEMA = """SELECT concat(
     (SELECT count(*) FROM pg_stats WHERE schemaname = 'public')
 )"""
 """What differs after a change of the schema, of a setting or of the planner's statistics."""
+MEASURED = """SELECT coalesce(array_agg(oid), '{}') FROM pg_class
+WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname <> 'schema_migrations'
+    AND reltuples >= 0"""
+"""Tables whose size the planner learned from a vacuum, so that their plans differ from new ones."""
 USED = """SELECT string_agg(quote_ident(relname), ', ') FROM pg_class
 WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname <> 'schema_migrations'
     AND pg_relation_size(oid) > 0"""
 SEQUENCES = """SELECT setval(quote_ident(sequencename)::regclass, start_value, false)
 FROM pg_sequences WHERE last_value IS NOT NULL"""
+LEDGER_GUARD = "ALTER TABLE ledger {} TRIGGER ledger_keep_all"
 FOR_THE_OWNER = (
     "ALTER TABLE ledger DISABLE TRIGGER ledger_keep",
     "DROP TRIGGER ledger_keep ON ledger",
@@ -139,6 +147,14 @@ class WarmDatabase:
     target: dict[str, Any]
     pool: asyncpg.Pool
     schema: str
+    measured: set[int]
+
+    async def is_as_new(self) -> bool:
+        """False after a vacuum, which the server may also run while the database waits."""
+        try:
+            return set(await self.pool.fetchval(MEASURED)) <= self.measured
+        except DRIVER_ERRORS:
+            return False
 
     async def empty(self) -> bool:
         """Delete all rows; False when the database cannot be used again."""
@@ -148,52 +164,82 @@ class WarmDatabase:
                     return False
                 await connection.execute("SET LOCAL lock_timeout = '2s'")
                 await connection.fetch(SEQUENCES)
-                if used := await connection.fetchval(USED):
-                    await connection.execute(f"TRUNCATE {used} CASCADE")
-        except (*DRIVER_ERRORS, TimeoutError):  # the ledger refuses it, or a test left a lock
+                used = await connection.fetchval(USED) or ""
+                truncate = f"TRUNCATE {used} CASCADE"
+                if "ledger" in used.split(", "):
+                    await connection.execute(LEDGER_GUARD.format("DISABLE"))
+                    await connection.execute(truncate)
+                    await connection.execute(LEDGER_GUARD.format("ENABLE"))
+                    self.schema = await connection.fetchval(SCHEMA)
+                    await connection.execute("CHECKPOINT")  # less log for erasures to overwrite
+                elif used:
+                    await connection.execute(truncate)
+        except (*DRIVER_ERRORS, TimeoutError):  # a test left a lock
             return False
         return True
 
 
-async def make_warm(
-    asyncio_thread: AsyncioThread, server: EmbeddedServer, template: str
-) -> WarmDatabase:
-    """A copy of the template with its connections."""
-    target = await create_database(asyncio_thread, server, template)
-    pool = await asyncio_thread.call(open_pool, target, SETTINGS)
-    return WarmDatabase(target, pool, await asyncio_thread.call(pool.fetchval, SCHEMA))
+@dataclass
+class WarmDatabases:
+    """Lends empty migrated databases to tests."""
+
+    asyncio_thread: AsyncioThread
+    server: EmbeddedServer
+    template: str
+    waiting: list[WarmDatabase] = field(default_factory=list)
+
+    async def take(self) -> WarmDatabase:
+        """The database that was given back last, or a new copy of the template."""
+        while self.waiting:
+            warm = self.waiting.pop()
+            if await self.asyncio_thread.call(warm.is_as_new):
+                return warm
+            await self._drop(warm)
+        target = await create_database(self.asyncio_thread, self.server, self.template)
+        pool = await self.asyncio_thread.call(open_pool, target, SETTINGS)
+        schema = await self.asyncio_thread.call(pool.fetchval, SCHEMA)
+        measured = await self.asyncio_thread.call(pool.fetchval, MEASURED)
+        return WarmDatabase(target, pool, schema, set(measured))
+
+    async def give_back(self, warm: WarmDatabase) -> None:
+        """Empty a database for the next test, or drop it."""
+        if len(self.waiting) < MOST_WAITING and await self.asyncio_thread.call(warm.empty):
+            self.waiting.append(warm)
+        else:
+            await self._drop(warm)
+
+    async def _drop(self, warm: WarmDatabase) -> None:
+        await self.asyncio_thread.call(close_pool, warm.pool, 5.0)
+        await drop_database(self.asyncio_thread, self.server, warm.target)
+
+    @asynccontextmanager
+    async def lend(self) -> AsyncIterator[WarmDatabase]:
+        """A database for the body of a fixture."""
+        with trio.fail_after(120):
+            warm = await self.take()
+        yield warm
+        with trio.fail_after(120):
+            await self.give_back(warm)
 
 
 @pytest.fixture(scope="session")
-def warm_databases(session_asyncio_thread: AsyncioThread) -> Iterator[list[WarmDatabase]]:
-    """At most one that waits for the next test."""
-    waiting: list[WarmDatabase] = []
-    yield waiting
-    for warm in waiting:
+def warm_databases(
+    session_asyncio_thread: AsyncioThread, postgres_server: EmbeddedServer, migrated_template: str
+) -> Iterator[WarmDatabases]:
+    """The databases of the session; a fixture that takes one must also ask for `asyncio_thread`."""
+    databases = WarmDatabases(session_asyncio_thread, postgres_server, migrated_template)
+    yield databases
+    for warm in databases.waiting:
         trio.run(session_asyncio_thread.call, close_pool, warm.pool, 5.0)
 
 
 @pytest.fixture
 async def warm_database(
-    asyncio_thread: AsyncioThread,
-    postgres_server: EmbeddedServer,
-    migrated_template: str,
-    warm_databases: list[WarmDatabase],
+    asyncio_thread: AsyncioThread, warm_databases: WarmDatabases
 ) -> AsyncIterator[WarmDatabase]:
     """An empty migrated database with open connections."""
-    with trio.fail_after(120):
-        warm = (
-            warm_databases.pop()
-            if warm_databases
-            else await make_warm(asyncio_thread, postgres_server, migrated_template)
-        )
-    yield warm
-    with trio.fail_after(120):
-        if await asyncio_thread.call(warm.empty):
-            warm_databases.append(warm)
-        else:
-            await asyncio_thread.call(close_pool, warm.pool, 5.0)
-            await drop_database(asyncio_thread, postgres_server, warm.target)
+    async with warm_databases.lend() as warm:
+        yield warm
 
 
 @pytest.fixture

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-import trio
 
 from storage.postgres.asyncio_thread import AsyncioThread
-from storage.postgres.embedded import EmbeddedServer
-from storage.postgres.pool import Database, open_database
+from storage.postgres.pool import Database
 from tests.support.erasure_nodes import ErasureNode, Wall, make_node
-from tests.support.postgres import SETTINGS, create_database, drop_database
+from tests.support.postgres import SETTINGS, WarmDatabases
 
 
 @pytest.fixture
@@ -30,37 +27,17 @@ async def origin(db: Database, tmp_path: Path, wall: Wall) -> ErasureNode:
 
 @pytest.fixture
 async def peer(
-    asyncio_thread: AsyncioThread,
-    postgres_server: EmbeddedServer,
-    migrated_template: str,
-    tmp_path: Path,
-    wall: Wall,
+    asyncio_thread: AsyncioThread, warm_databases: WarmDatabases, tmp_path: Path, wall: Wall
 ) -> AsyncIterator[ErasureNode]:
     """A second node; a member of the projects that `join` makes with it."""
-    async with _database(asyncio_thread, postgres_server, migrated_template) as database:
-        yield make_node(database, tmp_path / "peer", wall)
+    async with warm_databases.lend() as warm:
+        yield make_node(Database(asyncio_thread, warm.pool, SETTINGS), tmp_path / "peer", wall)
 
 
 @pytest.fixture
 async def third(
-    asyncio_thread: AsyncioThread,
-    postgres_server: EmbeddedServer,
-    migrated_template: str,
-    tmp_path: Path,
-    wall: Wall,
+    asyncio_thread: AsyncioThread, warm_databases: WarmDatabases, tmp_path: Path, wall: Wall
 ) -> AsyncIterator[ErasureNode]:
     """A third node."""
-    async with _database(asyncio_thread, postgres_server, migrated_template) as database:
-        yield make_node(database, tmp_path / "third", wall)
-
-
-@asynccontextmanager
-async def _database(
-    thread: AsyncioThread, server: EmbeddedServer, template: str
-) -> AsyncIterator[Database]:
-    with trio.fail_after(60):
-        target = await create_database(thread, server, template)
-    async with open_database(thread, target, SETTINGS) as database:
-        yield database
-    with trio.fail_after(60):
-        await drop_database(thread, server, target)
+    async with warm_databases.lend() as warm:
+        yield make_node(Database(asyncio_thread, warm.pool, SETTINGS), tmp_path / "third", wall)

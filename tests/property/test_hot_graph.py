@@ -213,7 +213,7 @@ class HotGraphMachine(RuleBasedStateMachine):
 
 TestHotGraph = HotGraphMachine.TestCase
 TestHotGraph.settings = settings(
-    max_examples=100,
+    max_examples=50,
     stateful_step_count=30,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],

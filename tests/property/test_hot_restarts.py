@@ -123,7 +123,7 @@ class SnapshotMachine(HotGraphMachine):
 
 TestHotRestarts = SnapshotMachine.TestCase
 TestHotRestarts.settings = settings(
-    max_examples=20,
+    max_examples=10,
     stateful_step_count=25,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],

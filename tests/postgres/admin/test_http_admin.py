@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from node.http.openapi import ALL_ROUTES
-from node.http.routes import ServedRoute
 from storage.identity.keyring import KeyStore, NodeIdentity
 from tests.support.memory import ADDRESS
 from tests.support.services import Edge, edge, write_config
@@ -197,14 +196,15 @@ async def test_the_api_describes_itself(edge: Edge) -> None:
     assert page.headers["content-type"].startswith("text/html")
 
 
-@pytest.mark.parametrize(
-    "route", [route for route in ALL_ROUTES if route.has_body], ids=lambda route: route.path
-)
-async def test_a_route_with_a_body_refuses_a_query_string(edge: Edge, route: ServedRoute) -> None:
-    path = re.sub(r"{\w+}", "x", route.path)
-    headers = {"Content-Type": route.media}
-    answer = await edge.post(path, {}, params={"agent_id": "ann"}, headers=headers)
-    assert (answer.status_code, answer.json()["error"]) == (400, "unknown filter: agent_id")
+async def test_a_route_with_a_body_refuses_a_query_string(edge: Edge) -> None:
+    routes = [route for route in ALL_ROUTES if route.has_body]
+    assert routes
+    for route in routes:
+        path = re.sub(r"{\w+}", "x", route.path)
+        headers = {"Content-Type": route.media}
+        answer = await edge.post(path, {}, params={"agent_id": "ann"}, headers=headers)
+        assert answer.status_code == 400, route.path
+        assert answer.json()["error"] == "unknown filter: agent_id", route.path
 
 
 async def test_readiness_fails_with_the_database(

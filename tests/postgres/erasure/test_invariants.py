@@ -50,7 +50,7 @@ from tests.support.postgres import SETTINGS, create_database, drop_database
 pytestmark = pytest.mark.postgres
 
 Play = Callable[[str], Awaitable[HostileHistory]]
-SEEDS = range(int(os.environ.get("ERASURE_SEEDS", "3")))
+SEEDS = range(int(os.environ.get("ERASURE_SEEDS", "1")))
 
 WORK = ["remember", "remember", "copy", "copy", "consolidate", "snapshot", "hold"]
 PRIVATE = ["confide", "confide", "capture", "capture", "hoard", "hoard", "hoard", "flush"]

@@ -215,31 +215,29 @@ async def test_all_own_memories_that_match_end_and_are_counted(
     assert again.json() == {"count": 0}
 
 
+BAD_FILTERS = [
+    ({"filters": {}}, "filters must include at least one condition"),
+    ({"filters": {"tags": []}}, "filters must include at least one condition"),
+    ({"filters": {"type": " , "}}, "filters must include at least one condition"),
+    ({"filters": {"a' OR 1=1": "x"}}, "unknown filter: a' OR 1=1"),
+    ({"filters": {"agent": "a1"}}, "unknown filter: agent"),
+    ({"filters": {"kind": "cell"}}, "unknown filter: kind"),
+    ({"filters": {"until": "2030-01-01T00:00:00"}}, "until must include a time zone"),
+    ({"filters": "all"}, "filters must be an object, not a string"),
+    ({"filters": None}, "id or ids is required"),
+    ({"filters": {"tags": "x"}, "id": "0" * 32}, "filters and id cannot be combined"),
+    ({"filters": {"tags": "x"}, "query": "x"}, "query and filters cannot be combined"),
+    ({"id": "0" * 32, "dry_run": True}, "dry_run requires a filter"),
+]
+
+
 @pytest.mark.parametrize("verb", ["delete", "forget"])
-@pytest.mark.parametrize(
-    ("body", "error"),
-    [
-        ({"filters": {}}, "filters must include at least one condition"),
-        ({"filters": {"tags": []}}, "filters must include at least one condition"),
-        ({"filters": {"type": " , "}}, "filters must include at least one condition"),
-        ({"filters": {"a' OR 1=1": "x"}}, "unknown filter: a' OR 1=1"),
-        ({"filters": {"agent": "a1"}}, "unknown filter: agent"),
-        ({"filters": {"kind": "cell"}}, "unknown filter: kind"),
-        ({"filters": {"until": "2030-01-01T00:00:00"}}, "until must include a time zone"),
-        ({"filters": "all"}, "filters must be an object, not a string"),
-        ({"filters": None}, "id or ids is required"),
-        ({"filters": {"tags": "x"}, "id": "0" * 32}, "filters and id cannot be combined"),
-        ({"filters": {"tags": "x"}, "query": "x"}, "query and filters cannot be combined"),
-        ({"id": "0" * 32, "dry_run": True}, "dry_run requires a filter"),
-    ],
-)
-async def test_no_filter_ever_means_everything(
-    edge: Edge, verb: str, body: dict[str, Any], error: str
-) -> None:
+async def test_no_filter_ever_means_everything(edge: Edge, verb: str) -> None:
     await remember(edge, "stays")
-    answer = await edge.post(f"/api/memory/{verb}", body)
-    assert (answer.status_code, answer.json()["error"]) == (400, error)
-    assert await texts(edge) == ["stays"]
+    for body, error in BAD_FILTERS:
+        answer = await edge.post(f"/api/memory/{verb}", body)
+        assert (answer.status_code, answer.json()["error"]) == (400, error), body
+        assert await texts(edge) == ["stays"], body
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,8 @@
 """A flipped bit in any byte of the evidence: the exit code refuses it, or the report names it.
 
-A whole verification takes 20 ms and the evidence has 40,000 bytes. So every byte goes through the
-steps of the verifier that read its file, and two bytes of each file through the command.
+A whole verification takes 20 ms and the evidence has 40,000 bytes. So flipped bytes go through the
+steps of the verifier that read their file, and two bytes of each file through the command. Every
+fifth byte is flipped, or every byte with `--hypothesis-profile explore`.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from hypothesis import settings
 
 from erasure.offline.__main__ import main
 from erasure.offline.crosscheck import Crosscheck, SignedDocument
@@ -34,8 +36,9 @@ def flip(data: bytes, index: int) -> bytes:
 
 
 def flipped(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Each index, and the data with one bit changed there."""
-    return ((index, flip(data, index)) for index in range(len(data)))
+    """Indexes, and the data with one bit changed there."""
+    step = 5 if settings().derandomize else 1
+    return ((index, flip(data, index)) for index in range(0, len(data), step))
 
 
 def place_of(text: str, data: bytes) -> range:

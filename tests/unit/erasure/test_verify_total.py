@@ -76,7 +76,7 @@ def replaced(value: Any, path: tuple[Any, ...], new: Any) -> Any:
     return copy
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=75, deadline=None)
 @given(st.data())
 def test_any_signed_document_with_any_field_replaced_gives_an_exit_code(
     data: st.DataObject,

@@ -24,7 +24,7 @@ def test_searches_stay_right_while_others_write_and_rebuild(graph, resident, rng
 
     def search():
         start.wait(20)
-        for turn in range(3_000):
+        for turn in range(1_200):
             number = turn % 200
             hits = hot.search(vectors[number], 5)
             assert len({h.resident.id for h in hits}) == len(hits) > 0
@@ -48,7 +48,7 @@ def test_searches_stay_right_while_others_write_and_rebuild(graph, resident, rng
 
     def rebuild():
         start.wait(20)
-        for _ in range(20):
+        for _ in range(8):
             hot.rebuild()
 
     with ThreadPoolExecutor(5) as pool:

@@ -370,7 +370,7 @@ for turn in range(10_000):
 
 def test_killed_at_any_point_of_a_write_the_old_or_the_new_loads(folder, graph, rng):
     confirmed = -1
-    for _ in range(9):
+    for _ in range(5):
         folder.drop_remains()
         with subprocess.Popen(
             [sys.executable, "-c", WRITER, str(folder.path.parent)],

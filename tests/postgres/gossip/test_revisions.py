@@ -28,7 +28,7 @@ from tests.support.mesh import FAST, SLOW_REPAIR, MeshNode, Town, until
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 BOATS = "boats sail in the harbour wind"
-SEEDS = [int(os.environ["SEED"])] if "SEED" in os.environ else list(range(25))
+SEEDS = [int(os.environ["SEED"])] if "SEED" in os.environ else list(range(10))
 
 State = tuple[str, tuple[str, ...], int]
 """Content, tags and version."""

@@ -29,7 +29,7 @@ BETWEEN = ("removed", "purged", "aggregated")
 
 @pytest.fixture
 def node() -> Iterator[Node]:
-    with programs("1", kind=Node) as (made,):
+    with programs("1") as (made,):
         made.start()
         yield made
 

@@ -59,7 +59,7 @@ MISPLACED_LABELS = """() => new Promise((done, fail) => {
 @pytest.fixture
 def home() -> Iterator[Node]:
     """The first of three linked nodes, with memories, a graph and an erasure."""
-    with programs("1", "2", "3", kind=Node) as nodes:
+    with programs("1", "2", "3") as nodes:
         first, *others = nodes
         first.start()
         say(first, "project", "create", PROJECT)

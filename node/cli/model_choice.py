@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import shlex
@@ -165,14 +166,14 @@ def _embedder_id(folder: Path, name: str) -> str:
 @contextmanager
 def _shown_download(workspace: Workspace, name: str, size: int | None) -> Iterator[None]:
     """Show one progress display for all files of a model, in place of the library's own."""
-    from huggingface_hub.utils.logging import set_verbosity_error
+    from huggingface_hub.utils.logging import set_verbosity
     from huggingface_hub.utils.tqdm import disable_progress_bars
 
     from node.cli.progress import shown_progress
     from node.embed.model_files import staged_bytes
 
     disable_progress_bars()
-    set_verbosity_error()
+    set_verbosity(logging.ERROR)
     total = None if size is None else round(size / MEGABYTE)
     click.echo(f"downloading {name}" + (f" ({total} MB)" if total else ""), err=True)
     ended, shown = threading.Event(), 0

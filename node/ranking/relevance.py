@@ -15,6 +15,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from heapq import nlargest
 from itertools import compress
 from typing import Final, NamedTuple
 
@@ -99,6 +100,11 @@ class WordCoverage:
         cover = self.largest(held())
         whole = usual + (1 - usual) * cover
         return Balance(usual / whole, math.sqrt(whole))
+
+
+def best_matches(scores: Sequence[float], places: Iterable[int]) -> list[int]:
+    """Those of the places whose word scores are the BEST_MATCHES, without any of 0."""
+    return nlargest(BEST_MATCHES, filter(scores.__getitem__, places), key=scores.__getitem__)
 
 
 def words_held(texts: Iterable[str], question: Question) -> list[list[bool]]:

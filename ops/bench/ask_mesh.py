@@ -39,7 +39,7 @@ from node.memory.settings import MemorySettings
 from node.ranking.context import REACH, Floats, context_signals
 from node.ranking.question import NO_QUESTION
 from node.ranking.question import Question as RankedQuestion
-from node.ranking.relevance import Balance, WordCoverage, frequencies_among
+from node.ranking.relevance import Balance, WordCoverage, best_matches, words_held
 from node.ranking.scoring import Pool, score
 from ops.bench.synthetic import Vectors
 from storage.model import Details, MemoryKind, Resident, Visibility
@@ -128,7 +128,12 @@ class Corpus:
         best = float(ranks.max(initial=0.0))
         ranks /= max(best, 1e-9)
         frequencies = word_frequencies(words, found.rows)
-        balance = WordCoverage(self.read(text), found.weights, frequencies).balance(ALPHA, best)
+        read = self.read(text)
+        matches = [
+            self.texts[places[at]] for at in best_matches(ranks.tolist(), range(len(places)))
+        ]
+        coverage = WordCoverage(read, found.weights, frequencies)
+        balance = coverage.balance(ALPHA, partial(words_held, matches, read))
         alpha = balance.alpha
         cosines, context = np.maximum(cosines[places], 0.0), None
         if self.order and places and words:
@@ -223,11 +228,16 @@ class SimulatedMesh:
         )
         places = [int.from_bytes(hit.memory_id, "big") for hit in merged.hits]
         read, texts = self.library.read(text), [hit.text for hit in merged.hits]
-        coverage = WordCoverage(read, choice.weights, frequencies_among(texts, read))
+        held = words_held(texts, read)
+        coverage = WordCoverage(read, choice.weights, [*map(sum, zip(*held, strict=True))])
         scores = [self.library.words.score(each, choice.weights) for each in texts]
-        balance = coverage.balance(ALPHA, max(scores, default=0.0))
+
+        def balance_of(among: Iterable[int]) -> Balance:
+            return coverage.balance(ALPHA, lambda: [held[at] for at in best_matches(scores, among)])
+
+        balance = balance_of(range(len(scores)))
         memories = [self.library.memories[place] for place in places]
-        pool = merged_pool(merged, memories, scores, balance, partial(coverage.balance, ALPHA))
+        pool = merged_pool(merged, memories, scores, balance, balance_of)
         ranked = self.library.scored(places, pool.cosines, pool.words, pool.context, balance)
         self._learn(finish, merged)
         return Answer([each.place for each in ranked], len(finish.asked), ms, finish.partial)

@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from heapq import nlargest
 
 import msgspec
 import numpy as np
@@ -26,7 +25,7 @@ from node.ranking.context import CONTEXT, is_ordered
 from node.ranking.links import links_among, names_to_follow
 from node.ranking.question import Question
 from node.ranking.recency import depth
-from node.ranking.relevance import BEST_MATCHES, Balance, WordCoverage, words_held
+from node.ranking.relevance import Balance, WordCoverage, best_matches, words_held
 from node.ranking.rewordings import folds
 from node.ranking.scoring import Pool, is_spoken, score
 from storage.errors import MnemeshError
@@ -177,8 +176,7 @@ def rank(
     coverage = WordCoverage(question, weights, [*map(sum, zip(*held, strict=True))])
 
     def balance_of(places: Iterable[int]) -> Balance:
-        matches = nlargest(BEST_MATCHES, filter(words.__getitem__, places), key=words.__getitem__)
-        return coverage.balance(alpha, lambda: [held[at] for at in matches])
+        return coverage.balance(alpha, lambda: [held[at] for at in best_matches(words, places)])
 
     balance = balance_of(range(len(words)))
     pool = _pool(merged, memories, words, balance, balance_of)

@@ -46,6 +46,13 @@ function series() {
   };
 }
 
+/** The samples at which a line begins or ends. Without a point, one between two gaps is invisible. */
+function lineEnds(chart, row) {
+  const values = chart.data[row];
+  const isEnd = (at) => values[at] != null && (values[at - 1] == null || values[at + 1] == null);
+  return [...values.keys()].filter(isEnd);
+}
+
 function Chart({ title, times, rows }) {
   const place = useRef();
   const chart = useRef();
@@ -74,6 +81,7 @@ function Chart({ title, times, rows }) {
             label: T.now[operation],
             stroke: colour(`--series-${index}`),
             width: 2,
+            points: { size: 6, fill: colour(`--series-${index}`), filter: lineEnds },
             value: (_, value) => (value === null ? "–" : number(Math.round(value * 10) / 10)),
           })),
         ],

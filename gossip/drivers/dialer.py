@@ -19,7 +19,7 @@ from gossip.cores.liveness import PeerState, Unreachable
 from gossip.cores.overlay import DECLINED, IDLE
 from gossip.cores.redial import Redials
 from gossip.drivers.failure_detector import FailureDetector
-from gossip.drivers.links import Links
+from gossip.drivers.links import LinkRefused, Links
 from gossip.drivers.membership import REDIAL_REASON
 from gossip.drivers.own_addresses import own_addresses
 from gossip.drivers.transport import Handler, dial
@@ -136,7 +136,9 @@ class Dialer:
                 self.redials.forget(peer)
                 return
         except (MnemeshError, OSError) as error:
-            reason = system_reason(error) or getattr(error, "reason", None) or type(error).__name__
+            # A refusal may end with a reset, which says less than its reason.
+            cause = None if isinstance(error, LinkRefused) else system_reason(error)
+            reason = cause or getattr(error, "reason", None) or type(error).__name__
             self.members.dial_faults[address] = str(reason)
             data = {"peer": peer, "address": address}
             log.info("a peer cannot be reached: %s", error, extra={"data": data})

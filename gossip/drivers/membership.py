@@ -63,15 +63,17 @@ class Membership:
         now shares an additional project is closed and dialled again. Idempotent.
         """
         replica = self.replica
-        access = await replica.access.reload(replica.db)
+        await replica.access.reload(replica.db)
         own = replica.node.node_id
-        others = access.nodes().keys() - {own}
-        # Projects may list older and newer certificates of the same node.
-        pinned = [
-            node.certificate for each in access.projects.values() for node in each.nodes.values()
-        ]
         await replica.db.transact(_put_members, replica)
         await self._tell_removed()
+        # Another call may have applied a newer list meanwhile, whose revocations must stay in
+        # force. Projects may list older and newer certificates of the same node.
+        pinned = [
+            node.certificate
+            for each in replica.access.current.projects.values()
+            for node in each.nodes.values()
+        ]
         now = replica.now()
         for node_id in self.links.replace_pinned(pinned):
             self.members.forget(node_id)
@@ -81,7 +83,7 @@ class Membership:
         await _decommission(replica)
         self.retry_unverified()
         dead = await replica.db.read(peers.dead_members)
-        for node_id in others:
+        for node_id in replica.access.current.nodes().keys() - {own}:
             known = node_id in self.members.liveness
             self.members.liveness.add(
                 node_id, now, PeerState.DEAD if node_id in dead else PeerState.SUSPECT

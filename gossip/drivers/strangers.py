@@ -43,6 +43,9 @@ from storage.model import NodeId
 
 log = logging.getLogger(__name__)
 
+REJECTIONS = ("certificate_not_admitted", "not_admitted", "no_shared_project")
+"""The reasons for a refused dial that a revocation can have caused."""
+
 
 @dataclass
 class FirstContacts:
@@ -95,9 +98,7 @@ class FirstContacts:
     async def ask_if_removed(self) -> None:
         """Ask one peer that rejects this node's certificate whether the node was revoked."""
         mono = self.replica.mono_ms()
-        rejecting = {
-            at for at, why in self.members.dial_faults.items() if why == "certificate_not_admitted"
-        }
+        rejecting = {at for at, why in self.members.dial_faults.items() if why in REJECTIONS}
         access = self.replica.access.current
         for peer in access.nodes() if rejecting else ():
             addresses = rejecting.intersection(self.links.roster.addresses_of(peer, access))

@@ -127,6 +127,23 @@ async def test_a_link_to_a_member_that_has_not_heard_of_a_revocation_does_not_hi
     assert await _is_revoked(c)
 
 
+async def test_a_slow_pass_over_an_older_list_does_not_admit_a_revoked_node_again(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b = await town.node("a"), await town.node("b")
+    await town.join("p", a, b)
+    await a.linked(b)
+    membership = a.mesh.membership
+
+    async def revoke_meanwhile() -> None:
+        monkeypatch.undo()
+        await a.projects.revoke("p", b.id.hex())
+
+    monkeypatch.setattr(membership, "_tell_removed", revoke_meanwhile)
+    await membership.admit()
+    assert b.id not in a.mesh.links.pinned.nodes
+
+
 async def _is_revoked(node: MeshNode) -> bool:
     return "revoked" in await problem_codes(node)
 

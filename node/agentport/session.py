@@ -34,12 +34,12 @@ from node.agentport.subscription import DeliveryWindow, deliver, send_detached
 from node.agents.operations.agents import CONNECT, ConnectInput
 from node.api.operation import Call, Operation, count_calls, observe
 from node.memory.delivery_feed import Feed
-from node.memory.mesh.default_reach import default_reach
 from node.memory.operations.search import RECALL
 from node.memory.operations.writes import REMEMBER
-from node.memory.prepared_query import PreparedQuery
-from node.memory.recall_query import degraded_searches, now_ms, prepare_queries, reads_graph
 from node.runtime.services import Services
+from node.search.mesh.default_reach import default_reach
+from node.search.prepared_query import PreparedQuery
+from node.search.query import degraded_searches, now_ms, prepare_queries, reads_graph
 from storage.errors import MnemeshError
 from storage.foreground import RECALL_S
 from storage.model import AgentProfile

@@ -19,11 +19,11 @@ from node.memory.delivery_feed import Feed
 from node.memory.operations.deletion import Deletion, DeletionResult
 from node.memory.operations.reads import FoundMemories, HistoryPage, MemoryPage, write_cursor
 from node.memory.operations.writes import Outcome, Stored
-from node.memory.ranking import RecallHit
-from node.memory.recall import RecallResult
 from node.memory.remember import Conversation
 from node.memory.writer import RememberResult
 from node.runtime.services import Services
+from node.search.hits import RecallHit
+from node.search.recall import RecallResult
 from storage.errors import MnemeshError
 from storage.item_values import namespace_labels
 from storage.model import EPOCH, NO_DETAILS, Memory, Resident, to_ms, version_text

@@ -15,7 +15,7 @@ from node.cli.members import labels
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import created, print_json, safe, table, writer
 from node.cli.user_options import all_users_option, no_general_option
-from node.memory.degraded import warnings
+from node.search.degraded import warnings
 
 ADVICE: Final = {
     "late": "timed out; allow more time with `--deadline`",

@@ -46,7 +46,7 @@ from node.config.field_types import (
 from node.config.units import parse_duration, parse_size
 from node.embed.settings import EmbeddingSettings, Provider, RerankerSettings
 from node.memory.settings import Quota
-from node.ranking.scoring import SIGNALS
+from node.search.ranking.scoring import SIGNALS
 from node.telemetry.logs import KEEP_DAYS, LogSettings
 from storage.content import MAX_BYTES
 from storage.errors import InvalidInput, StartRefused

@@ -15,8 +15,8 @@ import trio
 
 from node.embed.embedder import Embedder, EmbeddingFailed, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import for_queries
-from node.ranking.relevance import relevance
-from node.ranking.scripts import script_of
+from node.search.ranking.relevance import relevance
+from node.search.ranking.scripts import script_of
 from storage.postgres.pool import Database
 from storage.rows import node_state
 

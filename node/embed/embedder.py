@@ -23,7 +23,7 @@ from safetensors.numpy import load_file
 from tokenizers import Tokenizer
 
 from storage.errors import InvalidInput, MnemeshError, StartRefused, Unavailable
-from storage.hot import index
+from storage.vectors import linked_index
 
 Vectors: TypeAlias = npt.NDArray[np.float32]
 Key = TypeVar("Key")
@@ -199,7 +199,7 @@ def unit_rows(raw: npt.NDArray[np.floating], shape: tuple[int, int]) -> Vectors:
     if raw.shape != shape:
         raise EmbeddingFailed(f"the model returned shape {raw.shape} instead of {shape}")
     try:
-        return index.unit_rows(raw, shape[1])
+        return linked_index.unit_rows(raw, shape[1])
     except InvalidInput as error:
         raise EmbeddingFailed(f"the model returned an unusable vector: {error}") from error
 
@@ -216,7 +216,7 @@ def client_vector(embedder: Embedder, given: npt.NDArray[np.float32]) -> Vectors
             f"{embedder.dimension}"
         )
     try:
-        return index.unit_query(vector, embedder.dimension)
+        return linked_index.unit_query(vector, embedder.dimension)
     except InvalidInput as error:
         raise InvalidInput("vector must be finite and not zero") from error
 

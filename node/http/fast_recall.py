@@ -21,21 +21,21 @@ from node.api.operation import Call, count_call
 from node.api.results import encode
 from node.api.route import Reply
 from node.embed.embedder import INLINE_CHARACTERS
-from node.memory.encoded_records import EncodedAnswer, EncodedRecords
 from node.memory.operations.recall_results import recall_meta
 from node.memory.operations.results import hit_record
-from node.memory.prepared_query import PreparedQuery
-from node.memory.ranking import Source
-from node.memory.recall_query import (
+from node.runtime.services import Services
+from node.search.encoded_records import EncodedAnswer, EncodedRecords
+from node.search.hits import Source
+from node.search.prepared_query import PreparedQuery
+from node.search.query import (
     MAX_LIMIT,
     RecallQuery,
     check_query,
     degraded_searches,
     prepare_query,
 )
-from node.memory.searches import Stage
-from node.ranking.relevance import relevance
-from node.runtime.services import Services
+from node.search.ranking.relevance import relevance
+from node.search.searches import Stage
 from storage.content import collapse_space, normal_label
 from storage.errors import MnemeshError
 from storage.foreground import ANSWER_S

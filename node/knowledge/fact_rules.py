@@ -23,7 +23,7 @@ from node.knowledge.proper_names import (
     split_sentences,
 )
 from node.knowledge.relations import Relation, RelationReader
-from node.ranking.dates import find_periods
+from node.search.ranking.dates import find_periods
 from storage.model import EPOCH, iso_time, to_ms
 
 MAX_OF_A_KIND: Final = 50

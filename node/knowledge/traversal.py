@@ -14,9 +14,9 @@ import trio
 from node.knowledge.entity_names import canonical, names_in
 from node.knowledge.walk_report import WalkReport
 from node.memory.context import MemoryContext
-from node.memory.prepared_query import PreparedQuery, ResidentFilter
-from node.memory.ranking import RecallHit, Source, best_of, claim_score, path_matcher
-from node.memory.recall_query import RecallQuery, now_ms, reads_graph
+from node.search.hits import RecallHit, Source, best_of, claim_score, path_matcher
+from node.search.prepared_query import PreparedQuery, ResidentFilter
+from node.search.query import RecallQuery, now_ms, reads_graph
 from storage.content import normal_label
 from storage.errors import MnemeshError
 from storage.filters import NO_FILTERS, Filters

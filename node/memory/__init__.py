@@ -1,1 +1,1 @@
-"""What agents do with memories: remember, recall, list, delete, forget, recover."""
+"""What agents do with memories: remember, list, delete, forget, recover."""

@@ -14,17 +14,17 @@ from node.agents.directory import AgentDirectory
 from node.agents.registry import AgentRegistry
 from node.embed.embedder import Embedder
 from node.embed.reranker import Reranker
+from node.index.cold_tier import ColdTier
+from node.index.residency import Residency
 from node.knowledge.walk_report import WalkReport
 from node.memory.clusters import Clusters
-from node.memory.cold_tier import ColdTier
 from node.memory.fair_queue import PAUSE_FACTOR, CallerLocks, FairQueue
 from node.memory.group_commit import GroupCommit
 from node.memory.local_delivery import LocalDelivery
-from node.memory.prepared_query import AccessMasks
-from node.memory.query_batcher import QueryBatcher
 from node.memory.quotas import Usages
-from node.memory.residency import Residency
 from node.memory.settings import MemorySettings
+from node.search.prepared_query import AccessMasks
+from node.search.query_batcher import QueryBatcher
 from storage.local_node import LocalNode
 from storage.model import AgentId, MemoryId, ProjectId, Resident
 from storage.postgres.pool import Database

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
-from node.ranking.scoring import WEIGHTS
+from node.search.ranking.scoring import WEIGHTS
 from storage.rows.knowledge.graph_walk import TraversalConfig
 
 RecallReach: TypeAlias = Literal["local", "auto", "mesh"]
@@ -47,7 +47,7 @@ class MemorySettings:
     relevance_floor: float = 0.1
     """The relevance below which a hit of this model is hardly ever an answer."""
     unread_scripts: tuple[str, ...] = ()
-    """The scripts in which all texts look alike to this model; see `node.ranking.scripts`."""
+    """The scripts in which all texts look alike to this model; see `ranking.scripts`."""
     graph_weight: float = 0.3
     """Weight of importance in the score of a knowledge graph claim (fact); 0 disables traversal."""
     traversal: TraversalConfig = field(default_factory=TraversalConfig)

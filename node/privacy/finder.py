@@ -19,8 +19,8 @@ from gossip.wire.messages import SubjectAsk
 from node.agents.directory import AgentDirectory
 from node.knowledge.entity_names import canonical
 from node.memory.context import MemoryContext
-from node.memory.recall_query import embed_queries
 from node.privacy.readers import find_readers
+from node.search.query import embed_queries
 from node.sessions.spool import Spool
 from node.telemetry.recall_log import RecallLog
 from storage.content import normal_label

@@ -20,13 +20,13 @@ from gossip.drivers.relay_cache import RelayCache, RelayedDiff
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from node.agents.directory import AgentDirectory
+from node.index.cold_tier import ColdTier
+from node.index.residency import Residency
+from node.index.snapshot_schedule import Snapshots
 from node.knowledge.walk_report import WalkReport
-from node.memory.cold_tier import ColdTier
 from node.memory.maps.cache import MapCache
-from node.memory.residency import Residency
 from node.runtime.workspace import Workspace
 from node.workers.memory_summary import SummaryFile
-from node.workers.snapshot_schedule import Snapshots
 from storage.cold.files import SUFFIX, count_keys
 from storage.cold.segment import Damaged, key_of_id
 from storage.durable_files import sync_folder

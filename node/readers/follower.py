@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 
 import trio
 
+from node.index import compiler
 from node.readers import link
 from node.readers.connections import ReaderDatabase, Session
 from node.readers.mirror import Mirror, clear_erasure
@@ -30,7 +31,7 @@ from node.runtime import app
 from node.runtime.failover import StartAgain
 from node.runtime.roles import Role
 from node.runtime.services import Services
-from node.workers import compiler, heap_trim
+from node.workers import heap_trim
 from node.workers.periodic import every
 from storage.errors import MnemeshError, Unavailable
 from storage.local_node import Notifier

@@ -15,10 +15,10 @@ from gossip.drivers.tls import open_context
 from node.agentport.fast_recall import AnswerEncoder
 from node.agentport.session import AgentSession
 from node.http.application import Application
-from node.memory.recall_query import now_ms
 from node.readers import link
 from node.readers.link import Accesses, Greeting, HttpPart, HttpRequest
 from node.runtime.services import Services
+from node.search.query import now_ms
 
 log = logging.getLogger(__name__)
 

@@ -19,7 +19,7 @@ from erasure import removal, users
 from erasure.erasure_context import ResidueFound, State, reached
 from erasure.tier_registry import Target
 from gossip.drivers.roster_exchange import load_records
-from node.memory.residency import IMPORT_GAP_S
+from node.index.residency import IMPORT_GAP_S
 from node.runtime.failover import StartAgain
 from node.runtime.services import Services
 from storage.cold.segment import Keys, keys_of_ids

@@ -35,26 +35,29 @@ from node.embed.calibration import Calibration
 from node.embed.embedder import Embedder
 from node.embed.prefixes import for_queries
 from node.embed.reranker import Reranker
+from node.index.cold_tier import ColdTier
+from node.index.eviction import Eviction
+from node.index.next_cold_index import NextColdIndex
+from node.index.residency import Residency
+from node.index.snapshot_schedule import Snapshots
 from node.knowledge.feedback import learn_from
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.worker import ModelWorker
 from node.knowledge.walk_report import WalkReport
 from node.memory import corrections
 from node.memory.clusters import Clusters
-from node.memory.cold_tier import ColdTier
 from node.memory.context import MemoryContext
 from node.memory.local_delivery import LocalDelivery
 from node.memory.maps.maker import MapMaker
-from node.memory.mesh.shared_search import search_shared
 from node.memory.pipeline.judge_jobs import Pipeline
-from node.memory.query_batcher import QueryBatcher
-from node.memory.residency import Residency
 from node.memory.settings import MemorySettings, Quotas
 from node.privacy.finder import SubjectFinder
 from node.privacy.tiers import build_tiers, drop_scope
-from node.ranking.scoring import WEIGHTS
 from node.runtime.services import Services, update_recipients
 from node.runtime.workspace import Workspace
+from node.search.mesh.shared_search import search_shared
+from node.search.query_batcher import QueryBatcher
+from node.search.ranking.scoring import WEIGHTS
 from node.sessions.spool import Spool, spool_tier
 from node.sessions.store import Sessions
 from node.telemetry.alert_series import create_alert_series
@@ -63,13 +66,10 @@ from node.telemetry.metrics import build_metrics
 from node.telemetry.recall_log import RecallLog
 from node.version import VERSION, commit
 from node.workers.consolidation import Consolidation
-from node.workers.eviction import Eviction
 from node.workers.memory_summary import MemorySummary, SummaryFile
 from node.workers.model_switch import ModelSwitch
-from node.workers.next_cold_index import NextColdIndex
 from node.workers.retention import Retention
 from node.workers.settings import retention_periods, retention_settings
-from node.workers.snapshot_schedule import Snapshots
 from storage.cold.index import ColdIndex
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings

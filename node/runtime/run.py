@@ -32,6 +32,7 @@ from node.config.load import Config, load_config
 from node.config.reload import Reloader
 from node.http.server import serve
 from node.import_guard import check_imports
+from node.index import compiler
 from node.memory import corrections
 from node.readers import active
 from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
@@ -48,7 +49,7 @@ from node.runtime.switched_model import Handover
 from node.runtime.workspace import Workspace
 from node.telemetry.embedder_health import PROBE_INTERVAL_S
 from node.telemetry.logs import open_logs
-from node.workers import compiler, heap_trim, statement_scan
+from node.workers import heap_trim, statement_scan
 from node.workers.disk_space import check_free_space
 from node.workers.gauges import measure
 from node.workers.periodic import every

@@ -22,6 +22,8 @@ from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
 from node.config.reload import Reloader, ReloadResult
 from node.embed.calibration import Calibration
+from node.index.eviction import Eviction
+from node.index.snapshot_schedule import Snapshots
 from node.knowledge.model.worker import ModelWorker
 from node.memory.context import MemoryContext
 from node.memory.local_delivery import LocalDelivery
@@ -42,11 +44,9 @@ from node.telemetry.metrics import Metrics
 from node.telemetry.problem_list import ProblemList
 from node.telemetry.recall_log import RecallLog
 from node.workers.consolidation import Consolidation
-from node.workers.eviction import Eviction
 from node.workers.memory_summary import MemorySummary
 from node.workers.model_switch import ModelSwitch
 from node.workers.retention import Retention
-from node.workers.snapshot_schedule import Snapshots
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
 from storage.postgres.asyncio_thread import AsyncioThread

@@ -16,8 +16,8 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from node.ranking.languages import LANGUAGES, phrases
-from node.ranking.subjects import MENTIONS
+from node.search.ranking.languages import LANGUAGES, phrases
+from node.search.ranking.subjects import MENTIONS
 from node.sessions.packing import Entry
 from storage.model import NO_DETAILS
 from storage.statements.finder import plain

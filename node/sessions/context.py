@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from node.memory.ranking import RecallHit
-from node.memory.recall import RecallResult
+from node.search.hits import RecallHit
+from node.search.recall import RecallResult
 from node.sessions.changes import SHORT, Changes
 from node.sessions.entries import Entries
 from node.sessions.opening import read_opening, recent_entries, summary_entry

@@ -14,7 +14,7 @@ from typing import Final
 import trio
 
 from node.agents.directory import AgentDirectory
-from node.memory.recall import RecallResult
+from node.search.recall import RecallResult
 from storage.content import normal_label
 from storage.errors import NotHome, ScopeErased
 from storage.local_node import LocalNode

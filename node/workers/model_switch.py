@@ -26,11 +26,11 @@ from node.embed.calibration import stored_calibration
 from node.embed.catalog import label_of
 from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder
-from node.memory.cold_tier import PAGE_ROWS, START_PAGES
+from node.index.cold_tier import PAGE_ROWS, START_PAGES
+from node.index.next_cold_index import NextColdIndex
 from node.runtime.workspace import Workspace
 from node.workers import embedding_migration
 from node.workers.embedding_migration import check_room, embed_missing
-from node.workers.next_cold_index import NextColdIndex
 from node.workers.periodic import FIRST_RETRY_S, LAST_RETRY_S
 from storage.errors import Conflict, InvalidInput, MnemeshError, StartRefused
 from storage.health import TaskKind

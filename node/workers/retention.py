@@ -17,7 +17,7 @@ import msgspec
 import trio
 
 from node.config.load import Config
-from node.memory.residency import Residency
+from node.index.residency import Residency
 from node.memory.soft_delete import expire_rows
 from node.telemetry.metrics import RetentionMetrics
 from node.workers.periodic import every

@@ -33,14 +33,14 @@ from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile
 from gossip.cores.round_trip import RoundTrips
-from node.memory.mesh.ranking import _pool as merged_pool
-from node.memory.recall import OVERFETCH
 from node.memory.settings import MemorySettings
-from node.ranking.context import REACH, Floats, context_signals
-from node.ranking.question import NO_QUESTION
-from node.ranking.question import Question as RankedQuestion
-from node.ranking.relevance import Balance, WordCoverage, best_matches, words_held
-from node.ranking.scoring import Pool, score
+from node.search.mesh.ranking import _pool as merged_pool
+from node.search.ranking.context import REACH, Floats, context_signals
+from node.search.ranking.question import NO_QUESTION
+from node.search.ranking.question import Question as RankedQuestion
+from node.search.ranking.relevance import Balance, WordCoverage, best_matches, words_held
+from node.search.ranking.scoring import Pool, score
+from node.search.recall import OVERFETCH
 from ops.bench.synthetic import Vectors
 from storage.model import Details, MemoryKind, Resident, Visibility
 from storage.words.terms import query_words
@@ -114,7 +114,7 @@ class Corpus:
         return RankedQuestion(text, text, tuple(query_words(text, self.words.languages)))
 
     def recall(self, text: str, vector: NDArray[np.float32], held: TextMask) -> list[Found]:
-        """The first 10 hits of a node that has these texts, as `node.memory.recall` ranks them."""
+        """The first 10 hits of a node that has these texts, as `node.search.recall` ranks them."""
         words = query_words(text, self.words.languages)
         cosines = self.vectors @ vector
         near = np.argsort(-np.where(held, cosines, -2.0), kind="stable")[:CANDIDATES]

@@ -19,7 +19,7 @@ from typing import Final
 import trio
 from rich.console import Console
 
-from node.memory.query_batcher import QueryBatcher
+from node.search.query_batcher import QueryBatcher
 from ops.bench import hot_graphs
 from ops.bench.hot_graphs import DIM, SIZE, TOP, Vectors
 from ops.bench.loop_delay import control, sleep_and_measure

@@ -27,8 +27,8 @@ import trio
 from pgvector.asyncpg import register_vector
 from rich.console import Console
 
-from node.memory.residency import Residency
-from node.workers.snapshot_schedule import Snapshots
+from node.index.residency import Residency
+from node.index.snapshot_schedule import Snapshots
 from ops.bench import hot_graphs
 from ops.bench.hot_graphs import DIM, SIZE, id_of
 from ops.bench.result import Result

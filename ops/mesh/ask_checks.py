@@ -50,7 +50,7 @@ def check_questions(mesh: MeshRun, rng: random.Random) -> None:
             share(found[f"{most} asked"], whole),
             ">=",
             LEAST_SHARE,
-            "gossip/cores/member_choice.py, node/memory/mesh/recall.py",
+            "gossip/cores/member_choice.py, node/search/mesh/recall.py",
         )
         mesh.say(
             f"{len(asked)} questions, answer among the first {TOP}: "

@@ -121,7 +121,7 @@ def check_own_recall(mesh: MeshRun, rng: random.Random) -> None:
             share(found, len(asked)),
             ">=",
             0.95,
-            "node/memory/recall.py, node/memory/ranking.py",
+            "node/search/recall.py, node/search/hits.py",
         )
         mesh.say(f"{found} of {len(asked)} memories are the first hit for their own text")
         mesh.say(f"{half} are among the first {TOP} hits when a quarter of the words is missing")
@@ -169,7 +169,7 @@ def check_tiers(mesh: MeshRun, cold: int, returned: int) -> None:
         returned,
         ">",
         0,
-        "node/memory/residency.py (reload)",
+        "node/index/residency.py (reload)",
     )
     mesh.findings.check(
         "resident_max",

@@ -14,7 +14,6 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from storage import signs
 from storage.cold.entries import (
     EXPIRES,
     GLOBAL,
@@ -28,6 +27,7 @@ from storage.cold.entries import (
 from storage.cold.segment import Keys, Rows, Segment, key_of_id
 from storage.filters import Filters, readable_agents
 from storage.model import MemoryId, ProjectId, Reader, Visibility, to_ms
+from storage.vectors import signs
 from storage.words.best import Lists, bar, best_documents, descending, summed
 from storage.words.segment import SCALE
 from storage.words.terms import cached_key

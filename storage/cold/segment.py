@@ -18,8 +18,8 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from storage import signs
-from storage.codes import estimate_cosines
+from storage.vectors import signs
+from storage.vectors.codes import estimate_cosines
 
 Rows = NDArray[np.intp]
 Keys = NDArray[np.int64]

@@ -25,9 +25,9 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from storage import signs
-from storage.codes import estimate_cosines
 from storage.hot.settings import MAX_CEILING
+from storage.vectors import signs
+from storage.vectors.codes import estimate_cosines
 from storage.words.best import descending
 
 ROW_BITS: Final = (MAX_CEILING - 1).bit_length()  # ceiling: the limit on residents

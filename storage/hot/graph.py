@@ -18,9 +18,7 @@ from storage.foreground import pause
 from storage.hot import forked_child
 from storage.hot.columns import ROW_MASK, Rows
 from storage.hot.fast_search import FastSearcher
-from storage.hot.flat_index import FlatIndex
 from storage.hot.image import BadImage, Image, Listing, vectors_of, zero_dead_slots
-from storage.hot.index import LabelIndex, unit_rows
 from storage.hot.lookup import ResidentLookup
 from storage.hot.purge import Purger
 from storage.hot.rebuild import Rebuilder
@@ -29,9 +27,11 @@ from storage.hot.residents import OBJECT_BYTES, Residents
 from storage.hot.searcher import Searcher
 from storage.hot.settings import HotSettings, resident_bytes
 from storage.hot.state import START_CAPACITY, GraphState
-from storage.hot.unlinked import UnlinkedVectors
 from storage.hot.writer import Writer
 from storage.model import Resident
+from storage.vectors.flat_index import FlatIndex
+from storage.vectors.linked_index import LabelIndex, unit_rows
+from storage.vectors.unlinked import UnlinkedVectors
 
 MAX_DIM: Final = 8_192
 CHECK_ROWS: Final = 32

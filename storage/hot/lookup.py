@@ -15,10 +15,10 @@ from numpy.typing import NDArray
 from storage.filters import Filters
 from storage.hot.access_mask import HIDDEN, UNTIL_EXPIRY, AccessMask, UserMask
 from storage.hot.columns import ROW_MASK
-from storage.hot.index import clipped
 from storage.hot.state import FEW_CANDIDATES, GraphState
 from storage.model import AgentId, Resident
 from storage.users import UserId
+from storage.vectors.linked_index import clipped
 
 BLOCK: Final = 1 << 16
 """Labels compared per lock acquisition."""

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from storage.hot.image import zero_dead_slots
-from storage.hot.index import LabelIndex
 from storage.hot.rebuild import Rebuilder
 from storage.hot.reports import PurgeReport
 from storage.hot.state import GraphState
 from storage.hot.writer import Writer, parts_of
+from storage.vectors.linked_index import LabelIndex
 
 INSERTED: Final = 16
 """Vectors that a rebuild inserts in the time that overwriting one slot takes."""

@@ -17,9 +17,9 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.hot.index import LabelIndex
 from storage.hot.shadow_index import ShadowIndex
 from storage.hot.state import START_CAPACITY, GraphState
+from storage.vectors.linked_index import LabelIndex
 
 ERASED_SHARE: Final = 0.05
 """Share of dead (deleted) slots that triggers a rebuild after a snapshot was loaded.

@@ -24,7 +24,6 @@ from numpy.typing import NDArray
 
 from storage.hot.columns import FREE, ROW_MASK, Rows, heats_after_accesses, plan_eviction
 from storage.hot.field_index import FieldIndex
-from storage.hot.index import LabelIndex
 from storage.hot.timeline import Timeline
 from storage.model import (
     EXEMPT_KINDS,
@@ -36,6 +35,7 @@ from storage.model import (
     Visibility,
 )
 from storage.users import UserId
+from storage.vectors.linked_index import LabelIndex
 
 OBJECT_BYTES: Final = 328
 """Bytes of a record without its text, its id and their entries in the tables here; measured."""

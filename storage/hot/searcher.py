@@ -18,10 +18,10 @@ from numpy.typing import NDArray
 
 from storage.errors import InvalidInput
 from storage.hot.columns import BLOCK_BYTES, ROW_MASK
-from storage.hot.index import clipped, unit_queries, unit_query
 from storage.hot.reports import HotHit
 from storage.hot.state import GraphState
 from storage.model import Resident
+from storage.vectors.linked_index import clipped, unit_queries, unit_query
 
 MAX_K: Final = 1_000
 EXACT_ROWS: Final = 32

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from storage.foreground import pause, spare_threads
 from storage.hot.columns import ROW_MASK
-from storage.hot.index import LabelIndex
+from storage.vectors.linked_index import LabelIndex
 
 BUILD_ROWS: Final = 128
 """Rows of one insertion into the new index."""

@@ -21,13 +21,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.hot.columns import Rows, label_of
-from storage.hot.flat_index import FlatIndex
-from storage.hot.index import LabelIndex, clipped
 from storage.hot.residents import Residents
 from storage.hot.settings import HotSettings
 from storage.hot.shadow_index import ShadowIndex
 from storage.model import Resident
-from storage.signs import MIN_DIMENSION
+from storage.vectors.flat_index import FlatIndex
+from storage.vectors.linked_index import LabelIndex, clipped
+from storage.vectors.signs import MIN_DIMENSION
 
 START_CAPACITY: Final = 1_024
 """Slots of a new index."""

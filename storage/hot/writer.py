@@ -17,11 +17,11 @@ from numpy.typing import NDArray
 from storage.errors import InvalidInput
 from storage.foreground import pause, slices
 from storage.hot.columns import first_heat, heat_after_access, plan_eviction
-from storage.hot.index import unit_rows
 from storage.hot.reports import InsertReport, LimitsReport
 from storage.hot.settings import RELOADABLE, HotSettings
 from storage.hot.state import GraphState
 from storage.model import EXEMPT_KINDS, Resident
+from storage.vectors.linked_index import unit_rows
 
 REMOVE_ROWS: Final = 64
 """Rows removed per lock acquisition, about 1 ms."""

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from storage import compiled
+from storage.vectors import compiled
 
 Places = NDArray[np.intp]
 Scores = NDArray[np.float32]

@@ -13,7 +13,7 @@ from gossip.cores import digest, merge_hits
 from gossip.cores.ask import AskWave
 from gossip.cores.member_choice import KnownDigests
 from gossip.questions.own_digests import OwnDigests
-from node.memory.mesh import ranking
+from node.search.mesh import ranking
 from tests.property import test_digest as digests
 from tests.property import test_own_digests as own_digests
 from tests.simulation import test_ask_mesh as simulated

@@ -34,10 +34,10 @@ from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.round_trip import RoundTrips
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
 from node.memory.correction_index import CorrectionIndex
-from node.memory.mesh.ranking import MeshRanking, rank, rank_checked
-from node.memory.ranking import RecallHit, Source
-from node.ranking.question import NO_QUESTION
-from node.ranking.scoring import WEIGHTS
+from node.search.hits import RecallHit, Source
+from node.search.mesh.ranking import MeshRanking, rank, rank_checked
+from node.search.ranking.question import NO_QUESTION
+from node.search.ranking.scoring import WEIGHTS
 from storage.model import MemoryKind, ProjectId, Resident, Visibility
 from tests.support.ask_cores import (
     ALPHA,

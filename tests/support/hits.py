@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 from hypothesis import strategies as st
 
-from node.memory.prepared_query import AccessMasks, PreparedQuery
+from node.search.prepared_query import AccessMasks, PreparedQuery
 from storage.filters import NO_FILTERS
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings

@@ -4,10 +4,12 @@ import importlib
 
 import pytest
 
-from storage import compiled
+from storage.vectors import compiled
 
 
 @pytest.fixture(params=["numpy", "compiled"])
 def either_search(request, monkeypatch):
-    kernels = importlib.import_module("storage.kernels") if request.param == "compiled" else None
+    kernels = (
+        importlib.import_module("storage.vectors.kernels") if request.param == "compiled" else None
+    )
     monkeypatch.setattr(compiled, "kernels", kernels)

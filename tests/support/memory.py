@@ -26,14 +26,14 @@ from node.embed.calibration import Calibration
 from node.embed.embedder import BundledEmbedder, Embedder
 from node.memory.context import MemoryContext
 from node.memory.drafts import Draft
-from node.memory.recall import RecallResult, recall
-from node.memory.recall_query import RecallQuery
 from node.memory.remember import remember
 from node.memory.writer import RememberResult
 from node.runtime import app
 from node.runtime.composition import compose
 from node.runtime.services import Services
 from node.runtime.workspace import Workspace
+from node.search.query import RecallQuery
+from node.search.recall import RecallResult, recall
 from node.workers.retention import Retention
 from node.workers.settings import RetentionSettings
 from storage.hot.graph import HotGraph

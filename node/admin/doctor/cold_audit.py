@@ -10,7 +10,7 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from node.memory.cold_tier import PAGE_CHARACTERS, PAGE_ROWS
+from node.index.cold_tier import PAGE_CHARACTERS, PAGE_ROWS
 from node.memory.context import MemoryContext
 from storage.cold.entries import Entry, TextTotals, segment_of
 from storage.cold.index import ColdIndex

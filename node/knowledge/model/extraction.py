@@ -24,7 +24,7 @@ from node.knowledge.labels import shared_labels
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.prompt import Answer, Task, find_quote
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
-from node.ranking.dates import find_periods
+from node.search.ranking.dates import find_periods
 from storage.model import Memory, iso_time, to_ms
 from storage.words.terms import query_words, text_terms
 

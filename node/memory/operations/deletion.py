@@ -36,8 +36,8 @@ from node.memory.forget import (
 from node.memory.operations.reads import GetInput
 from node.memory.operations.results import ChangedMemory, HitInfo, changed_memory, hit_info
 from node.memory.operations.search import RECALL, OwnFilters, resolve_filters
-from node.memory.recall import RecallResult, recall
-from node.memory.recall_query import MAX_QUERY_CHARACTERS, RecallQuery
+from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
+from node.search.recall import RecallResult, recall
 from storage.errors import InvalidInput
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, MemoryKind, id_text

@@ -29,7 +29,7 @@ from node.api.route import Route
 from node.api.validation import field_error, not_allowed
 from node.memory.items import store
 from node.memory.items.store import MAX_KEYS, Key, NewItem
-from node.memory.recall_query import MAX_QUERY_CHARACTERS
+from node.search.query import MAX_QUERY_CHARACTERS
 from storage.errors import InvalidInput
 from storage.item_conditions import item_conditions
 from storage.item_paths import FIELD_PATH

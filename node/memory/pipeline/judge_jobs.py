@@ -26,9 +26,9 @@ from node.memory.pipeline.judgement import (
     is_judged,
     judge,
 )
-from node.memory.prepared_query import PreparedQuery
-from node.memory.recall import search_only
 from node.memory.replacement import replace_rows
+from node.search.prepared_query import PreparedQuery
+from node.search.recall import search_only
 from node.workers.periodic import every
 from storage.errors import Conflict, MnemeshError, StateConflict, Unavailable
 from storage.filters import Filters

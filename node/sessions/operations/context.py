@@ -30,9 +30,9 @@ from node.api.route import Route
 from node.knowledge.traversal import walk_from
 from node.memory.operations.recall_results import MeshSummary, mesh_summary
 from node.memory.operations.search import HitFilters, RecallInput, filters_of, recall_memories
-from node.memory.recall import RecallResult
-from node.memory.recall_query import MAX_LIMIT, reads_graph
 from node.memory.settings import RecallReach
+from node.search.query import MAX_LIMIT, reads_graph
+from node.search.recall import RecallResult
 from node.sessions.context import (
     Background,
     Wanted,

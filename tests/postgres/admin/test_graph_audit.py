@@ -13,7 +13,7 @@ import trio
 
 from node.admin.doctor import cold_audit, graph_audit
 from node.admin.doctor.graph_audit import audit_graph
-from node.memory.residency import Residency
+from node.index.residency import Residency
 from storage.cold.segment import keys_of_ids
 from storage.model import Details, Memory, Visibility
 from storage.rows import cold_rows, tombstones

@@ -12,10 +12,10 @@ import pytest
 import trio
 
 from gossip import views
-from node.memory.residency import Residency
+from node.index.residency import Residency
 from node.telemetry.logs import LogSettings, open_logs
 from node.workers.periodic import every
-from storage.hot.index import IndexFault
+from storage.vectors.linked_index import IndexFault
 from tests.support.a2a_calls import rpc, task
 from tests.support.mcp_calls import HEADERS, tool
 from tests.support.port import Port, port

@@ -16,7 +16,7 @@ from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import with_prefixes
 from node.embed.settings import EmbeddingSettings
-from node.ranking.scripts import OTHER, SAMPLED
+from node.search.ranking.scripts import OTHER, SAMPLED
 from storage.model import MemoryKind
 from storage.postgres.pool import Database
 from tests.support.memory import FakeEmbedder, World, make_world

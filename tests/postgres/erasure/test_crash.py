@@ -13,8 +13,8 @@ from erasure import driver, requests
 from erasure.erasure_context import ResidueFound, State
 from erasure.tier_registry import OTHER_TIERS, Probe, Target, TierRegistry, UnknownTier
 from storage.errors import ScopeErased
-from storage.hot.index import IndexFault
 from storage.hot.reports import PurgeReport
+from storage.vectors.linked_index import IndexFault
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,

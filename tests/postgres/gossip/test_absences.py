@@ -8,13 +8,13 @@ from datetime import timedelta
 import pytest
 
 from gossip.cores import quarantine
-from node.memory.degraded import CATCHING_UP
-from node.memory.mesh.recall import recall_mesh
 from node.memory.modify import Changes, modify
 from node.memory.operations.recall_results import recalled
 from node.memory.operations.results import memory_info
-from node.memory.recall import recall
-from node.memory.recall_query import RecallQuery
+from node.search.degraded import CATCHING_UP
+from node.search.mesh.recall import recall_mesh
+from node.search.query import RecallQuery
+from node.search.recall import recall
 from storage.model import MemoryId, ReadPolicy
 from storage.rows import memories
 from storage.rows.maintenance import retention

@@ -9,11 +9,11 @@ import pytest
 from node.memory import corrections, reads
 from node.memory import forget as ending
 from node.memory.drafts import Draft
-from node.memory.mesh.recall import recall_mesh
 from node.memory.modify import Changes, modify
-from node.memory.recall import recall
-from node.memory.recall_query import RecallQuery
 from node.memory.remember import remember
+from node.search.mesh.recall import recall_mesh
+from node.search.query import RecallQuery
+from node.search.recall import recall
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
 from storage.model import AgentProfile, ReadPolicy, Visibility

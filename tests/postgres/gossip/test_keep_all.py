@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from node.memory.mesh.default_reach import default_reach
+from node.search.mesh.default_reach import default_reach
 from storage.model import MemoryId, ReadPolicy, Visibility
 from storage.users import UserView
 from tests.postgres.gossip.test_questions import SHIPS

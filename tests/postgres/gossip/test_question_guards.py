@@ -18,7 +18,7 @@ from msgspec import structs
 from gossip.questions.question_server import QuestionServer
 from gossip.questions.remote_hits import RemoteRecord, outdated
 from gossip.wire.messages import Ask
-from node.memory.mesh.shared_search import member_of, search_shared
+from node.search.mesh.shared_search import member_of, search_shared
 from storage.errors import InvalidInput
 from storage.model import MemoryId, Resident, Visibility
 from storage.rows.mesh import shared_rows

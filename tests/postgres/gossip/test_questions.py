@@ -32,9 +32,9 @@ from gossip.wire.messages import (
     TellStatus,
 )
 from node.memory.forget import soft_delete
-from node.memory.mesh.recall import recall_mesh
-from node.memory.recall import RecallResult, recall
-from node.memory.recall_query import RecallQuery
+from node.search.mesh.recall import recall_mesh
+from node.search.query import RecallQuery
+from node.search.recall import RecallResult, recall
 from storage.identity import records
 from storage.model import (
     AgentProfile,

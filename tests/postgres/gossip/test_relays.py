@@ -15,8 +15,8 @@ from gossip.drivers.links import Links, PeerUnreachable
 from gossip.wire.field_limits import CIRCUIT_WINDOW, MAX_CIRCUIT_CHUNK
 from gossip.wire.hello import FEATURES, RELAYS
 from gossip.wire.messages import CircuitData
-from node.memory.mesh.recall import recall_mesh
-from node.memory.recall_query import RecallQuery
+from node.search.mesh.recall import recall_mesh
+from node.search.query import RecallQuery
 from storage.model import NodeId, ProjectId, ReadPolicy
 from tests.support.mesh import FAST, MeshNode, Town, until
 

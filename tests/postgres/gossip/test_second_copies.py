@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from gossip import views
-from node.memory.mesh.recall import recall_mesh
-from node.memory.recall_query import RecallQuery
+from node.search.mesh.recall import recall_mesh
+from node.search.query import RecallQuery
 from storage.model import ReadPolicy, Visibility
 from tests.postgres.gossip.test_keep_all import SOUP, holds
 from tests.postgres.gossip.test_questions import SHIPS

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from erasure import requests
 from gossip.wire.hello import FEATURES, KNOWS_USERS
-from node.memory.mesh.recall import recall_mesh
-from node.memory.recall_query import RecallQuery
+from node.search.mesh.recall import recall_mesh
+from node.search.query import RecallQuery
 from storage.model import MemoryId, ReadPolicy, Scope, ScopeKind, Visibility
 from storage.user_scope import UserScope
 from storage.users import UserView

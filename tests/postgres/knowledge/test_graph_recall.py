@@ -10,7 +10,7 @@ import pytest
 from node.knowledge.entity_names import names_in
 from node.knowledge.make_changes import apply_all
 from node.knowledge.traversal import folder_names, walk_from
-from node.memory.ranking import Source
+from node.search.hits import Source
 from storage.model import AgentProfile
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.rows.knowledge import graph_walk

@@ -10,10 +10,10 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from mnemesh.client import filters
-from node.memory.mesh.filter_pairs import read_filters, write_filters
 from node.memory.operations import search
-from node.memory.recall import recall
-from node.memory.recall_query import RecallQuery
+from node.search.mesh.filter_pairs import read_filters, write_filters
+from node.search.query import RecallQuery
+from node.search.recall import recall
 from storage.filters import Filters
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge

@@ -49,7 +49,7 @@ async def test_erased_memories_leave_no_objects_in_the_process(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("storage.words.word_index.BUFFER_ROWS", MEMORIES // 2)
-    monkeypatch.setattr("node.memory.residency.MAX_REMOVED", MEMORIES // 2)
+    monkeypatch.setattr("node.index.residency.MAX_REMOVED", MEMORIES // 2)
     await edge.world.db.read(fill_free_records)
     counts = [await store_and_erase(edge, "agent0")]
     # A leak shows in every round, a cache that still grows does not.

@@ -13,8 +13,8 @@ import trio
 from node.memory import forget as ending
 from node.memory import reads
 from node.memory.drafts import Draft
-from node.memory.ranking import Source
 from node.memory.remember import remember_batch
+from node.search.hits import Source
 from storage.errors import InvalidInput, MnemeshError, NotFound
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility

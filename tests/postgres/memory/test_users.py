@@ -13,7 +13,7 @@ import trio
 from mnemesh.client import BlockingClient, InvalidArgument, MemoryDraft, Refused
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.codec import encode
-from node.memory import resident_search
+from node.search.sources import ram
 from tests.postgres.memory.test_memory_map import drawn
 from tests.support.a2a_calls import task
 from tests.support.port import Port, port
@@ -57,7 +57,7 @@ async def test_a_call_sees_its_user_and_the_general_memories(
     for text, user in ((GENERAL, None), (ADAS, "ada"), (BOBS, "bob")):
         await remember(edge, text, user, tags=["all"])
     if where == "graph":
-        monkeypatch.setattr(resident_search, "SCANNED", 0)
+        monkeypatch.setattr(ram, "SCANNED", 0)
     if where == "cold":
         evict_all(edge)
     cases: list[tuple[dict[str, Any], set[str]]] = [

@@ -14,13 +14,12 @@ import pytest
 import trio
 
 from erasure import driver, requests
-from node.memory import cold_tier, forget, residency, writer
+from node.index import cold_tier, compiler, residency
+from node.memory import forget, writer
 from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify
 from node.memory.remember import remember_batch
-from node.ranking.scoring import SHORTLIST
-from node.workers import compiler
-from storage import compiled
+from node.search.ranking.scoring import SHORTLIST
 from storage.cold.files import MANIFEST
 from storage.cold.segment import key_of_id, keys_of_ids
 from storage.filters import Filters
@@ -29,6 +28,7 @@ from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
 from storage.rows import new_memories
 from storage.rows.new_memories import NewMemory
+from storage.vectors import compiled
 from storage.words.terms import key_of
 from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent

@@ -8,8 +8,8 @@ from gossip.questions.ask_driver import Asker, MeshAnswer
 from gossip.questions.remote_hits import MeshQuestion
 from mnemesh.client.wire import messages
 from node.agentport import listener
-from node.memory.mesh.recall import NOT_READABLE, recall_mesh
-from node.memory.recall_query import RecallQuery
+from node.search.mesh.recall import NOT_READABLE, recall_mesh
+from node.search.query import RecallQuery
 from storage.model import AgentProfile, ReadPolicy, parse_id
 from tests.postgres.api.test_targets import CREDENTIALS, MEMORIES, answers, harbour, memories, say
 from tests.postgres.cli.test_cli_node import done, run

@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 import trio
 
-from node.memory.prepared_query import PreparedQuery, ResidentFilter, SearchAbandoned
-from node.memory.recall_query import RecallQuery, prepare_queries
+from node.search.prepared_query import PreparedQuery, ResidentFilter, SearchAbandoned
+from node.search.query import RecallQuery, prepare_queries
 from storage.filters import Filters, passes
 from storage.metadata import conditions_text, metadata_text
 from storage.model import Memory, MemoryKind, Reader, ReadPolicy, Resident, Visibility

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from node.index.eviction import Eviction
 from node.memory import forget as ending
 from node.memory import reads
 from node.runtime import app
-from node.workers.eviction import Eviction
 from storage.hot.settings import HotSettings
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database

@@ -171,7 +171,7 @@ async def test_rows_that_changed_or_came_since_the_file_are_read_again(saved: Wo
 async def test_many_rows_that_changed_since_the_file_are_read_while_the_node_serves(
     saved: World, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.workers.snapshot_schedule.MAX_RELOADED", 1)
+    monkeypatch.setattr("node.index.snapshot_schedule.MAX_RELOADED", 1)
     agent = await saved.agent("a")
     ids = ", ".join(lit(each) for each in await some(saved, 3))
     await saved.change(f"UPDATE memories SET content = 'another text' WHERE id IN ({ids})")
@@ -192,7 +192,7 @@ async def test_a_large_graph_is_listed_and_loaded_while_the_node_serves(
 ) -> None:
     monkeypatch.setattr("storage.hot.graph.IMAGE_BYTES", 1)
     monkeypatch.setattr("storage.hot.graph.HotGraph.evicts_idle", evicts_idle)
-    monkeypatch.setattr("node.workers.snapshot_schedule.FEW_COLD", 0)
+    monkeypatch.setattr("node.index.snapshot_schedule.FEW_COLD", 0)
     agent, (idle, gone, edited, old) = await saved.agent("a"), await some(saved, 4)
     saved.context.residency.evict([idle])
     snapshots, accessed = saved.services.snapshots, last_access(saved, old)
@@ -230,9 +230,9 @@ async def test_rows_that_were_read_while_the_node_served_are_not_read_at_the_nex
     async def write_once(*_: object, **__: object) -> None:
         await saved.services.snapshots.write()
 
-    monkeypatch.setattr("node.workers.snapshot_schedule.MAX_RELOADED", 1)
-    monkeypatch.setattr("node.workers.snapshot_schedule.MAX_COMMIT_LAG_S", 0)
-    monkeypatch.setattr("node.workers.snapshot_schedule.every", write_once)
+    monkeypatch.setattr("node.index.snapshot_schedule.MAX_RELOADED", 1)
+    monkeypatch.setattr("node.index.snapshot_schedule.MAX_COMMIT_LAG_S", 0)
+    monkeypatch.setattr("node.index.snapshot_schedule.every", write_once)
     await saved.restart()
     await saved.services.snapshots.run()
 
@@ -294,7 +294,7 @@ async def test_a_flipped_byte_degrades_until_the_rows_have_filled_the_graph(
 async def test_without_a_file_a_node_with_many_rows_serves_while_they_are_read(
     saved: World, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.workers.snapshot_schedule.MAX_RELOADED", 5)
+    monkeypatch.setattr("node.index.snapshot_schedule.MAX_RELOADED", 5)
     (saved.services.workspace.hot / NAME).unlink()
     await saved.restart()
     assert len(saved.graph) == 0
@@ -403,7 +403,7 @@ async def test_many_changes_or_enough_time_make_a_write_due(
     saved: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = [10_000.0]
-    monkeypatch.setattr("node.workers.snapshot_schedule.time.monotonic", lambda: now[0])
+    monkeypatch.setattr("node.index.snapshot_schedule.time.monotonic", lambda: now[0])
     await saved.services.snapshots.write()
     agent = await saved.agent("a")
     await saved.store(agent, "one more")

@@ -7,9 +7,9 @@ import pytest
 
 from storage.errors import InvalidInput
 from storage.hot import state
-from storage.hot.index import IndexFault
 from storage.hot.settings import HotSettings
 from storage.model import MemoryKind
+from storage.vectors.linked_index import IndexFault
 
 
 def ids(*numbers):

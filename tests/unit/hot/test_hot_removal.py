@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from storage.hot.columns import ROW_MASK, Int8Codes
-from storage.hot.index import IndexFault, LabelIndex
 from storage.hot.snapshot import SnapshotFolder, SnapshotOwner, SnapshotStamp
 from storage.model import MemoryKind
+from storage.vectors.linked_index import IndexFault, LabelIndex
 
 
 def ids(*numbers):

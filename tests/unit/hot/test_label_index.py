@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from storage.hot.index import IndexFault, LabelIndex
 from storage.hot.settings import HotSettings
+from storage.vectors.linked_index import IndexFault, LabelIndex
 
 
 @pytest.fixture

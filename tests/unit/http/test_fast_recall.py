@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from node.api.inputs import parse, parse_json
 from node.http.fast_recall import FastBody, read
 from node.memory.operations.search import HitFilters, RecallInput
-from node.memory.recall_query import MAX_LIMIT
+from node.search.query import MAX_LIMIT
 
 anything = st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=5)
 bodies = st.fixed_dictionaries(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.memory.ranking import best_of, claim_score, path_matcher
+from node.search.hits import best_of, claim_score, path_matcher
 
 
 @pytest.mark.parametrize(

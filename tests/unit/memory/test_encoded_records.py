@@ -19,13 +19,13 @@ from node.agentport import views
 from node.agentport.fast_recall import AnswerEncoder
 from node.api.results import as_json
 from node.http import fast_recall
-from node.memory.encoded_records import MAX_CACHED_RECORD, EncodedAnswer, EncodedRecords
 from node.memory.operations.recall_results import recalled
-from node.memory.prepared_query import PreparedQuery
-from node.memory.ranking import RecallHit, Source
-from node.memory.recall import RecallResult
-from node.memory.recall_query import search_hot_blocking
-from node.memory.searches import Stage
+from node.search.encoded_records import MAX_CACHED_RECORD, EncodedAnswer, EncodedRecords
+from node.search.hits import RecallHit, Source
+from node.search.prepared_query import PreparedQuery
+from node.search.query import search_hot_blocking
+from node.search.recall import RecallResult
+from node.search.searches import Stage
 from storage.hot.graph import HotGraph
 from storage.model import MemoryKind, Reader, ReadPolicy, Resident, Visibility
 from tests.support.hits import AGENT, DIM, graph_of, readers, residents, search, services

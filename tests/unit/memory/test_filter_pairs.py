@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from node.memory.mesh.filter_pairs import read_filters, write_filters
+from node.search.mesh.filter_pairs import read_filters, write_filters
 from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS, Filters
 from storage.metadata import conditions_text

@@ -9,11 +9,11 @@ from typing import Any, NamedTuple
 
 from gossip.cores.merge_hits import MemberHit, MemberReply
 from gossip.questions.remote_hits import RemoteRecord
-from node.memory.mesh.ranking import MeshRanking, rank, rank_checked
-from node.memory.ranking import RecallHit, Source
-from node.ranking.question import NO_QUESTION
-from node.ranking.recency import COMPARED
-from node.ranking.scoring import WEIGHTS
+from node.search.hits import RecallHit, Source
+from node.search.mesh.ranking import MeshRanking, rank, rank_checked
+from node.search.ranking.question import NO_QUESTION
+from node.search.ranking.recency import COMPARED
+from node.search.ranking.scoring import WEIGHTS
 from storage.model import Details, MemoryKind, Resident, Visibility
 from tests.support.ask_cores import node
 

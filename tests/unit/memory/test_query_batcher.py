@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from node.memory.query_batcher import BATCH_LIMIT, QueryBatcher
+from node.search.query_batcher import BATCH_LIMIT, QueryBatcher
 from storage.errors import InvalidInput
 from storage.hot.graph import HotGraph
 from storage.hot.reports import HotHit

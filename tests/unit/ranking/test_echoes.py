@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.ranking.echoes import behind_answers, only_asks
-from node.ranking.question import Question
+from node.search.ranking.echoes import behind_answers, only_asks
+from node.search.ranking.question import Question
 from storage.model import Details
 from storage.words.terms import query_words
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from node.ranking.question import Question
-from node.ranking.relevance import WordCoverage
+from node.search.ranking.question import Question
+from node.search.ranking.relevance import WordCoverage
 
 
 @pytest.mark.parametrize(("absent", "alpha"), [("zebra", 2 / 3), ("os.path", 0.5), ("is_dir", 0.5)])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.ranking.rewordings import is_rewording
+from node.search.ranking.rewordings import is_rewording
 
 
 @pytest.mark.parametrize(

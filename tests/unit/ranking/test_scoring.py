@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.ranking.context import CONTEXT, context_signals
-from node.ranking.question import NO_QUESTION, among, understand
-from node.ranking.scoring import SIGNALS, Pool, score
+from node.search.ranking.context import CONTEXT, context_signals
+from node.search.ranking.question import NO_QUESTION, among, understand
+from node.search.ranking.scoring import SIGNALS, Pool, score
 from storage.model import Details, MemoryKind, Resident, Visibility
 
 NOW = datetime(2026, 12, 23, tzinfo=UTC)

@@ -13,7 +13,6 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from storage import signs
 from storage.cold import segment as segments
 from storage.cold.entries import Entry, user_label
 from storage.cold.files import MANIFEST, Progress, count_keys
@@ -25,6 +24,7 @@ from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.model import MemoryKind, Reader, Resident, Visibility
 from storage.users import EVERYONE, GENERAL, UserView
+from storage.vectors import signs
 from storage.words.terms import key_of, query_words
 
 pytestmark = pytest.mark.usefixtures("either_search")

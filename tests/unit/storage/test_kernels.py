@@ -6,8 +6,8 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from storage import compiled
-from storage.codes import estimate_cosines
+from storage.vectors import compiled
+from storage.vectors.codes import estimate_cosines
 from storage.words.best import Lists, best_documents, descending
 
 
@@ -65,7 +65,7 @@ def test_descending_is_a_stable_sort(count):
 
 def test_searches_keep_numpy_where_nothing_can_be_compiled(monkeypatch, caplog):
     monkeypatch.setattr(compiled, "kernels", None)
-    monkeypatch.delitem(sys.modules, "storage.kernels", raising=False)
+    monkeypatch.delitem(sys.modules, "storage.vectors.kernels", raising=False)
     monkeypatch.setitem(sys.modules, "numba", None)
     compiled.load.__wrapped__()
     assert compiled.kernels is None

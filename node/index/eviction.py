@@ -1,0 +1,97 @@
+"""Eviction of idle memories from the hot graph (in-memory vector index); their rows stay.
+
+Each tick also removes expired memories, which searches would have to skip until retention deletes
+them, rebuilds an index with too many deleted entries, and flushes access counts to the rows, so
+that a restart loads the most recalled memories first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+from typing import Final
+
+import trio
+
+from node.index.residency import Residency
+from node.telemetry.metrics import EvictionMetrics
+from node.workers.periodic import every
+from storage.health import Health
+from storage.identity.clock import wall_ms
+from storage.postgres.pool import Database
+from storage.rows import memories
+
+INTERVAL_S: Final = 60.0
+INLINE_RESIDENTS: Final = 2_000
+"""Graph size up to which eviction runs on the event loop, where planning takes less than 1 ms."""
+
+
+class Eviction:
+    """The eviction worker of one hot graph."""
+
+    def __init__(
+        self,
+        residency: Residency,
+        db: Database,
+        wall: Callable[[], datetime],
+        health: Health,
+        metrics: EvictionMetrics | None = None,
+    ) -> None:
+        self._residency = residency
+        self._db = db
+        self._wall = wall
+        self._health = health
+        self._metrics = metrics
+        self._last_ms = wall_ms(wall)
+        """Wall clock in ms at the last tick, or at startup, which loads no expired memories."""
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Call `tick` every minute, and within 5 s of a lower ceiling, until cancelled."""
+        await every(
+            self._interval, self.tick, name="eviction", health=self._health, task_status=task_status
+        )
+
+    def _interval(self) -> float:
+        stats = self._residency.graph.stats()
+        return 1.0 if stats.resident > stats.ceiling else INTERVAL_S
+
+    async def tick(self) -> int:
+        """Evict down to the ceiling, then one batch of idle memories; returns that batch's size.
+
+        Also flushes access counts, and rebuilds the index if needed.
+        """
+        started, before = trio.current_time(), len(self._residency.graph)
+        if len(self._residency.graph) <= INLINE_RESIDENTS:
+            evicted = self._evict(lambda: None)
+        else:
+            evicted = await trio.to_thread.run_sync(self._evict, trio.from_thread.check_cancelled)
+        if self._metrics is not None:
+            self._metrics.seconds.observe(trio.current_time() - started)
+            self._metrics.evicted_total.labels("idle").inc(evicted)
+        await self._write_accesses()
+        graph, check = self._residency.graph, trio.from_thread.check_cancelled
+        if graph.needs_rebuild():
+            await trio.to_thread.run_sync(graph.rebuild, check, graph.needs_rebuild)
+        elif before - len(graph) > INLINE_RESIDENTS:
+            await trio.to_thread.run_sync(graph.release_rows)
+        return evicted
+
+    def _evict(self, check: Callable[[], object]) -> int:
+        while self._residency.graph.evict_excess():
+            check()
+        now_ms = wall_ms(self._wall)
+        if now_ms < self._last_ms:  # the clock was set back, so expired memories may be live again
+            self._residency.has_cold = True  # some live rows are not in the graph
+        self._last_ms = now_ms
+        self._residency.graph.hide_expired(now_ms)
+        return self._residency.evict(self._residency.graph.plan_eviction(now_ms))
+
+    async def _write_accesses(self) -> None:
+        accesses = self._residency.take_accesses()
+        if not accesses:
+            return
+        try:
+            await self._db.transact(memories.count_access, accesses)
+        except BaseException:
+            self._residency.restore_accesses(accesses)
+            raise

@@ -1,0 +1,1 @@
+"""Recall: from a query to ranked hits. `recall.py` has the pipeline."""

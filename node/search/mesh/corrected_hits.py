@@ -1,0 +1,61 @@
+"""Removes corrected memories from a recall over the mesh.
+
+A node that has only one of the two memories cannot mark the old one, so the asker compares its own
+corrections and those in the replies with all hits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+
+from gossip.cores.merge_hits import MemberReply
+from gossip.questions.remote_hits import RemoteRecord, records_of, without
+from node.memory.context import MemoryContext
+from node.search.hits import RecallHit
+from storage.model import Resident
+from storage.rows import corrections
+
+Check = Callable[[Collection[RemoteRecord]], Awaitable[set[RemoteRecord]]]
+
+
+async def without_corrected(
+    context: MemoryContext,
+    own: Collection[RecallHit],
+    replies: Collection[MemberReply],
+    *checks: Check,
+) -> tuple[Collection[RecallHit], Collection[MemberReply]]:
+    """The local hits and the replies without what a correction names.
+
+    Each of `checks` returns the remote hits that are invalid; their corrections do not count.
+    """
+    index, records = context.residency.corrections, records_of(replies)
+    for each in records:
+        if each.resident.user_id is None:
+            index.found_remotely(each.resident.id, each.resident.project_id, _named(each))
+    signed = {each for each in records if _named(each) and each.inbound.sig}
+    for check in checks:
+        if signed:
+            signed -= await check(signed)
+    claims = {
+        (one, each.resident.project_id, each.resident.user_id)
+        for each in signed
+        for one in _named(each)
+    }
+    ids = {each.resident.id for each in records}
+    if index.may_name(ids):
+        claims |= await context.db.read_committed(corrections.claims, ids, context.now())
+    if not claims:
+        return own, replies
+
+    def is_corrected(memory: Resident) -> bool:
+        return (memory.id, memory.project_id, memory.user_id) in claims
+
+    return (
+        [hit for hit in own if not is_corrected(hit.memory)],
+        without(replies, {each for each in records if is_corrected(each.resident)}),
+    )
+
+
+def _named(remote: RemoteRecord) -> tuple[bytes, ...]:
+    record = remote.inbound.record
+    return tuple(each for each in record.parents if each != record.memory)

@@ -1,0 +1,255 @@
+"""Local and remote hits, ranked as one list with the score of a local recall.
+
+Remote hits (`MemberReply`, `RemoteRecord`) are those that other members sent in reply to a query.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+import msgspec
+import numpy as np
+import trio
+
+from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
+from gossip.questions.remote_hits import RemoteRecord, records_of, without
+from node.memory.context import MemoryContext
+from node.search.hits import HitOrigin, RecallHit, Source, scored_hit
+from node.search.mesh.corrected_hits import without_corrected
+from node.search.prepared_query import PreparedQuery
+from node.search.query import read_question
+from node.search.ranking.context import CONTEXT, is_ordered
+from node.search.ranking.links import links_among, names_to_follow
+from node.search.ranking.question import Question
+from node.search.ranking.recency import depth
+from node.search.ranking.relevance import Balance, WordCoverage, best_matches, words_held
+from node.search.ranking.rewordings import folds
+from node.search.ranking.scoring import Pool, is_spoken, score
+from storage.errors import MnemeshError
+from storage.model import MemoryId, NodeId, Resident
+
+
+class MeshRanking(msgspec.Struct, frozen=True, eq=False):
+    """The local and remote hits of one recall that also queried peers, merged and scored."""
+
+    own: Mapping[MemoryId, RecallHit]
+    """The hits of this node."""
+    merged: Merged
+    alpha: float
+    question: Question
+    """The query, read again with the speakers of the remote hits."""
+    scored: Sequence[tuple[int, RecallHit]]
+    """By descending score, each with its index in `merged`."""
+    contested: Collection[RemoteRecord]
+    """Remote hits of which members sent different versions, or a newer one than the local row."""
+
+    def depth(self, limit: int) -> int:
+        """How many hits an answer of `limit` is made from: all, if rewordings free places."""
+        usual = depth(self.question, limit)
+        into, has_room = folds([hit for _, hit in self.scored[:usual]], self.question, limit)
+        return len(self.scored) if self.question.words and (into or has_room) else usual
+
+    def deciding(self, limit: int) -> set[RemoteRecord]:
+        """The remote hits among the first `limit`, and those on which their scores depend.
+
+        These are the best one by BM25, those compared for recency, those that replace another
+        version, and each member's best hit, whose score is compared with the one predicted from
+        that member's digest.
+        """
+        first = [place for place, _ in self.scored[: self.depth(limit)]]
+        best: dict[NodeId, int] = {}
+        for place, _ in self.scored:
+            for member in self.merged.via[place]:
+                best.setdefault(member, place)
+        by_words = np.argsort(-self.merged.words)[:1].tolist()
+        records = [self.merged.hits[place].record for place in {*first, *best.values(), *by_words}]
+        return {*self.contested, *(each for each in records if isinstance(each, RemoteRecord))}
+
+    def best_of(self, member: NodeId) -> float:
+        """The best match by meaning and words among a member's hits, which its digest predicts."""
+        via, alpha = self.merged.via, self.alpha
+        matches = (
+            alpha * hit.cosine + (1 - alpha) * hit.words
+            for place, hit in self.scored
+            if member in via[place]
+        )
+        return max(matches, default=0.0)
+
+    def hit(self, scored: tuple[int, RecallHit], home: NodeId) -> RecallHit:
+        """A hit as callers get it; `home` is the owning node, ignored for a remote hit."""
+        place, hit = scored
+        found = self.merged.hits[place]
+        if isinstance(found.record, RemoteRecord):
+            home = found.record.home
+        hit = replace(hit, origin=HitOrigin(home, self.merged.via[place], found.verified))
+        known = self.own.get(hit.memory.id)
+        if known is None:
+            return hit
+        return replace(hit, tier=known.tier, claim=known.claim, rewordings=known.rewordings)
+
+
+async def rank_checked(
+    context: MemoryContext,
+    search: PreparedQuery,
+    own: Collection[RecallHit],
+    replies: Collection[MemberReply],
+    weights: Mapping[str, float],
+    limit: int,
+    outdated: Callable[[Collection[RemoteRecord]], Awaitable[set[RemoteRecord]]],
+    forged: Callable[[Collection[RemoteRecord]], Awaitable[set[RemoteRecord]]],
+) -> MeshRanking:
+    """`rank`, with no outdated or forged hit among or affecting the first `limit`.
+
+    `outdated` checks all remote hits for deletion or change, concurrently with the ranking.
+    `forged` checks the deciding ones, and the others only if one of these is dropped. Raises what
+    `outdated` raises.
+    """
+    if not search.superseded:
+        own, replies = await without_corrected(context, own, replies, forged, outdated)
+    every = records_of(replies)
+    ranked: list[tuple[MeshRanking, set[RemoteRecord], set[RemoteRecord]]] = []
+
+    async def rank_all() -> None:
+        ranking = rank(context, search, own, replies, weights)
+        first = ranking.deciding(limit)
+        ranked.append((ranking, first, await forged(first)))
+
+    failure: MnemeshError | None = None
+    gone: set[RemoteRecord] = set()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(rank_all)
+        try:
+            gone = await outdated(every)
+        except MnemeshError as error:
+            failure = error
+            nursery.cancel_scope.cancel()
+    if failure is not None:
+        raise failure
+    ((ranking, first, wrong),) = ranked
+    if not (wrong or gone & first):
+        return ranking
+    wrong |= gone | await forged(every - first - gone)
+    return rank(context, search, own, without(replies, wrong), weights)
+
+
+def rank(
+    context: MemoryContext,
+    search: PreparedQuery,
+    own: Collection[RecallHit],
+    replies: Collection[MemberReply],
+    weights: Mapping[str, float],
+) -> MeshRanking:
+    """Rank local and remote hits together; `weights` are the weights of the query terms."""
+    settings = context.settings
+    here = {hit.memory.id: hit for hit in own}
+    merged = merge(
+        [
+            MemberHit(
+                hit.memory.id,
+                hit.memory.version,
+                hit.memory.content,
+                hit.cosine,
+                hit,
+                context=hit.context,
+            )
+            for hit in here.values()
+        ],
+        replies,
+        partial(context.residency.words.score, weights=weights),  # BM25, by the in-memory index
+    )
+    memories = [
+        each.record.resident
+        if isinstance(each.record, RemoteRecord)
+        else here[each.memory_id].memory
+        for each in merged.hits
+    ]
+    question, alpha = search.question, settings.alpha if search.has_vector else 0.0
+    if speakers := {each.details.who for each in memories if each.details and each.details.who}:
+        question = read_question(context, search, question.text, question.now, speakers).question
+    question = question.anchored(each.created_ms for each in memories)
+    words = _word_scores(context, merged, memories, question, weights)
+    texts = [each.text for each in merged.hits]
+    held = words_held(texts, question)
+    coverage = WordCoverage(question, weights, [*map(sum, zip(*held, strict=True))])
+
+    def balance_of(places: Iterable[int]) -> Balance:
+        return coverage.balance(alpha, lambda: [held[at] for at in best_matches(words, places)])
+
+    balance = balance_of(range(len(words)))
+    pool = _pool(merged, memories, words, balance, balance_of)
+    if any(words):
+        best = int(np.argmax(balance.alpha * pool.cosines + (1 - balance.alpha) * pool.words))
+        if names := names_to_follow(memories[best], coverage.of(words[best]), question):
+            links = np.array(links_among(texts, best, names), np.float32)
+            pool = pool._replace(links=settings.weights["link"] * links)
+    scored = []
+    for each in score(pool, question, balance.alpha, len(memories), settings.weights):
+        hit = scored_hit(pool, each, "mesh", coverage.of(words[each.place]))
+        known = here.get(hit.memory.id)
+        if known is not None and known.source is Source.GRAPH and known.score >= hit.score:
+            hit = replace(known, memory=hit.memory)  # a claim keeps its local score
+        scored.append((each.place, hit))
+    scored.sort(key=lambda each: -each[1].score)
+    versions = {memory_id: hit.memory.version for memory_id, hit in here.items()}
+    records = records_of(replies)
+    # `diff_id` identifies the signed version that a member sent.
+    sent = {(each.resident.id, each.inbound.diff_id) for each in records}
+    counts = Counter(memory_id for memory_id, _ in sent)
+    contested = {
+        each
+        for each in records
+        if counts[each.resident.id] > 1
+        or each.resident.version > versions.get(each.resident.id, each.resident.version)
+    }
+    return MeshRanking(here, merged, alpha, question, scored, contested)
+
+
+def _word_scores(
+    context: MemoryContext,
+    merged: Merged,
+    memories: Sequence[Resident],
+    question: Question,
+    weights: Mapping[str, float],
+) -> list[float]:
+    """The BM25 score of each hit; see `Candidates._word_scores` for the names of speakers."""
+    names = {term for forms in question.words if forms[0] in question.names for term in forms}
+    others = {term: weight for term, weight in weights.items() if term not in names}
+    return [
+        context.residency.words.score(hit.text, others if is_spoken(memory) else weights)
+        for hit, memory in zip(merged.hits, memories, strict=True)
+    ]
+
+
+def _pool(
+    merged: Merged,
+    memories: Sequence[Resident],
+    scores: Sequence[float],
+    balance: Balance,
+    balance_for: Callable[[Iterable[int]], Balance],
+) -> Pool:
+    """The merged hits as candidates. A turn whose node sent no context is its own context.
+
+    A node computes the context with the alpha for its own best word match. Where that is worse than
+    the best of all, its cosines counted too much, and the context is reduced accordingly.
+    """
+    alpha = balance.alpha
+    words = np.array(scores, np.float32)
+    words /= words.max(initial=0.0) or np.float32(1)
+    if not any(map(is_ordered, memories)):
+        return Pool(memories, merged.cosines, words, None, balance.scale)
+    context = np.zeros((len(memories), len(CONTEXT)), np.float32)
+    context[:, :2] = (alpha * merged.cosines + (1 - alpha) * words)[:, None]
+    places: dict[NodeId | None, list[int]] = {}  # None stands for this node
+    for at, via in enumerate(merged.via):
+        for node in via or (None,):
+            places.setdefault(node, []).append(at)
+    alphas = {node: balance_for(each).alpha for node, each in places.items()}
+    for at, (hit, via) in enumerate(zip(merged.hits, merged.via, strict=True)):
+        if len(hit.context) == len(CONTEXT):
+            context[at] = hit.context
+            if theirs := alphas[via[0] if via else None]:
+                context[at, : CONTEXT.index("exact")] *= alpha / theirs
+    return Pool(memories, merged.cosines, words, context, balance.scale)

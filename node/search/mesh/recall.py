@@ -1,0 +1,286 @@
+"""Recall over the mesh: the hits of this node and those of members, ranked as one list.
+
+Members (the other nodes of the agent's project) are chosen by their digests, which summarise their
+memories, and queried concurrently with the local search. Their hits are returned but not stored.
+Without remote hits the answer is the local one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
+from typing import Final, TypeVar
+
+import msgspec
+import trio
+
+from gossip.cores.ask import ANSWERED, Finish
+from gossip.cores.member_choice import MemberChoice
+from gossip.gossip_context import GossipContext
+from gossip.questions.ask_driver import MeshAnswer
+from gossip.questions.remote_hits import MeshQuestion, forged, outdated
+from gossip.wire.field_limits import MAX_QUESTION, MAX_WORDS_ASKED
+from node.memory.context import MemoryContext
+from node.search.degraded import MESH_PARTIAL
+from node.search.hits import HitOrigin
+from node.search.mesh.filter_pairs import write_filters, write_user
+from node.search.mesh.ranking import MeshRanking, rank_checked
+from node.search.prepared_query import PreparedQuery, ResidentFilter
+from node.search.query import RecallQuery, now_ms, prepare_queries
+from node.search.ranking.echoes import is_stored_question
+from node.search.recall import RecallResult, good_hits, recall, reranked
+from storage.errors import InvalidInput, MnemeshError
+from storage.filters import NO_FILTERS, readable_agents
+from storage.model import NodeId, ProjectId, Resident, Visibility
+from storage.words.terms import text_terms
+from storage.words.word_index import term_weights
+
+T = TypeVar("T")
+
+DECIDING_RANK: Final = 3
+"""Rank of the local hit whose score decides whether `auto` queries members."""
+DEFAULT_SHARE: Final = 0.5
+"""Share of `ask.deadline_ms` for a recall that did not ask for the mesh."""
+LEAST_HITS: Final = 10
+"""Minimum hit limit per member, since hits are re-ranked."""
+NOT_READABLE: Final = (
+    "the agent and filters exclude all memories on other nodes; an agent needs a project and "
+    "`--memory shared`"
+)
+LEEWAY_S: Final = 0.025
+"""Seconds past the deadline to read replies already received, and again to verify them."""
+SEND_PAUSE_S: Final = 0.001
+"""Seconds allowed for sending the query before the local search blocks the thread."""
+
+
+async def recall_mesh(
+    context: MemoryContext,
+    mesh: GossipContext,
+    query: RecallQuery,
+    *,
+    auto: bool,
+    by_default: bool = False,
+) -> RecallResult:
+    """`recall` plus the hits of the project's members; `RecallResult.mesh` lists those queried.
+
+    With `auto`, members are queried only if the third local hit scores low; stored questions do
+    not count. Raises as `recall`; a member or network failure gives a partial answer, reported in
+    `degraded`. `by_default` halves the deadline, and reports absent members only if nobody answers.
+    """
+    if query.fast:  # `fast` searches only the in-memory index; `reach` asks for other nodes
+        raise InvalidInput("fast and reach cannot be combined")
+    asked_at = begun = trio.current_time()
+    (search,) = await prepare_queries(context, [query])
+    if isinstance(search, MnemeshError):
+        raise search
+    if by_default:  # a slow embedder must not use up the short deadline
+        begun = trio.current_time()
+    if search.has_vector:
+        query = msgspec.structs.replace(query, vector=search.vector)
+    limit = query.limit
+    if context.reranker is not None:  # it reads the merged hits
+        query = msgspec.structs.replace(query, limit=max(limit, context.reranker.candidates))
+    deadline_s = mesh.replica.ask.deadline_ms / 1_000 * (DEFAULT_SHARE if by_default else 1)
+    ends = begun + deadline_s
+    if query.deadline_s is not None:
+        ends = min(ends, asked_at + query.deadline_s)
+    result = await _recall_mesh(context, mesh, query, search, ends, auto=auto)
+    if by_default and _is_routine(result.mesh):
+        degraded = tuple(each for each in result.degraded if each != MESH_PARTIAL)
+        result = replace(result, degraded=degraded)
+    return await reranked(context, search.question, result, limit)
+
+
+async def _recall_mesh(
+    context: MemoryContext,
+    mesh: GossipContext,
+    query: RecallQuery,
+    search: PreparedQuery,
+    ends: float,
+    *,
+    auto: bool,
+) -> RecallResult:
+    if search.degraded:  # digests are compared with the vector
+        answer = MeshAnswer(0, True, reason="the embedder is not responding")
+        own = await recall(context, query, with_reranker=False)
+        return _result(context, query, own, answer, None)
+    project = _project_to_ask(context, search)
+    if project is None:
+        answer = MeshAnswer(0, reason=NOT_READABLE)
+        return _result(
+            context, query, await recall(context, query, with_reranker=False), answer, None
+        )
+    question = _question(context, search, project)
+    if auto:
+        own = await recall(context, query, with_reranker=False)
+        answers = [hit for hit in own.hits if not is_stored_question(hit)]
+        third = answers[DECIDING_RANK - 1].score if len(answers) >= DECIDING_RANK else 0.0
+        answer = await _ask(mesh, question, ends, third)
+    else:  # only when asked for, since the user's id is sent to other nodes
+        question = msgspec.structs.replace(question, user=write_user(search.reader.users))
+        own, answer = await _search_both(context, mesh, query, question, ends)
+    ranking = None
+    if (finish := answer.finish) is not None:  # the replies; None if no member was queried
+        ends = max(ends, trio.current_time()) + LEEWAY_S
+        weights = (answer.choice and answer.choice.weights) or _weights_among(question, own, finish)
+        found = await _within(
+            ends,
+            partial(
+                rank_checked,
+                context,
+                search,
+                own.hits,
+                finish.replies,
+                weights,
+                query.limit,
+                partial(outdated, mesh.replica, project),
+                partial(forged, mesh.replica),
+            ),
+        )
+        if isinstance(found, str):
+            answer = replace(answer, partial=True, reason=found)
+        else:
+            ranking = found
+            _judge(mesh, query, finish, ranking)
+        answer = replace(answer, finish=replace(finish, replies=()))
+    return _result(context, query, own, answer, ranking)
+
+
+def _weights_among(question: MeshQuestion, own: RecallResult, finish: Finish) -> dict[str, float]:
+    """The weight of each term by its rarity among the hits, for when no digest came in time."""
+    texts = {hit.memory.content for hit in own.hits}
+    texts |= {hit.text for reply in finish.replies for hit in reply.hits}
+    found = [text_terms(text).weights for text in texts]
+    terms = [term for word in question.words for term in word]
+    counts = [sum(term in each for each in found) for term in terms]
+    return dict(zip(terms, term_weights(question.words, counts, len(texts)).tolist(), strict=True))
+
+
+def _is_routine(answer: MeshAnswer | None) -> bool:
+    """Whether all went as well as it can in a team, where some laptop is nearly always closed."""
+    if answer is None or answer.choice is None:
+        return False
+    if answer.finish is None:
+        return not answer.choice.order
+    return answer.reason is None and any(each.status == ANSWERED for each in answer.finish.asked)
+
+
+def _project_to_ask(context: MemoryContext, search: PreparedQuery) -> ProjectId | None:
+    """The project whose members may have hits; None when every possible hit is local."""
+    reader, filters = search.reader, search.filters
+    agents = readable_agents(reader, filters.agents)
+    if (
+        (agents is not None and all(map(context.node.keys.has_agent, agents)))
+        or filters.visibility is Visibility.PRIVATE
+        or (filters.projects and reader.project not in filters.projects)
+    ):
+        return None
+    return reader.project
+
+
+def _question(context: MemoryContext, search: PreparedQuery, project: ProjectId) -> MeshQuestion:
+    return MeshQuestion(
+        project,
+        search.vector,
+        search.question.words[:MAX_WORDS_ASKED],
+        write_filters(search.filters),
+        max(search.wanted, LEAST_HITS),
+        context.settings.alpha,
+        ResidentFilter(search, now_ms(context)),  # whether a memory may be a hit
+        search.text if len(search.text) <= MAX_QUESTION else "",
+        search.question.now or context.now(),
+    )
+
+
+async def _search_both(
+    context: MemoryContext,
+    mesh: GossipContext,
+    query: RecallQuery,
+    question: MeshQuestion,
+    ends: float,
+) -> tuple[RecallResult, MeshAnswer]:
+    """Search locally and query the members concurrently; returns both answers."""
+    found: list[RecallResult | MnemeshError] = []
+
+    async def search_here() -> None:
+        await trio.sleep(SEND_PAUSE_S)
+        try:
+            found.append(await recall(context, query, with_reranker=False))
+        except MnemeshError as error:
+            found.append(error)
+            nursery.cancel_scope.cancel()
+
+    answer = MeshAnswer(0, True, reason="the local search failed")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(search_here)
+        answer = await _ask(mesh, question, ends)
+    (own,) = found
+    if isinstance(own, MnemeshError):
+        raise own
+    return own, answer
+
+
+async def _ask(
+    mesh: GossipContext, question: MeshQuestion, ends: float, third: float | None = None
+) -> MeshAnswer:
+    """The members' replies until `ends` (trio time); none are queried if the third local hit is
+    good enough."""
+
+    def is_needed(choice: MemberChoice) -> bool:
+        return third is None or not choice.is_needless(third)
+
+    now = trio.current_time()
+    left_s = max(ends - now, LEEWAY_S)
+    found = await _within(
+        now + left_s + LEEWAY_S, partial(mesh.asker.ask, question, left_s, is_needed)
+    )
+    return MeshAnswer(0, True, reason=found) if isinstance(found, str) else found
+
+
+async def _within(ends: float, work: Callable[[], Awaitable[T]]) -> T | str:
+    """The result of the work, or the reason why it has none by the deadline."""
+    try:
+        with trio.move_on_at(ends):
+            return await work()
+    except MnemeshError as error:
+        return error.code
+    return "deadline"
+
+
+def _result(
+    context: MemoryContext,
+    query: RecallQuery,
+    own: RecallResult,
+    answer: MeshAnswer,
+    ranking: MeshRanking | None,
+) -> RecallResult:
+    """The best ranked hits; the local hits unchanged if no member returned any."""
+    if answer.partial:
+        own = replace(own, degraded=(*own.degraded, MESH_PARTIAL))
+    if ranking is None or not any(ranking.merged.via):  # via: the members that returned a hit
+        hits = [replace(hit, origin=HitOrigin(_home_of(context, hit.memory))) for hit in own.hits]
+        return replace(own, hits=tuple(hits), mesh=answer)
+    hits = [
+        ranking.hit(each, _home_of(context, each[1].memory))
+        for each in ranking.scored[: ranking.depth(query.limit)]
+    ]
+    good = good_hits(context, ranking.question, hits, query.limit)
+    return replace(own, hits=tuple(good), weak=not good, mesh=answer)
+
+
+def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
+    """The node that owns the agent of a local hit, as its card (signed key record) states."""
+    # A `Resident` is a memory in its compact in-memory form; `foreign` if from another node.
+    project = context.access.current.projects.get(memory.project_id or b"")
+    if memory.foreign and project is not None and memory.agent_id in project.cards:
+        return project.cards[memory.agent_id].home_node
+    return context.node.node_id
+
+
+def _judge(mesh: GossipContext, query: RecallQuery, finish: Finish, ranking: MeshRanking) -> None:
+    """Compare each member's hits with the score predicted by its digest, which ignores filters."""
+    for member, predicted, status, _ in finish.asked:
+        mesh.replica.hooks.count("questions_total", status)
+        if query.filters == NO_FILTERS:
+            mesh.digests.known.learn(member, predicted, ranking.best_of(member), mesh.replica.now())

@@ -1,0 +1,65 @@
+"""Answers a peer's query from the memories shared in its project, ranked as in a recall."""
+
+from __future__ import annotations
+
+from datetime import timedelta, timezone
+
+import numpy as np
+
+from gossip.wire.messages import Ask, AskInWords
+from node.memory.context import MemoryContext
+from node.search.mesh.filter_pairs import read_filters, read_user
+from node.search.prepared_query import PreparedQuery
+from node.search.query import read_question
+from node.search.ranking.question import Question
+from node.search.recall import search_only
+from storage.errors import InvalidInput
+from storage.model import EPOCH, MemoryId, ProjectId, Reader, ReadPolicy
+from storage.users import GENERAL, UserView
+
+NO_AGENT = bytes(16)
+"""The id of an agent without memories."""
+
+
+def member_of(project: ProjectId, users: UserView = GENERAL) -> Reader:
+    """A reader that sees only a project's global (not private) memories of these users."""
+    return Reader(  # confined: it reads only within `project`
+        NO_AGENT,
+        ReadPolicy.SHARED,
+        projects=frozenset([project]),
+        project=project,
+        confined=True,
+        users=users,
+    )
+
+
+async def search_shared(context: MemoryContext, asked: Ask) -> dict[MemoryId, tuple[float, ...]]:
+    """The best hits that members of the query's project may read, each with its `context`.
+
+    Changes neither the access counts of memories nor the in-memory index. Raises InvalidInput.
+    """
+    embedder = context.embedder
+    vector = np.zeros(embedder.dimension, np.float32)
+    if asked.model == embedder.model_id[:64]:
+        if len(asked.vector) != 2 * embedder.dimension:
+            raise InvalidInput("the vector does not match this model")
+        vector = np.frombuffer(asked.vector, "<f2").astype(np.float32)
+        length = float(np.linalg.norm(vector))
+        if not np.isfinite(length) or not length:
+            raise InvalidInput("the vector is zero or not finite")
+        vector /= length
+    users, filters = read_user(asked.filters)
+    search = PreparedQuery(
+        vector,
+        asked.limit,
+        member_of(asked.project, users),
+        read_filters(filters),
+        superseded=False,
+        question=Question(words=asked.words),
+    )
+    if isinstance(asked, AskInWords):
+        zone = timezone(timedelta(seconds=asked.utc_offset_s))
+        now = (EPOCH + timedelta(milliseconds=asked.now_ms)).astimezone(zone)
+        search = read_question(context, search, asked.text, now)
+    deadline_s = min(asked.budget_ms / 1_000, context.settings.recall_deadline_s)
+    return {hit.memory.id: hit.context for hit in await search_only(context, search, deadline_s)}

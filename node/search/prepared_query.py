@@ -1,0 +1,129 @@
+"""A query that is ready for the searches, and the filters and access masks made from it."""
+
+from __future__ import annotations
+
+from dataclasses import fields, replace
+from datetime import datetime
+from operator import attrgetter
+from typing import TypeAlias
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from node.search.ranking.question import NO_QUESTION, Question
+from storage.filters import NO_FILTERS, Filters, passes, visible
+from storage.hot.access_mask import AccessMask, UserMask
+from storage.hot.residents import SOME_USER
+from storage.model import AgentId, MemoryKind, Reader, Resident
+from storage.users import UserView
+
+MAX_MASKS = 256
+"""Maximum cached access masks; the cache is cleared when it is full."""
+
+
+Rights: TypeAlias = tuple[Reader, bool, frozenset[AgentId]]
+"""What an access mask depends on."""
+_BESIDES_USERS = attrgetter(*(each.name for each in fields(Reader) if each.name != "users"))
+
+
+class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
+    """A checked query with its unit vector of shape (dim,); `wanted` is the number of hits."""
+
+    vector: NDArray[np.float32]
+    wanted: int
+    reader: Reader
+    filters: Filters
+    superseded: bool
+    question: Question = NO_QUESTION
+    """Not read for a `fast` recall."""
+    degraded: tuple[str, ...] = ()
+    """Says why `vector` is all zeros, if the embedder failed."""
+    all_matches: bool = False
+    """See `RecallQuery`."""
+
+    @property
+    def text(self) -> str:
+        """The query as it was given."""
+        return self.question.text
+
+    @property
+    def has_vector(self) -> bool:
+        """False if the embedder failed, and for the query of a peer with another model."""
+        return bool(np.count_nonzero(self.vector))
+
+    @property
+    def as_of(self) -> datetime | None:
+        """The time whose facts are wanted; None for the present."""
+        return self.filters.as_of
+
+
+class ResidentFilter:
+    """Whether a resident may be a hit of a query; runs for each candidate.
+
+    Raises SearchAbandoned when `is_needed` was set to False.
+    """
+
+    __slots__ = ("_filters", "_now_ms", "_reader", "_superseded", "is_needed")
+
+    def __init__(self, search: PreparedQuery, now_ms: int) -> None:
+        self._reader = search.reader
+        self._filters = None if search.filters == NO_FILTERS else search.filters
+        self._superseded = search.superseded
+        self._now_ms = now_ms
+        self.is_needed = True
+
+    def __call__(self, memory: Resident) -> bool:
+        if not self.is_needed:
+            raise SearchAbandoned
+        if memory.kind is MemoryKind.AGENT:  # an agent's own description
+            return False
+        if not visible(memory, self._reader, self._now_ms, superseded=self._superseded):
+            return False
+        return self._filters is None or passes(memory, self._filters)
+
+
+class SearchAbandoned(Exception):
+    """Ends the thread of a search that nothing waits for."""
+
+
+class AccessMasks:
+    """A cache of access masks by reader; of a query's filters, a mask covers only `agents`.
+
+    Its keys have no user id, so it does not grow with the number of users.
+    """
+
+    def __init__(self) -> None:
+        self._masks: dict[Rights, AccessMask] = {}
+        self._pairs: dict[object, tuple[AccessMask, AccessMask]] = {}
+        """The general and the personal mask, which all users of a reader share."""
+
+    def of(self, search: PreparedQuery) -> AccessMask:
+        """The mask for the reader of a query."""
+        reader = search.reader
+        if reader.user_id is None:
+            return self._of(search, reader)
+        key = _BESIDES_USERS(reader), reader.users.general, search.superseded, search.filters.agents
+        pair = self._pairs.get(key)
+        if pair is None:
+            general = replace(reader, users=UserView(general=reader.users.general))
+            personal = replace(reader, users=UserView(SOME_USER, general=False))
+            pair = self._pairs[key] = self._of(search, general), self._of(search, personal)
+        return UserMask(*pair, reader.user_id)
+
+    def _of(self, search: PreparedQuery, reader: Reader) -> AccessMask:
+        rights = reader, search.superseded, search.filters.agents
+        mask = self._masks.get(rights)
+        if mask is None:
+            if len(self._masks) >= MAX_MASKS:
+                self._masks.clear()
+                self._pairs.clear()
+            filters = Filters(agents=search.filters.agents)
+            plain = msgspec.structs.replace(search, reader=reader, filters=filters)
+            mask = self._masks[rights] = AccessMask(ResidentFilter(plain, 0))
+        return mask
+
+
+def rights_of(search: PreparedQuery) -> Rights:
+    """The cache key of a query's access mask."""
+    return search.reader, search.superseded, search.filters.agents

@@ -1,0 +1,103 @@
+"""Puts answers before stored questions that only repeat the one being asked.
+
+A captured prompt matches the next person's question better than its answer does, by words and by
+meaning. It stays among the hits, since it leads to the conversation in which it was asked.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from node.search.ranking.question import Question
+from node.search.ranking.recency import STEP, Ranked
+from storage.words.terms import query_words, text_terms
+
+LONGEST: Final = 400
+"""Characters above which a text says something, even if all of it is put as questions."""
+ASIDE_WORDS: Final = 3
+"""Most words of a sentence beside a question that state nothing, such as "Hi there!"."""
+ECHO_SHARE: Final = 0.6
+"""Share of the question's words that a repetition of it has."""
+ANSWER_SHARE: Final = 0.3
+"""The same for a text that may answer it."""
+REPEATED_SHARE: Final = 0.5
+"""Share of a repetition's own words that the question has; with fewer, it also tells something."""
+_CODE: Final = re.compile(r"\S*\d\S*")
+_MARKS: Final = ("?", "\uff1f", "\u061f")
+_SENTENCES: Final = re.compile("(?<=[.!?\u061f])\\s+|(?<=[\u3002\uff01\uff1f])|\\n")
+_OPENS_QUESTION: Final = re.compile(
+    r"(?:which|what|where|who|when|why|how)\b.*\b(?:do|does|did|is|are|was|were|can|should)\b",
+    re.IGNORECASE,
+)
+_TELLS_FIRST: Final = re.compile(
+    r"(?:I|We)(?:['’]ve| have| had| never| always)\b(?: [^\s,?]+){5,},"
+)
+"""A question that opens with a statement: "I have never used it for work, so how do I start?"."""
+
+
+def only_asks(text: str, *, is_prompt: bool = False) -> bool:
+    """Whether a text is nothing but questions. An English prompt may lack the question mark."""
+    if len(text) > LONGEST:
+        return False
+    if not (is_prompt or "?" in text) and text.isascii():
+        return False
+    if _TELLS_FIRST.match(text):
+        return False
+    sentences = [each.strip() for each in _SENTENCES.split(text) if each.strip()]
+    if is_prompt and len(sentences) == 1 and text[-1].isalnum() and _OPENS_QUESTION.match(text):
+        return True
+    others = [each for each in sentences if not each.rstrip("!").endswith(_MARKS)]
+    return len(others) < len(sentences) and not any(
+        len(each.split()) > ASIDE_WORDS or any(map(str.isdigit, each)) for each in others
+    )
+
+
+def is_stored_question(hit: Ranked) -> bool:
+    """Whether a hit cannot be an answer."""
+    details = hit.memory.details
+    is_prompt = details is not None and details.who == "user"
+    return only_asks(hit.memory.content, is_prompt=is_prompt)
+
+
+def behind_answers(hits: Sequence[Ranked], question: Question) -> dict[int, float]:
+    """The lower score of each hit that moves down, by index; `hits` are by descending score.
+
+    A repetition of the question moves behind the best statement that has some of its words or that
+    follows such a repetition in a conversation. A single one of this node stays before its own
+    reply, since callers read the two together with `around`.
+    """
+    words = question.words[: len(question.words) - question.aside]
+    if not words or not hits or not is_stored_question(hits[0]):
+        return {}
+
+    def share(hit: Ranked) -> float:
+        terms = text_terms(hit.memory.content).weights.keys()
+        return sum(not terms.isdisjoint(forms) for forms in words) / len(words)
+
+    def is_echo(hit: Ranked) -> bool:
+        own = query_words(_CODE.sub("", hit.memory.content))  # a shared code is no repetition
+        repeated = sum(not asked.isdisjoint(forms) for forms in own)
+        return repeated >= REPEATED_SHARE * len(own) and share(hit) >= ECHO_SHARE
+
+    asked = {term for forms in question.words for term in forms}
+    if not is_echo(hits[0]):
+        return {}
+    asking = {at for at, hit in enumerate(hits) if is_stored_question(hit)}
+    replies = {_place(hits[at], 1) for at in asking} - {None}
+    for at, hit in enumerate(hits):
+        if at not in asking and (share(hit) >= ANSWER_SHARE or _place(hit, 0) in replies):
+            echoes = [each for each in asking if each < at and is_echo(hits[each])]
+            is_reply = _place(hit, 0) is not None and _place(hit, 0) == _place(hits[0], 1)
+            if is_reply and len(echoes) == 1 and not hits[0].memory.foreign:
+                return {}
+            return dict.fromkeys(echoes, hit.score - STEP)
+    return {}
+
+
+def _place(hit: Ranked, offset: int) -> tuple[str, int] | None:
+    details = hit.memory.details
+    if details is None or details.sequence is None or details.position is None:
+        return None
+    return details.sequence, details.position + offset

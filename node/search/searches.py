@@ -1,0 +1,373 @@
+"""The searches of one recall, run together under one deadline.
+
+If all memories are resident, the hot graph and its words are searched. Otherwise the cold index is.
+While that is not usable, as during its first build, the rows are searched beside the hot graph.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from types import MappingProxyType
+from typing import Any, TypeAlias
+
+import msgspec
+import trio
+
+from node.knowledge.traversal import GraphWalk
+from node.memory.context import MemoryContext
+from node.search.candidates import SEEDS, Candidates
+from node.search.hits import word_pool
+from node.search.prepared_query import PreparedQuery, ResidentFilter
+from node.search.query import (
+    has_words,
+    now_ms,
+)
+from node.search.ranking.context import REACH, is_ordered
+from node.search.sources import files
+from node.search.sources.ram import (
+    Matches,
+    Near,
+    search_vectors,
+    search_words,
+    with_row_counts,
+)
+from storage.errors import MnemeshError
+from storage.filters import Filters, readable_agents
+from storage.model import MemoryId, Reader, Resident
+from storage.postgres.pool import CALLER
+from storage.rows import cold_rows, full_text, memories, neighbours
+from storage.rows.knowledge.graph_walk import WalkedClaim
+from storage.rows.memories import FoundRow
+from storage.users import GENERAL
+
+GRACE_S = 0.25
+"""Seconds in which the hot graph may answer after the database has failed or used up the time."""
+
+_Work: TypeAlias = Callable[[], Awaitable[None]]
+
+
+class Stage(msgspec.Struct, frozen=True):
+    """One step of a recall."""
+
+    name: str
+    """`embed`; `hot` and `words`, searches in memory by vector and by words; `scan`, both in the
+    cold index, and `cold`, the fetch of its finalists; without the index `cold` and `text`,
+    searches in PostgreSQL, then `period` and `around`, rows of the named period or speaker and next
+    to good candidates; `fuse`; `rerank`."""
+    seconds: float
+    count: int
+    """Number of candidates found."""
+
+
+@dataclass(slots=True)
+class Found:
+    """The results of the searches of one recall."""
+
+    hot: Near = field(default_factory=Near)
+    words: Matches = field(default_factory=Matches)
+    cold: Sequence[FoundRow] = ()
+    text: Sequence[FoundRow] = ()
+    period: Sequence[FoundRow] = ()
+    around: Sequence[FoundRow] = ()
+    graph: Sequence[WalkedClaim] = ()
+    scan: files.Scan | None = None
+    indexed: Candidates | None = None
+    """The candidates, if they come from the cold index."""
+    degraded: tuple[str, ...] = ()
+    stages: list[Stage] = field(default_factory=list)
+
+    @property
+    def has_any(self) -> bool:
+        if self.indexed is not None:
+            return bool(self.indexed.memories)
+        return any(map(self.count, ("hot", "words", "cold", "text")))
+
+    @property
+    def speakers(self) -> set[str]:
+        """The speakers of the memories that were read."""
+        if self.indexed is not None and self.scan is not None:
+            return self.scan.origin.speakers
+        return {row.memory.who for row in (*self.cold, *self.text) if row.memory.who}
+
+    def results(self) -> dict[str, Any]:
+        """The fields that depend on the question."""
+        names = ("hot", "words", "cold", "text", "scan", "indexed")
+        return {name: getattr(self, name) for name in names}
+
+    def count(self, search: str) -> int:
+        if search == "scan":
+            return len({*self.scan.labels.tolist()}) if self.scan else 0
+        if search == "cold" and self.indexed is not None and self.scan is not None:
+            return self.scan.origin.read_count
+        found = {"hot": self.hot.labels, "words": self.words.labels}
+        return len(found[search] if search in found else getattr(self, search))
+
+
+@dataclass(slots=True)
+class _Searches:
+    """The searches of one recall; each stores its result in `found`."""
+
+    context: MemoryContext
+    search: PreparedQuery
+    limit: int
+    found: Found
+
+    def needed(self) -> tuple[dict[str, _Work], dict[str, _Work]]:
+        """The searches that can find anything, by name: those in memory, and those in SQL."""
+        search, residency = self.search, self.context.residency
+        by_vector = search.has_vector
+        in_memory: dict[str, _Work] = {"hot": self.hot} if by_vector else {}
+        in_sql: dict[str, _Work] = {}
+        if search.question.words:
+            in_memory["words"] = self.words
+            if residency.has_cold or not has_words(self.context, search):
+                in_sql["text"] = self.text
+        if by_vector and residency.has_cold:
+            in_sql["cold"] = self.cold
+        return in_memory, in_sql
+
+    async def scan(self) -> None:
+        self.found.scan = await files.scan(self.context, self.search)
+
+    async def fetch(self, depth: int) -> None:
+        found = self.found
+        if found.scan is None:
+            return
+        with suppress(files.TooFew):
+            found.indexed = await files.choose(self.context, self.search, depth, found.scan)
+            found.words = found.scan.matches
+
+    async def hot(self) -> None:
+        self.found.hot = await search_vectors(self.context, self.search)
+
+    async def words(self) -> None:
+        self.found.words = await search_words(self.context, self.search)
+
+    async def cold(self) -> None:
+        # A row that full-text search does not find is a hit only if among the `limit` nearest,
+        # unless its speaker, date or neighbours speak for it.
+        near = self.context.residency.graph.lookup.records(self.found.hot.labels[:1])
+        is_plain = self.search.question.is_plain and not any(is_ordered(x) for x in near if x)
+        limit = self.limit if is_plain else max(self.limit, SEEDS)
+        self.found.cold = await self._nearest_rows(self.search.filters, limit)
+
+    async def period(self, wanted: Sequence[Filters]) -> None:
+        rows: list[FoundRow] = []
+        for filters in wanted:
+            rows += await self._nearest_rows(filters, self.limit)
+        self.found.period = rows
+
+    async def around(self, seeds: Sequence[Resident], known: Sequence[MemoryId]) -> None:
+        context, search = self.context, self.search
+        rows = await context.db.read_committed(
+            neighbours.around,
+            seeds,
+            REACH,
+            search.vector,
+            context.embedder.model_id,
+            search.reader,
+            context.now(),
+            superseded=search.superseded or search.as_of is not None,
+            known=known,
+        )
+        accept, node_id = ResidentFilter(search, now_ms(context)), context.node.node_id
+        self.found.around = [row for row in rows if accept(Resident.of(row.memory, node_id))]
+
+    async def _nearest_rows(self, filters: Filters, limit: int) -> Sequence[FoundRow]:
+        """The nearest general rows, and the nearest of the user's, which are compared exactly."""
+        context, search, reader = self.context, self.search, self.search.reader
+        rows: list[FoundRow] = []
+        if reader.users.general:
+            rows += await self._nearest_general(replace(reader, users=GENERAL), filters, limit)
+        if reader.users != GENERAL:
+            rows += await context.db.read(
+                memories.search_vectors,
+                search.vector,
+                context.embedder.model_id,
+                replace(reader, users=reader.users._replace(general=False)),
+                context.now(),
+                limit=limit,
+                filters=filters,
+                superseded=search.superseded,
+            )
+        return rows
+
+    async def _nearest_general(
+        self, reader: Reader, filters: Filters, limit: int
+    ) -> Sequence[FoundRow]:
+        context, search = self.context, self.search
+        asked = search.vector, context.embedder.model_id, reader, context.now()
+        if not filters.has_other_filters:  # a scan of the vectors alone is several times as fast
+            general = msgspec.structs.replace(search, reader=reader, filters=filters)
+            accept, node_id = ResidentFilter(general, now_ms(context)), context.node.node_id
+            agents = readable_agents(reader, filters.agents)
+            rows, is_all = await context.db.read(cold_rows.nearest, *asked[:2], agents, 2 * limit)
+            rows = [row for row in rows if accept(Resident.of(row.memory, node_id))]
+            if is_all or len(rows) >= limit:
+                return rows[:limit]
+        return await context.db.read(
+            memories.search_vectors,
+            *asked,
+            limit=limit,
+            filters=filters,
+            superseded=search.superseded,
+        )
+
+    async def text(self) -> None:
+        context, search, found = self.context, self.search, self.found
+        if not found.words.weights:
+            return
+        user_id = search.reader.user_id
+        read = (
+            context.db.read if search.filters.is_indexed or user_id else context.db.read_committed
+        )
+        if user_id is None:
+            agents = readable_agents(search.reader, search.filters.agents)
+            total = await context.db.read(cold_rows.count, agents)
+        else:
+            total = await context.db.read(memories.count_for_user, search.reader, context.now())
+        found.text, counts = await read(
+            full_text.search,
+            found.words.weights,
+            search.vector,
+            context.embedder.model_id,
+            search.reader,
+            context.now(),
+            limit=search.wanted,
+            alpha=context.settings.alpha,
+            cap=context.settings.word_candidates,
+            pool=word_pool(total),
+            filters=search.filters,
+            superseded=search.superseded,
+            resident=context.residency.graph if has_words(context, search) else (),
+        )
+        if counts and not search.filters.has_other_filters:
+            found.words = with_row_counts(context, search, found.words, counts, total)
+
+    async def graph(self, walk: GraphWalk) -> None:
+        await walk.run(self.context)
+        self.found.graph = walk.claims
+
+
+async def run_searches(
+    context: MemoryContext,
+    search: PreparedQuery,
+    limit: int,
+    deadline: float,
+    walk: GraphWalk | None = None,
+    depth: int | None = None,
+) -> Found:
+    """Run all searches that can find anything, and a walk over the knowledge graph beside them.
+
+    `depth` is the most hits that will be ranked, if more than `limit`. Raises the first error that
+    is not retryable.
+    """
+    found = Found()
+    searches = _Searches(context, search, limit, found)
+    in_memory, in_sql = searches.needed()
+    walks: dict[str, _Work] = {} if walk is None else {"graph": partial(searches.graph, walk)}
+    if in_sql and await context.cold.try_catch_up((deadline - trio.current_time()) / 2):
+        scan, fetch = {"scan": searches.scan}, {"cold": partial(searches.fetch, depth or limit)}
+        await _run(found, deadline, scan, fetch, walks, metadata_lock(context, search))
+        if found.indexed is not None:
+            return found
+        walks = {}
+        if not context.cold.is_built:  # damaged, and the rows can still answer in full
+            found.degraded = tuple(x for x in found.degraded if x.startswith("graph:"))
+        elif any(not each.startswith("graph:") for each in found.degraded):
+            in_sql, deadline = {}, max(deadline, trio.current_time() + GRACE_S)
+    await _run(found, deadline, in_memory, in_sql, walks, metadata_lock(context, search))
+    return found
+
+
+async def fetch_again(
+    context: MemoryContext, search: PreparedQuery, depth: int, found: Found, deadline: float
+) -> None:
+    """Replace `found.indexed` by the candidates for `depth` hits."""
+    searches = _Searches(context, search, depth, found)
+    await _run(found, deadline, {}, {"cold": partial(searches.fetch, depth)})
+
+
+async def search_lacking(
+    context: MemoryContext,
+    search: PreparedQuery,
+    limit: int,
+    wanted: Sequence[Filters],
+    found: Found,
+    deadline: float,
+) -> None:
+    """Set `found.period` to the nearest cold rows for each of `Candidates.lacking`."""
+    searches = _Searches(context, search, limit, found)
+    await _run(found, deadline, {}, {"period": partial(searches.period, wanted)})
+
+
+async def search_around(
+    context: MemoryContext,
+    search: PreparedQuery,
+    seeds: Sequence[Resident],
+    known: Sequence[MemoryId],
+    found: Found,
+    deadline: float,
+) -> None:
+    """Set `found.around` to the rows next to `seeds` in their sequences, except those `known`."""
+    searches = _Searches(context, search, len(seeds), found)
+    await _run(found, deadline, {}, {"around": partial(searches.around, seeds, known)})
+
+
+async def _run(
+    found: Found,
+    until: float,
+    in_memory: Mapping[str, _Work],
+    in_sql: Mapping[str, _Work],
+    walks: Mapping[str, _Work] = MappingProxyType({}),
+    lock: AbstractAsyncContextManager[None] = nullcontext(),  # noqa: B008 - it has no state
+) -> None:
+    """Run searches, and add those that fail or are late to `found.degraded`."""
+    missing = dict.fromkeys((*in_memory, *in_sql, *walks), "deadline")
+    errors: list[MnemeshError] = []
+
+    async def run(name: str, work: _Work) -> None:
+        started = trio.current_time()
+        try:
+            await work()
+        except MnemeshError as error:
+            missing[name] = error.code
+            if not error.retryable:
+                errors.append(error)
+                deadline.cancel()
+        else:
+            del missing[name]
+        finally:
+            found.stages.append(Stage(name, trio.current_time() - started, found.count(name)))
+
+    async def run_together() -> None:
+        async with trio.open_nursery() as nursery:
+            for name, work in walks.items():
+                nursery.start_soon(run, name, work)
+            for name, work in in_memory.items():
+                await run(name, work)
+            for name, work in in_sql.items():
+                nursery.start_soon(run, name, work)
+
+    with trio.move_on_at(until) as deadline:
+        async with lock:
+            if not walks and len(in_sql) <= 1:  # tasks would only cost time
+                for name, work in (*in_memory.items(), *in_sql.items()):
+                    await run(name, work)
+            else:
+                await run_together()
+    if errors:
+        raise errors[0]
+    found.degraded += tuple(f"{name}: {reason}" for name, reason in missing.items())
+
+
+def metadata_lock(
+    context: MemoryContext, search: PreparedQuery
+) -> AbstractAsyncContextManager[None]:
+    """The caller's lock for searches with conditions on metadata, which are slow."""
+    if search.filters.metadata is None:
+        return nullcontext()
+    return context.metadata_searches.take(CALLER.get() or search.reader.agent_id)

@@ -1,0 +1,1 @@
+"""Indexes of vectors, flat or linked, and the loops that compare vectors."""

@@ -97,7 +97,7 @@ def api_source(every: list[Method], *, is_async: bool) -> str:
 
 def _method(verb: str, path: str, operation: dict[str, Any], types: Types) -> Method:
     name = operation["operationId"]
-    parameters = list(_parameters(operation))
+    parameters = list(parameters_of(operation))
     required = [each for each in parameters if each.is_required]
     # Only arguments whose order cannot change are positional.
     positional = [each for each in parameters if each.is_in_path]
@@ -128,7 +128,8 @@ def _method(verb: str, path: str, operation: dict[str, Any], types: Types) -> Me
     )
 
 
-def _parameters(operation: dict[str, Any]) -> Iterator[Parameter]:
+def parameters_of(operation: dict[str, Any]) -> Iterator[Parameter]:
+    """The arguments of an operation of the OpenAPI document."""
     for each in operation.get("parameters", ()):
         schema = each["schema"] if "schema" in each else _only(each["content"])[1]
         yield Parameter(each["name"], schema, each["required"], each["in"] == "path")

@@ -1,45 +1,85 @@
-"""The TypeScript example compiles against types generated from a node's API, and runs."""
+"""The TypeScript package is packed, installed outside the checkout, and used against a node."""
 
 from __future__ import annotations
 
+import json
 import os
+import re
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 import trio
 
+from mnemesh.versions import VERSION
 from tests.support.services import LOCAL, Edge, edge, served
 
 __all__ = ["edge", "served"]
 
-pytestmark = [
-    pytest.mark.postgres,
-    pytest.mark.skipif(not shutil.which("npm"), reason="needs Node.js and npm"),
-]
+pytestmark = pytest.mark.postgres
 
-EXAMPLE = Path(__file__).parents[3] / "ops" / "examples" / "typescript"
-MISTAKES = """
-import createClient from "openapi-fetch";
-import type { paths } from "./mnemesh.js";
-
-const node = createClient<paths>();
-// @ts-expect-error
-const { data } = await node.POST("/api/memory/recall", { body: { query: "a", limit: "many" } });
-// @ts-expect-error
-data?.results[0].no_such_field;
-"""
+ROOT = Path(__file__).parents[3]
+PACKAGE = ROOT / "ops" / "typescript"
+PAGES = (ROOT / "README.md", ROOT / "docs" / "typescript.md")
+TARBALL = f"mnemesh-{VERSION}.tgz"
 
 
-async def test_the_example_compiles_and_recalls(served: Edge, tmp_path: Path) -> None:
-    folder = tmp_path / "example"
-    shutil.copytree(EXAMPLE, folder, ignore=shutil.ignore_patterns("node_modules", "dist"))
-    (folder / "mistakes.ts").write_text(MISTAKES)
-    environment = {**os.environ, "MNEMESH_URL": served.url, "MNEMESH_TOKEN": LOCAL}
-    install = ["ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund"]
-    for command in (install, ["run", "types"], ["start"]):
-        done = await trio.run_process(
-            ["npm", *command], cwd=folder, env=environment, capture_stdout=True, check=False
+async def run(folder: Path, *command: str | Path, **variables: str) -> str:
+    inherited = {name: value for name, value in os.environ.items() if name[:8] != "MNEMESH_"}
+    done = await trio.run_process(
+        command,
+        cwd=folder,
+        env=inherited | {"npm_config_prefer_offline": "true"} | variables,
+        capture_stdout=True,
+        stderr=subprocess.STDOUT,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout.decode()
+    return done.stdout.decode()
+
+
+@pytest.mark.skipif(not shutil.which("npm"), reason="needs Node.js and npm")
+async def test_the_installed_package_runs_the_manual_and_its_tests(
+    served: Edge, tmp_path: Path
+) -> None:
+    source, project = tmp_path / "clone" / "ops" / "typescript", tmp_path / "project"
+    built = shutil.ignore_patterns("node_modules", "dist", "generated", "*.tgz")
+    shutil.copytree(PACKAGE, source, ignore=built)
+    (source.parent / "clients").symlink_to(ROOT / "ops" / "clients")
+    await run(source, "npm", "pack", PYTHON=sys.executable)
+
+    shutil.copytree(Path(__file__).with_name("typescript"), project)
+    (project / "package.json").write_text("{}")
+    await run(project, "npm", "install", "--offline", "--no-audit", source / TARBALL)
+    assert [each.name for each in (project / "node_modules").glob("[!.]*")] == ["mnemesh"]
+    text = "".join(page.read_text("utf-8") for page in PAGES)
+    examples = re.findall(r"^```ts\n(.*?)^```$", text, re.M | re.S)
+    assert any("eraseUser" in example for example in examples)
+    for number, example in enumerate(examples):
+        (project / f"example{number}.mts").write_text(example)
+    tools = source / "node_modules"
+    options = {"strict": True, "module": "nodenext", "lib": ["es2022"], "skipLibCheck": True}
+    options["typeRoots"] = [str(tools / "@types")]
+    (project / "tsconfig.json").write_text(json.dumps({"compilerOptions": options}))
+    await run(project, tools / ".bin" / "tsc")
+
+    workspace = served.services.workspace
+    workspace.credential.write_text(LOCAL)
+    workspace.url_file.write_text(served.url)
+    (workspace.daemon / "pid").write_text(str(os.getpid()))
+    node = {"MNEMESH_WORKSPACE": str(workspace.root)}
+    for number, example in enumerate(examples):
+        shown = await run(project, "node", f"example{number}.mjs", **node)
+        assert [each for each in re.findall(r"// → (.*)", example) if each not in shown] == [], (
+            shown
         )
-        assert done.returncode == 0, done.stdout.decode()
-    assert done.stdout.decode().rstrip().endswith(" Deploys run on Friday")
+    await run(project, "node", "--test", "node.test.mjs", "retries.test.mjs", **node)
+
+
+def test_the_package_has_this_version_and_names_no_registry() -> None:
+    assert json.loads((PACKAGE / "package.json").read_text())["version"] == VERSION
+    assert "://" not in (PACKAGE / "package-lock.json").read_text()
+    for page in PAGES:
+        assert set(re.findall(r"mnemesh-[\d.]+tgz", page.read_text("utf-8"))) == {TARBALL}

@@ -1,0 +1,204 @@
+import { environment, workspaceNode } from "#local";
+
+import { InvalidArgument } from "./errors.js";
+import { ROUTES } from "./generated/routes.js";
+import type * as types from "./generated/types.js";
+import { type CallOptions, type Fields, present, request, type Route } from "./request.js";
+import { type Target, Transport } from "./transport.js";
+
+export interface ClientOptions {
+  /** The node's address, or those of several of its processes. Default: MNEMESH_URL, else the workspace's node. */
+  url?: string | readonly string[] | undefined;
+  /** From `mnemesh token create`. Default: MNEMESH_TOKEN, else the workspace's credential. */
+  token?: string | undefined;
+  /** The folder of a node on this machine. Default: MNEMESH_WORKSPACE, else `~/.mnemesh`. */
+  workspace?: string | undefined;
+  /** The name or id of the agent to act for. Default: the token's agent, or the node's own. */
+  agent?: string | undefined;
+  /** How long a call waits for a node that is unreachable or not ready. Default: 30,000. */
+  connectTimeoutMs?: number | undefined;
+  /** Replaces the global `fetch`, for example to trust a private certificate. */
+  fetch?: typeof fetch | undefined;
+}
+
+/** The fields of an operation, without those that its method takes as arguments. */
+export type Options<T, Taken extends keyof T = never> = Omit<T, Taken> & CallOptions;
+
+/** The client of a node, for one agent. It needs no closing, and calls may run concurrently. */
+export class Mnemesh {
+  /** Every operation of the HTTP API, such as `api.listAgents()`. */
+  readonly api: types.Api;
+  readonly #options: ClientOptions;
+  #transport: Transport;
+  #user: { user_id: string; include_general: boolean } | undefined;
+
+  constructor(options: ClientOptions = {}) {
+    if (typeof options !== "object") throw new InvalidArgument("expected options, such as { url }");
+    const { url, token, workspace, agent, connectTimeoutMs = 30_000, fetch, ...others } = options;
+    for (const name in others) throw new InvalidArgument(`unknown option: ${name}`);
+    if (!(connectTimeoutMs >= 0)) throw new InvalidArgument("connectTimeoutMs: expected 0 or more");
+    this.#options = { ...options };
+    this.#transport = new Transport(locator(options), connectTimeoutMs, fetch);
+    const methods = Object.entries(ROUTES).map(([name, route]) => [
+      name,
+      async (fields: object = {}, { signal }: CallOptions = {}) =>
+        this.#transport.send(request(route, this.#completed(name, route, fields)), signal),
+    ]);
+    this.api = Object.fromEntries(methods);
+  }
+
+  /**
+   * A client whose every call acts for one end user, and cannot name another. It stores memories
+   * for that user, and sees those and, with `include_general`, the ones without a user.
+   */
+  forUser(userId: string, { include_general = true }: { include_general?: boolean } = {}): Mnemesh {
+    // A missing id must not turn a user's memories into general ones.
+    if (typeof userId !== "string" || !userId.trim()) {
+      throw new InvalidArgument("userId: expected a text that is not empty");
+    }
+    this.#checkUser({ user_id: userId });
+    const bound = new Mnemesh(this.#options);
+    bound.#transport = this.#transport;
+    bound.#user = { user_id: userId, include_general: include_general && (this.#user?.include_general ?? true) };
+    return bound;
+  }
+
+  /** Stores a memory. If an equal one exists, that one is returned with `deduped: true`. */
+  async remember(
+    content: string,
+    { signal, ...fields }: Options<types.RememberFields, "content" | "chunks" | "messages"> = {},
+  ): Promise<types.NewMemory | types.DuplicateMemory> {
+    return (await this.api.remember({ ...fields, content }, { signal })) as types.NewMemory | types.DuplicateMemory;
+  }
+
+  /** Searches memories; `results` has the best match first. */
+  async recall(query: string, { signal, ...fields }: Options<types.RecallFields, "query"> = {}) {
+    return this.api.recall({ ...fields, query }, { signal });
+  }
+
+  /** Permanently deletes memories on every node. */
+  async forget(
+    ids: string | readonly string[],
+    { signal, ...fields }: Options<types.ForgetFields, "id" | "ids" | "query" | "filters" | "dry_run"> = {},
+  ): Promise<types.ForgottenIds> {
+    const given = { ...fields, ids: typeof ids === "string" ? [ids] : ids };
+    return (await this.api.forget(given, { signal })) as types.ForgottenIds;
+  }
+
+  /** What a model should know to answer `query`, as one `text` of at most `max_tokens`. */
+  async context(query = "", { signal, ...fields }: Options<types.ContextFields, "query"> = {}) {
+    return printable(await this.api.context({ ...fields, query }, { signal }));
+  }
+
+  /** What is known about the user whatever the prompt, as a `text` and as `entries`. */
+  async profile(options: Options<types.ProfileFields> = {}) {
+    if (typeof options !== "object") throw new InvalidArgument("expected options, such as { user_id }");
+    const { signal, ...fields } = options;
+    return printable(await this.api.profile(fields, { signal }));
+  }
+
+  /** Starts a session under a key of your choice, or reopens it. */
+  async startSession(session: string, { signal, ...fields }: Options<types.StartSessionFields, "session"> = {}) {
+    return this.api.startSession({ ...fields, session }, { signal });
+  }
+
+  /** Stores the messages that a session does not have yet: pass new ones, or the whole history. */
+  async appendTurns(
+    session: string,
+    messages: readonly types.ChatMessage[],
+    { signal, ...fields }: Options<types.AppendTurnsFields, "session" | "messages"> = {},
+  ) {
+    return this.api.appendTurns({ ...fields, session, messages }, { signal });
+  }
+
+  /** Ends a session. Without a `summary`, the node quotes some of its turns as one. */
+  async endSession(session: string, { signal, ...fields }: Options<types.EndSessionFields, "session"> = {}) {
+    return this.api.endSession({ ...fields, session }, { signal });
+  }
+
+  /** One page of sessions. */
+  async listSessions({ signal, ...fields }: Options<types.ListSessionsFields> = {}) {
+    return this.api.listSessions(fields, { signal });
+  }
+
+  /** A session with one page of its turns. */
+  async getSession(session: string, { signal, ...fields }: Options<types.GetSessionFields, "session"> = {}) {
+    return this.api.getSession({ ...fields, session }, { signal });
+  }
+
+  /** Permanently deletes a session and its turns. */
+  async forgetSession(session: string, { signal, ...fields }: Options<types.ForgetSessionFields, "session"> = {}) {
+    return this.api.forgetSession({ ...fields, session }, { signal });
+  }
+
+  /** Erases everything that the agent stores for a user, on every node, and returns the certificate. */
+  async eraseUser(userId: string, { signal, ...fields }: Options<types.EraseUserFields, "user_id"> = {}) {
+    if (typeof userId !== "string") throw new InvalidArgument("userId: expected a text");
+    return this.api.eraseUser({ ...fields, user_id: userId }, { signal });
+  }
+
+  /** The fields of a call, with this client's agent and user. */
+  #completed(name: string, route: Route, given: object): Fields {
+    if (typeof given !== "object" || given === null) {
+      throw new InvalidArgument(`${name} takes its fields as one object`);
+    }
+    const fields = present(given);
+    const { agent } = this.#options;
+    const isWider = fields.all_agents || (route.agentOrProject && fields.project);
+    if (agent !== undefined && route.context.includes("agent_id") && !isWider) fields.agent_id ??= agent;
+    if (agent !== undefined && Array.isArray(fields.lines)) {
+      fields.lines = fields.lines.map((line) => ({ ...line, agent_id: line?.agent_id ?? agent }));
+    }
+    if (this.#user === undefined) return fields;
+    if (!route.forUsers) throw new InvalidArgument(`${name} cannot be called for a user`);
+    this.#checkUser(fields);
+    if (route.context.includes("user_id")) fields.user_id = this.#user.user_id;
+    if (route.context.includes("include_general") && !this.#user.include_general) fields.include_general = false;
+    return fields;
+  }
+
+  #checkUser({ user_id, all_users }: Fields): void {
+    const own = this.#user?.user_id;
+    if (own !== undefined && (all_users || (user_id ?? own) !== own)) {
+      throw new InvalidArgument("this client is bound to one user, and cannot act for another");
+    }
+  }
+}
+
+/** The workspace's credential is sent only to the address that the workspace names. */
+function locator(options: ClientOptions): () => Target {
+  const { workspace } = options;
+  if (workspace !== undefined && options.url !== undefined) {
+    throw new InvalidArgument("url and workspace cannot be combined");
+  }
+  const token = (options.token ?? environment("MNEMESH_TOKEN"))?.trim();
+  if (token !== undefined && !/^[!-~]+$/.test(token)) {
+    throw new InvalidArgument("token: it is empty or contains invalid characters");
+  }
+  const url = options.url ?? (workspace === undefined ? environment("MNEMESH_URL") : undefined);
+  if (url === undefined) {
+    const find = workspaceNode(workspace);
+    return () => ({ ...find(), ...present({ token }) });
+  }
+  const urls = String(url).split(",").map(baseUrl);
+  return () => ({ urls, token });
+}
+
+function baseUrl(given: string): string {
+  const fault = "url: expected http://HOST:PORT or https://HOST:PORT, without a password or a query";
+  let url: URL;
+  try {
+    url = new URL(given.includes("://") ? given : `http://${given.trim()}`);
+  } catch {
+    throw new InvalidArgument(fault); // without the cause, which may quote a password
+  }
+  if (!/^https?:$/.test(url.protocol) || url.username || url.password || url.search || url.hash) {
+    throw new InvalidArgument(fault);
+  }
+  return url.href.replace(/\/+$/, "");
+}
+
+/** Makes a template literal show the `text`, instead of "[object Object]". */
+function printable<T extends { text: string }>(result: T): T {
+  return Object.defineProperty(result, "toString", { value: () => result.text });
+}

@@ -1,0 +1,194 @@
+// Sends requests, with the retries and the failover of the Python client.
+//
+// A repeatable request is sent again after a lost answer, or while the node is starting, stopping
+// or without its database. Any other request is sent again only if it certainly had no effect.
+import { NodeUnavailable, ProtocolError, Refused } from "./errors.js";
+import { NOT_ACTIVE, TRANSIENT } from "./generated/routes.js";
+import type { ErrorBody } from "./generated/types.js";
+import { NDJSON, type Request } from "./request.js";
+
+const MIN_PAUSE_MS = 50;
+const MAX_PAUSE_MS = 500;
+/** While a request waits, the process is probed at this interval and must answer within `limit`. */
+const WATCH = { alone: { every: 30_000, limit: 60_000 }, several: { every: 1_000, limit: 3_000 } };
+const READY_MS = 3_000;
+/** The time for which an address is tried alone, before the next one is tried as well. */
+const HEAD_START_MS = 250;
+/** Errors of a connection that was never made. */
+const UNSENT = [
+  ...["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH"],
+  ...["UND_ERR_CONNECT_TIMEOUT", "ConnectionRefused"],
+];
+/** What a proxy answers when it has lost the node. */
+const GATEWAY = [502, 503, 504];
+
+/** The processes of one node, and the credential for them. */
+export interface Target {
+  urls: string[];
+  token: string | undefined;
+}
+
+/** The request may have reached the node, but no answer came back. */
+class AnswerLost extends NodeUnavailable {}
+
+export class Transport {
+  readonly #locate: () => Target;
+  readonly #timeoutMs: number;
+  readonly #fetch: typeof fetch;
+  /** The address that was last found ready. */
+  #current: string | undefined;
+
+  constructor(locate: () => Target, timeoutMs: number, send: typeof fetch | undefined) {
+    this.#locate = locate;
+    this.#timeoutMs = timeoutMs;
+    this.#fetch = (url, options) => (send ?? fetch)(url, options);
+  }
+
+  async send(request: Request, signal: AbortSignal | undefined): Promise<unknown> {
+    let deadline: number | undefined;
+    for (let pause = MIN_PAUSE_MS; ; pause = Math.min(MAX_PAUSE_MS, pause * 2)) {
+      signal?.throwIfAborted();
+      try {
+        const { urls, token } = this.#locate();
+        // A request that cannot be repeated has one attempt, so it waits until the node is ready.
+        const known = urls.length === 1 && request.isRepeatable ? urls[0] : this.#current;
+        const url = known && urls.includes(known) ? known : (this.#current = await this.#firstReady(urls, signal));
+        return await this.#once(url, token, request, urls.length > 1, signal);
+      } catch (error) {
+        signal?.throwIfAborted();
+        const isTransient = error instanceof Refused && TRANSIENT.includes(error.code);
+        if (!isTransient && !(error instanceof NodeUnavailable)) throw error;
+        this.#current = undefined;
+        if (!request.isRepeatable) {
+          if (error instanceof AnswerLost) {
+            throw new NodeUnavailable(`${error.message}; the call may have taken effect`, { cause: error });
+          }
+          if (isTransient && error.code !== NOT_ACTIVE) throw error;
+        }
+        deadline ??= performance.now() + this.#timeoutMs;
+        if (performance.now() + pause > deadline) throw error;
+      }
+      await sleep(pause * (0.5 + Math.random() / 2), signal);
+    }
+  }
+
+  async #once(
+    url: string,
+    token: string | undefined,
+    { route, path, body }: Request,
+    hasOthers: boolean,
+    signal: AbortSignal | undefined,
+  ): Promise<unknown> {
+    const headers: Record<string, string> = {};
+    if (token) headers.Authorization = `Bearer ${token}`;
+    if (route.body) headers["Content-Type"] = route.body;
+    const { status, text } = await within(signal, async (call) => {
+      this.#watch(url, hasOthers ? WATCH.several : WATCH.alone, call.signal).catch((error) => call.abort(error));
+      try {
+        return await this.#exchange(url + path, { method: route.method, headers, body, signal: call.signal });
+      } catch (cause) {
+        const reason = reasonOf(cause);
+        if (/CERT|LEAF_SIGNATURE|WRONG_VERSION/.test(reason)) {
+          throw new ProtocolError(`the TLS handshake with ${url} failed: ${reason}`, { cause });
+        }
+        if (UNSENT.includes(reason)) {
+          throw new NodeUnavailable(`no node is responding at ${url}: ${reason}`, { cause });
+        }
+        throw new AnswerLost(`the connection to ${url} was lost: ${reason}`, { cause });
+      }
+    });
+    if (status < 200 || status >= 300) {
+      const problem = errorBody(text);
+      if (problem) throw new Refused(status, problem);
+      if (GATEWAY.includes(status)) throw new AnswerLost(`the proxy at ${url} answered ${status}`);
+      throw new ProtocolError(`the server at ${url} answered ${status}, and not as a mnemesh node does`);
+    }
+    try {
+      if (route.answer === NDJSON) return text.split("\n").filter(Boolean).map((line) => JSON.parse(line));
+      return route.answer.endsWith("json") ? JSON.parse(text) : text;
+    } catch {
+      // Without the parser's error, which quotes the text.
+      throw new ProtocolError(`the server at ${url} did not answer with JSON; is it a mnemesh node?`);
+    }
+  }
+
+  /** Throws when the process stops answering. Only a second request tells that from a slow call. */
+  async #watch(url: string, times: { every: number; limit: number }, signal: AbortSignal): Promise<never> {
+    for (;;) {
+      await sleep(times.every, signal);
+      await this.#probe(`${url}/health`, times.limit, signal);
+    }
+  }
+
+  async #firstReady(urls: string[], outer: AbortSignal | undefined): Promise<string> {
+    return within(outer, async ({ signal }) => {
+      const attempts = urls.map(async (url, index) => {
+        await sleep(index * HEAD_START_MS, signal);
+        const { status, text } = await this.#probe(`${url}/ready`, READY_MS, signal);
+        if (status >= 500) throw new Error(errorBody(text)?.error ?? `status ${status}`);
+        return url;
+      });
+      try {
+        return await Promise.any(attempts);
+      } catch (cause) {
+        const reasons = (cause as AggregateError).errors.map((each, at) => `${urls[at]}: ${reasonOf(each)}`);
+        throw new NodeUnavailable(`no node is ready at ${reasons.join("; ")}`, { cause });
+      }
+    });
+  }
+
+  #probe(url: string, limitMs: number, signal: AbortSignal) {
+    return within(signal, (call) => {
+      const timer = setTimeout(() => call.abort(new Error(`no answer within ${limitMs / 1000} s`)), limitMs);
+      return this.#exchange(url, { signal: call.signal }).finally(() => clearTimeout(timer));
+    });
+  }
+
+  async #exchange(url: string, options: RequestInit): Promise<{ status: number; text: string }> {
+    // A redirect would send memories to an address that the caller did not choose.
+    const response = await this.#fetch(url, { ...options, redirect: "manual" });
+    return { status: response.status, text: await response.text() };
+  }
+}
+
+/** Runs `work` with a controller that is aborted with `outer`, and when the work ends. */
+async function within<T>(outer: AbortSignal | undefined, work: (inner: AbortController) => Promise<T>) {
+  outer?.throwIfAborted();
+  const inner = new AbortController();
+  const abort = () => inner.abort(outer?.reason);
+  outer?.addEventListener("abort", abort);
+  try {
+    return await work(inner);
+  } finally {
+    outer?.removeEventListener("abort", abort);
+    inner.abort();
+  }
+}
+
+function sleep(ms: number, outer: AbortSignal | undefined): Promise<void> {
+  return within(outer, ({ signal }) =>
+    new Promise<void>((resolve, reject) => {
+      const timer = setTimeout(resolve, ms);
+      signal.addEventListener("abort", () => {
+        clearTimeout(timer);
+        reject(signal.reason);
+      });
+    }),
+  );
+}
+
+function errorBody(text: string): ErrorBody | undefined {
+  try {
+    const body = JSON.parse(text);
+    return typeof body?.error === "string" && typeof body.code === "string" ? body : undefined;
+  } catch {
+    return undefined; // such as the error page of a proxy
+  }
+}
+
+/** The code or message of the innermost error; `fetch` itself only says that it failed. */
+function reasonOf(error: unknown): string {
+  const { cause, code, message } = Object(error);
+  if (typeof code === "string") return code;
+  return cause ? reasonOf(cause) : String(message ?? error);
+}

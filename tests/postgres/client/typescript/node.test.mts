@@ -1,0 +1,85 @@
+// The installed package against the real node of the workspace in MNEMESH_WORKSPACE.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { InvalidArgument, Mnemesh } from "mnemesh";
+
+const memory = new Mnemesh();
+
+export async function mistakesDoNotCompile() {
+  // @ts-expect-error
+  const found = await memory.recall("a", { limit: "many" });
+  // @ts-expect-error
+  found.results[0]?.no_such_field;
+  // @ts-expect-error
+  await memory.api.getAgent({});
+  // @ts-expect-error
+  await memory.remember("a", { visibility: "public" });
+}
+
+test("a user's client sees that user's memories and the general ones", async () => {
+  const [cleo, dan] = [memory.forUser("cleo+1 & ü/?#"), memory.forUser("dan")];
+  await memory.remember("The bicycle shop opens at nine");
+  const { id } = await cleo.remember("My bicycle is red", { created_at: new Date(1e12), pinned: true });
+  const texts = async (client: Mnemesh) => (await client.recall("bicycle")).results.map((hit) => hit.content).sort();
+  assert.deepEqual(await texts(cleo), ["My bicycle is red", "The bicycle shop opens at nine"]);
+  assert.deepEqual(await texts(dan), ["The bicycle shop opens at nine"]);
+  assert.deepEqual(await texts(memory.forUser("dan", { include_general: false })), []);
+  assert.match(`${await cleo.profile({ as_of: new Date() })}`, /My bicycle is red/);
+  assert.match((await cleo.api.get({ id })).created_at, /^2001-09-09T01:46:40/);
+  await assert.rejects(dan.api.get({ id }), { name: "Refused", code: "not_found", retryable: false });
+  await cleo.forget(id);
+  assert.deepEqual(await texts(cleo), ["The bicycle shop opens at nine"]);
+});
+
+test("a user's client cannot act for anybody else", async () => {
+  const dan = memory.forUser("dan");
+  for (const id of [undefined, "", " ", 7]) assert.throws(() => memory.forUser(id as string), InvalidArgument);
+  assert.throws(() => dan.forUser("cleo"), InvalidArgument);
+  await assert.rejects(dan.recall("a", { user_id: "cleo" }), InvalidArgument);
+  await assert.rejects(dan.recall("a", { all_users: true }), InvalidArgument);
+  await assert.rejects(dan.eraseUser("cleo"), InvalidArgument);
+  await assert.rejects(dan.api.importMemories({ lines: [] }), InvalidArgument);
+  await dan.api.rememberBatch({ memories: [{ content: "Planted", user_id: "eve" }] });
+  assert.deepEqual((await memory.forUser("eve", { include_general: false }).api.list()).memories, []);
+});
+
+test("a session takes a whole history with a large photo, once", async () => {
+  const fay = memory.forUser("fay");
+  const photo = { type: "image_url", image_url: { url: `data:image/png;base64,${"A".repeat(3e6)}` } };
+  const history = [
+    { role: "user", content: [{ type: "text", text: "What is this plant?" }, photo] },
+    { role: "assistant", content: "A fern.", tool_calls: [] },
+  ];
+  await fay.startSession("a/b");
+  await fay.appendTurns("a/b", history);
+  await fay.appendTurns("a/b", [...history, { role: "user", content: "Thanks" }]);
+  assert.notEqual((await fay.endSession("a/b")).ended_at, null);
+  const { turns } = await fay.getSession("a/b");
+  assert.deepEqual(turns.map((turn) => turn.content), ["What is this plant?", "A fern.", "Thanks"]);
+  await fay.forgetSession("a/b");
+  assert.deepEqual((await fay.listSessions()).sessions, []);
+});
+
+test("lines, lists, objects and texts travel in the form of their route", async () => {
+  await memory.api.putAgent({ name: "archive" });
+  const archive = new Mnemesh({ agent: "archive" });
+  const lines = [{ content: "One\ntwo", tags: ["a", "b"], metadata: { page: 1 } }, { content: "Three" }];
+  await archive.api.importMemories({ lines });
+  const { memories } = await archive.api.list({ tags: ["a", "b"], metadata: { page: 1 }, type: [], cursor: null });
+  assert.deepEqual(memories.map((each) => each.content), ["One\ntwo"]);
+  assert.equal((await archive.api.exportMemories()).length, 2);
+  assert.match(await memory.api.metrics(), /^# HELP/);
+  assert.equal((await archive.eraseUser("nobody", { all_agents: true })).state, "closed");
+});
+
+test("a value that would be changed on its way is refused", async () => {
+  await assert.rejects(memory.remember("a", { importance: NaN }), /importance: NaN/);
+  await assert.rejects(memory.remember("a", { created_at: new Date("soon") }), /created_at: the date is invalid/);
+  await assert.rejects(memory.profile({ user_id: "\ud800" }), /user_id: the text is not valid Unicode/);
+  await assert.rejects(memory.api.list({ tags: ["a,b"] }), /tags: .* comma/);
+  await assert.rejects(memory.api.getAgent({ name: ".." }), /name: expected/);
+  await assert.rejects(memory.recall("a", { userId: "ann" } as object), /unknown field: userId/);
+  await assert.rejects(new Mnemesh({ token: "wrong" }).recall("a"), { status: 401 });
+  await assert.rejects(new Mnemesh({ workspace: "missing" }).recall("a"), /no workspace at .*mnemesh init/);
+});

@@ -1,0 +1,102 @@
+// The installed package against servers that fail on cue.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
+import { createServer, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { test, type TestContext } from "node:test";
+
+import { Mnemesh, NodeUnavailable, ProtocolError } from "mnemesh";
+
+type Step = (response: ServerResponse) => void;
+const answer = (status: number, body: unknown): Step => (response) =>
+  response.writeHead(status).end(typeof body === "string" ? body : JSON.stringify(body));
+const fine = answer(200, { ok: true });
+const broken: Step = (response) => response.destroy();
+const silent: Step = () => {};
+const refusal = (status: number, code: string) => answer(status, { error: "refused", code });
+const TURN = [{ role: "user", content: "Hello" }];
+
+/** Answers the calls with `steps` and then repeats the last one. `probe` answers /ready and /health. */
+async function serve(t: TestContext, ...steps: Step[]) {
+  const node = { url: "", calls: [] as (string | undefined)[], probe: fine };
+  const server = createServer((request, response) => {
+    if (!request.url?.startsWith("/api/")) return node.probe(response);
+    node.calls.push(request.headers.authorization);
+    request.resume().on("end", () => (steps[node.calls.length - 1] ?? steps.at(-1)!)(response));
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close().closeAllConnections());
+  node.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return node;
+}
+
+test("a repeatable call is sent again until it is answered", async (t) => {
+  const node = await serve(t, broken, refusal(503, "commit_unknown"), answer(502, "<html>"), fine);
+  assert.deepEqual(await new Mnemesh({ url: node.url }).appendTurns("s", TURN, { position: 0 }), { ok: true });
+  assert.deepEqual(node.calls, Array(4).fill(undefined), "and without the workspace's credential");
+});
+
+test("other calls are sent again only if they had no effect", async (t) => {
+  const node = await serve(t, refusal(503, "not_active"), broken, broken, refusal(503, "unavailable"));
+  const memory = new Mnemesh({ url: node.url });
+  await assert.rejects(memory.appendTurns("s", TURN), { name: "NodeUnavailable", message: /may have taken effect/ });
+  await assert.rejects(memory.api.modify({ id: "a", if_version: "1" }), /may have taken effect/);
+  await assert.rejects(memory.eraseUser("ann"), { name: "Refused", code: "unavailable", retryable: true });
+  assert.equal(node.calls.length, 4);
+});
+
+test("a rate limit, a foreign server and a redirect are reported at once", async (t) => {
+  const redirect: Step = (response) => response.writeHead(307, { Location: "/api/other" }).end();
+  const node = await serve(t, refusal(429, "rate_limited"), answer(200, "<html>"), redirect);
+  const memory = new Mnemesh({ url: node.url });
+  await assert.rejects(memory.recall("a"), { code: "rate_limited", retryable: true, status: 429 });
+  await assert.rejects(memory.recall("a"), ProtocolError);
+  await assert.rejects(memory.recall("a"), ProtocolError);
+  assert.equal(node.calls.length, 3);
+});
+
+test("the client changes to the address that is ready, or gives the reason for each", async (t) => {
+  const standby = await serve(t, fine);
+  standby.probe = refusal(503, "not_active");
+  const active = await serve(t, fine, (response) => {
+    [active.probe, standby.probe] = [broken, fine];
+    broken(response);
+  });
+  const url = [standby.url, active.url];
+  const memory = new Mnemesh({ url });
+  await memory.recall("a");
+  await memory.recall("a");
+  assert.deepEqual([active.calls.length, standby.calls.length], [2, 1]);
+  standby.probe = refusal(503, "not_active");
+  const message = new RegExp(`${standby.url}: refused; ${active.url}: `);
+  await assert.rejects(new Mnemesh({ url, connectTimeoutMs: 0 }).recall("a"), { code: "unavailable", message });
+});
+
+test("a waiting call leaves a process that stops answering its probes", async (t) => {
+  const other = await serve(t, fine);
+  other.probe = refusal(503, "not_active");
+  const stuck = await serve(t, () => ([stuck.probe, other.probe] = [broken, fine]));
+  assert.deepEqual(await new Mnemesh({ url: [stuck.url, other.url] }).recall("a"), { ok: true });
+});
+
+test("a signal cancels a call", async (t) => {
+  const node = await serve(t, silent);
+  const signal = AbortSignal.timeout(50);
+  await assert.rejects(new Mnemesh({ url: node.url }).recall("a", { signal }), { name: "TimeoutError" });
+});
+
+test("a call waits for the workspace's node, and uses its new credential", async (t) => {
+  const node = await serve(t, fine);
+  const workspace = mkdtempSync("workspace");
+  mkdirSync(`${workspace}/.daemon`);
+  const write = (name: string, text: string) => writeFileSync(`${workspace}/.daemon/${name}`, text);
+  write("http", node.url);
+  write("credential", "old");
+  await assert.rejects(new Mnemesh({ workspace, connectTimeoutMs: 0 }).recall("a"), NodeUnavailable);
+  const waiting = new Mnemesh({ workspace }).appendTurns("s", TURN);
+  write("credential", "new");
+  write("pid", String(process.pid));
+  await waiting;
+  assert.deepEqual(node.calls, ["Bearer new"]);
+});

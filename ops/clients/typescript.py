@@ -162,7 +162,8 @@ def _route(verb: str, path: str, operation: dict[str, Any]) -> dict[str, Any]:
         "answer": _answers(operation)[0][0],
         "context": [key for key in ("agent_id", "user_id", "include_general") if key in keys],
         "agentOrProject": keys.get("user_id", False) and "project" in keys,
-        "forUsers": declared.knows_users,
+        # A body of JSON Lines has no field for the user of the whole request.
+        "forUsers": declared.knows_users and "lines" not in keys,
         "repeatable": repeatable,
         "unless": [
             key for key in keys if verb != "GET" and is_repeatable(name, {key: 0}) != repeatable

@@ -21,7 +21,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from node.cli.imports.sources import ImportFault, ImportItem, read_items
+from node.importing.sources import ImportFault, ImportItem, read_items
 from ops.subjects import ASSIGNMENT as ASSIGNMENT
 from ops.subjects import SUBJECTS, Agent, Subject
 

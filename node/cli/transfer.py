@@ -19,19 +19,19 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import ERROR, Failure, agent_option, find_workspace, node_options
-from node.cli.imports.check import check_import
-from node.cli.imports.origins import Origin
-from node.cli.imports.progress import ProgressFile
-from node.cli.imports.run import SHOWN, Confirmed, ImportRun, Summary
-from node.cli.imports.sources import Entry, Findings, ReadOptions, read_items
-from node.cli.imports.sync import Sync, delete
 from node.cli.node_api import Node, open_node, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
-from node.cli.readers.formats import BY_SUFFIX, FORMATS
-from node.cli.readers.times import ORDER_NAMES
 from node.cli.terminal import json_text, print_json, safe
 from node.cli.user_options import user_fields
+from node.importing.check import check_import
+from node.importing.origins import Origin
+from node.importing.parsers.formats import BY_SUFFIX, FORMATS
+from node.importing.parsers.times import ORDER_NAMES
+from node.importing.progress import ProgressFile
+from node.importing.run import SHOWN, Confirmed, ImportRun, Summary
+from node.importing.sources import Entry, Findings, ReadOptions, read_items
+from node.importing.sync import Sync, delete
 from node.text_files import open_text
 
 PIPE: Final = Path("-")

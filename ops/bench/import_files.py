@@ -25,9 +25,9 @@ from markdown_it import MarkdownIt
 from rich.console import Console
 
 from mnemesh.client import MemoryDraft, open_client
-from node.cli.imports.sources import ImportItem, read_items
-from node.cli.readers.piece import SourceFile
-from node.cli.readers.splitter import MAX_BLOCK_CHARS
+from node.importing.parsers.piece import SourceFile
+from node.importing.parsers.splitter import MAX_BLOCK_CHARS
+from node.importing.sources import ImportItem, read_items
 from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import in_flight
 from ops.bench.result import Result

@@ -20,7 +20,7 @@ from typing import Final
 from rich.console import Console
 from rich.table import Table
 
-from node.cli.imports.sources import ImportItem, read_items
+from node.importing.sources import ImportItem, read_items
 from ops.bench.result import Result
 from ops.samples import WRITERS, Texts
 

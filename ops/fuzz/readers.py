@@ -9,8 +9,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from node.cli.imports.sources import ImportItem, read_items
-from node.cli.readers.formats import FORMATS
+from node.importing.parsers.formats import FORMATS
+from node.importing.sources import ImportItem, read_items
 from ops.samples import WRITERS, sample
 
 NAMES: Final = tuple(WRITERS)
@@ -25,7 +25,7 @@ _TEXTS: Final = (
 _FOLDER: Final = TemporaryDirectory(prefix="mnemesh-fuzz-")
 
 for _format in FORMATS.values():  # now, while imports are instrumented
-    import_module(f"node.cli.readers.{_format.module}")
+    import_module(f"node.importing.parsers.{_format.module}")
 
 
 def seeds() -> Iterator[bytes]:

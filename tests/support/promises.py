@@ -232,7 +232,8 @@ class _Reader(ast.NodeVisitor):
             if isinstance(key, ast.Constant) and isinstance(key.value, str):
                 package = self._place.partition(".")[0]
                 empty = ast.unparse(value) in ("None", "[]", "{}")
-                if not self._place.startswith("node.cli."):  # it reads answers, and builds none
+                # The command line reads answers, and builds none.
+                if not self._place.startswith(("node.cli.", "node.importing.")):
                     self._program.maps.add((package, key.value, empty))
         self.generic_visit(node)
 

@@ -12,7 +12,6 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import ERROR, CommandGroup, Failure, agent_option, json_option
-from node.cli.imports.origins import Origin, label
 from node.cli.knowledge.changes import (
     CHANGE_COMMANDS,
     change_options,
@@ -22,6 +21,7 @@ from node.cli.knowledge.changes import (
 from node.cli.knowledge.claims import CLAIM_COMMANDS
 from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
+from node.importing.origins import Origin, label
 from node.text_files import TextError, json_objects
 
 AT_ONCE: Final = 500

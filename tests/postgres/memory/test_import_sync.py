@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from node.cli.imports.origins import Origin
+from node.importing.origins import Origin
 from tests.postgres.cli.test_cli_node import done, run
 from tests.support.services import Edge, edge, served
 

@@ -14,8 +14,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.cli.imports.sources import Entry, ImportFault, ImportItem, SkippedFile, read_items
-from node.cli.readers import front_matter, markdown, restructured_text, signal, slack, whatsapp
+from node.importing.parsers import (
+    front_matter,
+    markdown,
+    restructured_text,
+    signal,
+    slack,
+    whatsapp,
+)
+from node.importing.sources import Entry, ImportFault, ImportItem, SkippedFile, read_items
 
 Turn = tuple[str | None, str, str | None]
 """Speaker, text and time."""

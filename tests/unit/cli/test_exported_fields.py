@@ -2,7 +2,7 @@
 
 from dataclasses import fields
 
-from node.cli.readers.record import EXPORTED
+from node.importing.parsers.record import EXPORTED
 from node.memory.operations.transfer import ExportLine, ImportLine
 
 

@@ -20,9 +20,9 @@ import openpyxl
 import pptx
 import pytest
 
-from node.cli.imports.sources import Findings, ImportItem, ReadOptions, read_items
-from node.cli.readers import exports, markdown
-from node.cli.readers.splitter import MAX_BLOCK_CHARS
+from node.importing.parsers import exports, markdown
+from node.importing.parsers.splitter import MAX_BLOCK_CHARS
+from node.importing.sources import Findings, ImportItem, ReadOptions, read_items
 from ops import samples
 
 
@@ -294,7 +294,7 @@ def test_a_file_that_cannot_be_read_says_why(name: str, data: str | bytes, error
 def test_without_the_extra_the_error_has_the_install_command(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.delitem(sys.modules, "node.cli.readers.documents.pdf", raising=False)
+    monkeypatch.delitem(sys.modules, "node.importing.parsers.documents.pdf", raising=False)
     monkeypatch.setitem(sys.modules, "pypdfium2", None)
     assert "pip install '.[documents]'" in Read("a.pdf", samples.pdf(["Text"])).errors
 

@@ -14,11 +14,16 @@ from click.testing import CliRunner
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.cli.imports.check import check_import
-from node.cli.imports.origins import MAX_LABEL, Origin
-from node.cli.imports.progress import START, ImportProgress, ProgressFile, extend_digest
-from node.cli.imports.run import batches
-from node.cli.imports.sources import (
+from node.cli.main import cli
+from node.cli.node_api import Node
+from node.importing.check import check_import
+from node.importing.origins import MAX_LABEL, Origin
+from node.importing.parsers.formats import BY_SUFFIX
+from node.importing.parsers.piece import NOT_UTF8
+from node.importing.parsers.times import iso
+from node.importing.progress import START, ImportProgress, ProgressFile, extend_digest
+from node.importing.run import batches
+from node.importing.sources import (
     Entry,
     ImportFault,
     ImportItem,
@@ -26,11 +31,6 @@ from node.cli.imports.sources import (
     SkippedFile,
     read_items,
 )
-from node.cli.main import cli
-from node.cli.node_api import Node
-from node.cli.readers.formats import BY_SUFFIX
-from node.cli.readers.piece import NOT_UTF8
-from node.cli.readers.times import iso
 
 
 def items(source: Path, format_: str | None = None, **extras: Any) -> list[Entry]:

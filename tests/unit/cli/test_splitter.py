@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.cli.imports.sources import ImportFault, ImportItem, read_items
-from node.cli.readers.markdown import parts_of
-from node.cli.readers.splitter import CONTINUED, MAX_BLOCK_CHARS, MAX_CHARS, MIN_CHARS, split
+from node.importing.parsers.markdown import parts_of
+from node.importing.parsers.splitter import CONTINUED, MAX_BLOCK_CHARS, MAX_CHARS, MIN_CHARS, split
+from node.importing.sources import ImportFault, ImportItem, read_items
 
 TEXT = "The quick brown fox jumps over the lazy dog. "
 

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from node.cli.imports.sources import ImportFault, ImportItem, read_items
 from node.cli.main import cli
 from node.cli.output_file import resumed_file
+from node.importing.sources import ImportFault, ImportItem, read_items
 from ops.reference import commands
 from tests.unit.cli.test_watch_resumes import a_node_that_says
 

@@ -10,7 +10,7 @@ import pytest
 
 from mnemesh import hook
 from mnemesh.assistants.speakers import summary_of, typed
-from node.cli.imports.sources import ImportItem, ReadOptions, read_items
+from node.importing.sources import ImportItem, ReadOptions, read_items
 from tests.support.assistants import EXPLANATION, SUMMARY, replay
 
 SHOP = "example.com/acme/shop"

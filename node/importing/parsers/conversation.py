@@ -1,0 +1,75 @@
+"""Turns the messages of a conversation into pieces."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from node.importing.parsers.content import first_of
+from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
+from node.importing.parsers.record import (
+    RESTRICTING,
+    SPEAKER,
+    TEXT,
+    TIME,
+    Shape,
+    field_name,
+    read_record,
+    text_in,
+)
+
+NO_TEXT: Final = "left out: notices, tool calls, attachments and other messages without text"
+_ID: Final = ("id", "uuid", "message_id", "event_id", "ID", "ts")
+_READ: Final = frozenset(
+    {*TEXT, *SPEAKER, *TIME, *RESTRICTING, "tags", "importance", "pinned", "scope", "metadata"}
+)
+"""Other fields of a message are the application's own, such as reactions and avatars."""
+
+
+def list_if_any(value: Any, fits: Callable[[dict[str, Any]], bool]) -> list[Any]:
+    """`value` as a list if any element is an object that satisfies `fits`, else an empty list."""
+    every = value if isinstance(value, list) else [value]
+    return every if any(isinstance(each, dict) and fits(each) for each in every) else []
+
+
+def turn(message: Mapping[str, Any], at: str, file: SourceFile) -> Piece | Fault:
+    """The piece for one message."""
+    found = read_record(message, at, file, Shape.MESSAGE)
+    if isinstance(found, Fault):
+        return found
+    return replace(found, fields={**found.fields, "type": "turn"})
+
+
+def turns(
+    messages: Iterable[Any], file: SourceFile, conversation: str | None = None, title: object = None
+) -> Iterator[ReadResult]:
+    """A piece for each message with text; `conversation` is an id that holds across files."""
+    about = {"title": title} if title and isinstance(title, str) else {}
+    unread: set[str] = set()
+    for number, message in enumerate(messages, 1):
+        at = f"[{number}]"
+        if not isinstance(message, dict):
+            yield Fault(at, "is not a message")
+            continue
+        if not text_in(message):
+            file.note(NO_TEXT)
+            continue
+        known = {name: value for name, value in message.items() if field_name(name) in _READ}
+        unread.update(name for name in message.keys() - known.keys() if message[name])
+        found, key = turn(about | known, at, file), first_of(message, _ID)
+        if isinstance(found, Piece):
+            found = replace(found, conversation=conversation, key=None if key is None else str(key))
+        yield found
+    if names := sorted(unread - {*_ID, "type"}):
+        file.note(f"left out: the message fields {', '.join(names)[:200]}")
+
+
+def branch(parents: Mapping[str, str | None], last: str | None, file: SourceFile) -> list[str]:
+    """The path from the root to a message, following parent links."""
+    path: dict[str, None] = {}
+    while last is not None and last in parents and last not in path:
+        path[last] = None
+        last = parents[last]
+    file.note("left out: messages that were edited or regenerated", count=len(parents) - len(path))
+    return [*reversed(path)]

@@ -1,0 +1,104 @@
+"""CSV and TSV, separated by commas, semicolons, tabs or bars."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import chain, islice
+from typing import Final
+
+from node.importing.parsers import table
+from node.importing.parsers.piece import Fault, ReadResult, SourceFile
+from node.importing.parsers.record import field_name, text_field
+from node.text_files import MIB
+
+MAX_BYTES: Final = 64 * MIB
+MAX_CELL: Final = MIB
+"""Maximum characters of a cell, which is also the most that a memory can hold."""
+_SEPARATORS: Final = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "bars"}
+_NONE: Final = "\x1f"
+"""The separator of a table with one column, whose cells may contain commas."""
+_NAMED_SEPARATOR: Final = re.compile(r'"?sep=([^"\n])"?[,;\t]*')
+"""Excel's optional first line."""
+_END: Final = "\ud800"
+"""Follows the last line, and so shows whether a quoted cell is still open there."""
+_MAX_RETRIES: Final = 20
+"""Unclosed cells before a file is given up; each makes the parser read far ahead."""
+
+
+def read(file: SourceFile) -> Iterator[ReadResult]:
+    """One memory per row."""
+    lines = file.read(MAX_BYTES).split("\n")
+    csv.field_size_limit(max(MAX_CELL, csv.field_size_limit()))  # the limit is process-wide
+    _blank_code_fence(lines)
+    if named := _NAMED_SEPARATOR.fullmatch(lines[0]):
+        separator, lines[0] = named[1], ""
+    else:
+        separator = _separator(lines, file)
+    yield from table.read_rows(_rows(lines, separator), file)
+
+
+def _blank_code_fence(lines: list[str]) -> None:
+    """Remove the Markdown fence around a table that was copied from a chat."""
+    last = next((at for at in range(len(lines) - 1, 0, -1) if lines[at].strip()), 0)
+    if last and re.fullmatch(r"```\w*\s*", lines[0]) and lines[last].strip() == "```":
+        lines[0] = lines[last] = ""
+
+
+def _separator(lines: Sequence[str], file: SourceFile) -> str:
+    """The separator that reveals a text column, or else splits the most rows evenly."""
+    sample = [line[:100_000] for line in islice(filter(str.strip, lines), 10 * table.TOP)]
+    if file.path.suffix.lower() == ".tsv" and any("\t" in line for line in sample):
+        return "\t"
+    if sample and text_field({field_name(sample[0].strip('" ')[:100])}):
+        return _NONE
+    scores = {}
+    for separator in _SEPARATORS:
+        found = islice(_rows(sample, separator), table.TOP)
+        rows = [row[1] for row in found if not isinstance(row, Fault)]
+        widths = Counter(len(row) for row in rows if len(row) > 1)
+        if not widths:
+            continue
+        width, even = max(widths.items(), key=lambda each: (each[1], each[0]))
+        is_named = any(
+            len(row) > 1 and text_field({field_name(cell[:100]) for cell in row}) for row in rows
+        )
+        # Commas in a list of sentences are punctuation.
+        is_prose = separator != "\t" and len(rows[0]) == 1 and even * 2 <= len(rows) and even < 2
+        if is_named or not is_prose:
+            scores[separator] = (is_named, even, separator == "\t", width, separator == ";")
+    if not scores or (file.path.suffix.lower() == ".tsv" and max(scores.values())[1] < 2):
+        return _NONE
+    best = max(scores, key=scores.__getitem__)
+    if sum(score[:2] == scores[best][:2] for score in scores.values()) > 1:
+        file.note(
+            f"guessed: cells are separated by {_SEPARATORS[best]}; a first line such as `sep=,` "
+            "overrides this"
+        )
+    return best
+
+
+def _rows(lines: Sequence[str], separator: str) -> Iterator[table.Row | Fault]:
+    """The non-blank rows. After a cell that never ends, parsing resumes on the next line."""
+    start = 0
+    for _ in range(_MAX_RETRIES):
+        rest = (f"{line}\n" for line in chain(islice(lines, start, None), [_END]))
+        rows = csv.reader(rest, delimiter=separator, skipinitialspace=separator != " ")
+        done = 0
+        try:
+            for row in rows:
+                if row == [_END]:
+                    return
+                if row and row[-1].endswith(f"{_END}\n"):
+                    yield Fault(f":{start + done + 1}", "a quoted cell has no closing quote")
+                    break
+                if any(cell.strip() for cell in row):
+                    yield f":{start + done + 1}", row
+                done = rows.line_num
+        except csv.Error:
+            limit = f"the limit of {MAX_CELL:,} characters"
+            yield Fault(f":{start + done + 1}", f"a cell exceeds {limit}, or has no closing quote")
+        start += done + 1
+    yield Fault(f":{start + 1}", "the rest of the file was not read, after too many broken cells")

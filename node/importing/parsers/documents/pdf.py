@@ -1,0 +1,106 @@
+"""PDF: the text of each page, with its comments and form values, through PDFium."""
+
+from __future__ import annotations
+
+import ctypes
+import mmap
+import re
+import zlib
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from threading import Lock
+from typing import Any, Final
+
+import pypdfium2
+from pypdfium2 import raw
+
+from node.importing.parsers.documents.container import document_reader, located
+from node.importing.parsers.outline import Outline
+from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
+from node.text_files import MIB, TextError
+
+MAX_PAGES: Final = 20_000
+MAX_STREAM: Final = 16 * MIB
+"""Maximum unpacked bytes of a page's drawing commands; PDFium needs many times that."""
+SCAN: Final = "has no text: it is probably a scan, which needs OCR first (for example ocrmypdf)"
+_STREAM: Final = re.compile(rb">>\s{0,4}stream\r?\n")
+_NOT_DRAWING: Final = re.compile(rb"/(?:Image|EmbeddedFile|Length1|Metadata|XRef)\b")
+_WRAPPED: Final = re.compile(r"(?<=[\w,;])[ ]?\n(?=[a-zà-ÿа-я])")
+_CONTROLS: Final = re.compile("[\x00-\x08\x0b-\x1f\ufffe]")
+"""Includes PDFium's marks for a hyphen at the end of a line."""
+_PDFIUM: Final = Lock()
+"""PDFium is not thread-safe, and an import that restarts reads in a second thread."""
+
+
+@document_reader("PDF")
+def read(file: SourceFile) -> Iterator[ReadResult]:
+    """The pages of a file."""
+    _check_streams(file)
+    try:
+        with _PDFIUM:
+            pages = _pages(file)
+    except pypdfium2.PdfiumError as error:
+        if getattr(error, "err_code", None) != raw.FPDF_ERR_PASSWORD:
+            raise
+        yield Fault("", "is password-protected; save a copy without the password")
+        return
+    if not any(pages):
+        yield Skipped(SCAN)
+        return
+    for number, text in enumerate(pages, 1):
+        if not text:
+            file.note("left out: pages without text, which may be scans", f" page {number}")
+        outline = Outline()
+        outline.paragraph(text)
+        yield from (located(piece, "page", number) for piece in outline.pieces())
+
+
+def _check_streams(file: SourceFile) -> None:
+    """Refuse a stream that unpacks to too much: PDFium ends the process when out of memory."""
+    with file.path.open("rb") as stream, mmap.mmap(stream.fileno(), 0, prot=mmap.PROT_READ) as data:
+        for found in _STREAM.finditer(data):
+            about = data[max(0, found.start() - 1_000) : found.start()].rpartition(b" obj")[2]
+            if _NOT_DRAWING.search(about):
+                continue
+            unpacker, size, at = zlib.decompressobj(), 0, found.end()
+            with suppress(zlib.error):  # not compressed, or damaged: that is for PDFium to judge
+                while not unpacker.eof and at < len(data) and size <= MAX_STREAM:
+                    size += len(unpacker.decompress(data[at : at + 4_096]))
+                    at += 4_096
+            if size > MAX_STREAM:
+                raise TextError(f"has a page larger than the limit of {MAX_STREAM // MIB} MiB")
+
+
+def _pages(file: SourceFile) -> list[str]:
+    with file.path.open("rb") as stream, closing(pypdfium2.PdfDocument(stream)) as document:
+        if len(document) > MAX_PAGES:
+            raise TextError(f"has more than the limit of {MAX_PAGES:,} pages")
+        texts = []
+        for number in range(len(document)):
+            with closing(document[number]) as page, closing(page.get_textpage()) as layer:
+                text = "\n".join([layer.get_text_bounded(), *_annotations(page)])
+                if next(page.get_objects([raw.FPDF_PAGEOBJ_IMAGE]), None) is not None:
+                    file.note("left out: images, and any text in them", f" page {number + 1}")
+            text = _CONTROLS.sub("", text.replace("\r\n", "\n").replace("\r", "\n"))
+            texts.append(_WRAPPED.sub(" ", text).strip())
+        return texts
+
+
+def _annotations(page: Any) -> Iterator[str]:
+    """The comments on a page, and the names and values of its filled-in form fields."""
+    for index in range(raw.FPDFPage_GetAnnotCount(page)):
+        annotation = raw.FPDFPage_GetAnnot(page, index)
+        try:
+            comment, name, value = (_string(annotation, key) for key in (b"Contents", b"T", b"V"))
+            if raw.FPDFAnnot_GetSubtype(annotation) == raw.FPDF_ANNOT_LINK:
+                comment = ""
+        finally:
+            raw.FPDFPage_CloseAnnot(annotation)
+        yield from filter(None, (comment, value and f"{name}: {value}"))
+
+
+def _string(annotation: Any, key: bytes) -> str:
+    size = raw.FPDFAnnot_GetStringValue(annotation, key, None, 0)
+    buffer = ctypes.create_string_buffer(size)
+    raw.FPDFAnnot_GetStringValue(annotation, key, ctypes.cast(buffer, raw.FPDF_WIDESTRING), size)
+    return buffer.raw[:-2].decode("utf-16-le", "replace")

@@ -1,0 +1,108 @@
+"""The file formats of `mnemesh import`.
+
+A reader is a module with `read(file)`. It is imported on first use, so that the command line starts
+without loading parsers, and works without the `documents` extra.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from importlib import import_module
+from pathlib import Path
+from typing import Final
+
+from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
+from node.importing.parsers.times import Times
+from node.text_files import TextError
+
+INSTALL: Final = "pip install '.[documents]'"
+_SIGNATURES: Final = {
+    b"%PDF-": "is a PDF file; use --format pdf",
+    b"{\\rtf": "is an RTF file, for which there is no reader; convert it to .docx",
+    b"PK\x03\x04": "is a ZIP archive or an Office document; unpack it, or use --format",
+    b"\xd0\xcf\x11\xe0": "is an old or encrypted Office file; convert it to .docx, .xlsx or .pptx",
+    b"\x1f\x8b\x08": "is an archive; unpack it first",
+    b"\x89PNG": "is an image, for which there is no reader",
+    b"\xff\xd8\xff": "is an image, for which there is no reader",
+    b"%!PS": "is a PostScript file, for which there is no reader; convert it to .pdf",
+}
+"""The first bytes of files that are not text, whatever their name says."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileFormat:
+    """A format and its reader."""
+
+    module: str  # in this package
+    suffixes: tuple[str, ...]
+
+    @property
+    def is_text(self) -> bool:
+        return not self.module.startswith("documents.")
+
+    def read(self, file: SourceFile) -> Iterator[ReadResult]:
+        """The reader's results; an error that stops the reader becomes a Fault."""
+        file.times.survey = lambda: self._date_orders(file)
+        return self._read(file)
+
+    def _date_orders(self, file: SourceFile) -> set[str]:
+        """Read the file once more, to see which order of day and month its dates have."""
+        again = replace(file, times=Times(), notes={})
+        deque(self._read(again), maxlen=0)
+        return again.times.orders_seen
+
+    def _read(self, file: SourceFile) -> Iterator[ReadResult]:
+        try:
+            reader = import_module(f"{__package__}.{self.module}")
+        except ModuleNotFoundError:
+            if self.is_text:
+                raise
+            yield Skipped(
+                f"no reader for {self.suffixes[0]} is installed; run `{INSTALL}` in the folder "
+                "that you installed mnemesh from"
+            )
+            return
+        try:
+            if self.is_text and (reason := _not_text(file.path)):
+                yield Skipped(reason)
+            else:
+                yield from reader.read(file)
+        except OSError as error:
+            yield Fault("", f"cannot be read: {error.strerror}")
+        except RecursionError:
+            yield Fault("", "is nested too deeply")
+        except MemoryError:
+            yield Fault("", "needs more memory than is available; split it into smaller files")
+        except UnicodeError:
+            yield Fault("", file.damage)
+        except TextError as error:
+            yield Fault("", str(error))
+
+
+def _not_text(path: Path) -> str | None:
+    with path.open("rb") as stream:
+        head = stream.read(8)
+    return next((reason for start, reason in _SIGNATURES.items() if head.startswith(start)), None)
+
+
+FORMATS: Final = {
+    "markdown": FileFormat("markdown", (".md", ".markdown")),
+    "text": FileFormat("plain_text", (".txt",)),
+    "rst": FileFormat("restructured_text", (".rst",)),
+    "html": FileFormat("web_page", (".html", ".htm", ".xhtml")),
+    "notebook": FileFormat("notebook", (".ipynb",)),
+    "jsonl": FileFormat("json_lines", (".jsonl", ".ndjson")),
+    "json": FileFormat("json_file", (".json",)),
+    "csv": FileFormat("csv_file", (".csv", ".tsv")),
+    "chat": FileFormat("chat_lines", (".chat",)),
+    "whatsapp": FileFormat("whatsapp", ()),
+    "pdf": FileFormat("documents.pdf", (".pdf",)),
+    "docx": FileFormat("documents.word", (".docx",)),
+    "xlsx": FileFormat("documents.workbook", (".xlsx",)),
+    "pptx": FileFormat("documents.slides", (".pptx",)),
+    "epub": FileFormat("documents.ebook", (".epub",)),
+}
+"""By the names that `--format` accepts."""
+BY_SUFFIX: Final = {suffix: each for each in FORMATS.values() for suffix in each.suffixes}

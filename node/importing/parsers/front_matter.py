@@ -1,0 +1,109 @@
+"""Parses a document's front matter: YAML between `---` lines, or TOML between `+++` lines."""
+
+from __future__ import annotations
+
+import json
+import re
+import tomllib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from node.config.yaml_file import MAX_FILE_BYTES, YamlProblem, parse_yaml_text
+from node.importing.parsers.piece import Fault, SourceFile
+from node.importing.parsers.record import RESTRICTING, Shape, field_name, read_record
+from node.importing.parsers.splitter import MAX_TITLE
+from node.text_files import is_damaged
+
+_FRONT: Final = re.compile(
+    r"\s*+(---|\+\+\+)[ \t]*\n(.*?)^(?:\1|\.\.\.)[ \t]*(?:\n|\Z)", re.DOTALL | re.MULTILINE
+)
+_KEY: Final = re.compile(r"^[ \t]*+[\"']?([\w-]++(?: [\w-]++){0,3})[\"']?[ \t]*+[:=](?:\s|$)", re.M)
+_PLAIN: Final = re.compile(r"^([\w-]+):[ \t]+(\S(?:.*[^ \t\n])?)[ \t]*$", re.MULTILINE)
+_HASH: Final = re.compile(r"^([\w-]++:[ \t]++|[ \t]*+- ++)(?![\"'\[{])(?=(?:.* )?#\w)(.*)", re.M)
+"""A value such as `Issue #4` or `#todo`, most of which YAML would take for a comment."""
+
+
+@dataclass(frozen=True, slots=True)
+class FrontMatter:
+    """A document's properties, and the text after them."""
+
+    text: str
+    lines: int = 0  # before the text
+    source: str = ""  # the properties as they were written
+    title: str | None = None
+    fields: Mapping[str, Any] = field(default_factory=dict)  # as in Piece
+    error: str | None = None
+    is_refused: bool = False  # the text must not be stored without its properties
+
+
+def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
+    """Parse the front matter; text between two horizontal rules is not front matter."""
+    found = _FRONT.match(text)
+    keys = {field_name(key) for key in _KEY.findall(found[2])} if found else set()
+    if found is None or (found[2].strip() and not keys):
+        return FrontMatter(text)
+    rest, lines, source = text[found.end() :], found[0].count("\n"), found[2].strip()
+    if is_damaged(source):
+        return FrontMatter(rest, lines, error=file.damage, is_refused=True)
+    try:
+        if len(source) > MAX_FILE_BYTES:
+            raise YamlProblem(f"it is larger than the limit of {MAX_FILE_BYTES // 1024} KiB")
+        is_toml = found[1] == "+++"
+        values = tomllib.loads(source, parse_float=_as_typed) if is_toml else _parse_yaml(found[2])
+    except (YamlProblem, ValueError) as error:
+        if not keys.isdisjoint(RESTRICTING):
+            return FrontMatter(rest, error=f"the front matter is invalid: {error}", is_refused=True)
+        if _KEY.match(source) is None:
+            return FrontMatter(text)
+        return FrontMatter(rest, lines, error=f"the front matter is ignored: {error}")
+    title = None
+    for key, value in [*values.items()]:
+        name = field_name(key)
+        if (
+            name == "title"
+            and not isinstance(value, list | dict | None)
+            and len(str(value)) <= MAX_TITLE
+        ):
+            title = str(values.pop(key)).strip()
+        elif name == "tags" and isinstance(value, str) and not re.search("[,;|]", value):
+            values[key] = value.split()  # as in Jekyll
+        elif key == "section":  # imports use this metadata key for the headings
+            values["front_matter.section"] = values.pop(key)
+    piece = read_record(values, ":1", file, Shape.PROPERTIES)
+    if isinstance(piece, Fault):
+        return FrontMatter(rest, lines, error=piece.error, is_refused=True)
+    return FrontMatter(rest, lines, source, title, piece.fields)
+
+
+def _as_typed(text: str) -> float | str:
+    return number if str(number := float(text)) == text and text[-1].isdigit() else text
+
+
+def _parse_yaml(source: str) -> dict[str, Any]:
+    """Parse YAML leniently: unquoted values such as `title: Deploys: how` are accepted.
+
+    Raises YamlProblem for other errors.
+    """
+    source = _HASH.sub(
+        lambda line: line[1] + json.dumps(line[2].strip(), ensure_ascii=False), source
+    )
+    try:
+        return parse_yaml_text(source, as_typed=True)
+    except YamlProblem:
+        quoted = _PLAIN.sub(_quoted_if_invalid, source)
+        if quoted == source:
+            raise
+        return parse_yaml_text(quoted, as_typed=True)
+
+
+def _quoted_if_invalid(line: re.Match[str]) -> str:
+    """A `name: value` line, with the value quoted if it is otherwise invalid YAML."""
+    name, value = line.groups()
+    if value[0] in "\"'[{|>&*":
+        return line[0]
+    try:
+        parse_yaml_text(f"{name}: {value}", as_typed=True)
+    except YamlProblem:
+        return f"{name}: {json.dumps(value, ensure_ascii=False)}"
+    return f"{name}: {value}"

@@ -1,0 +1,309 @@
+"""Converts HTML to an outline in one pass over the tree that an HTML5 parser builds."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeAlias
+from urllib.parse import unquote
+
+from selectolax.lexbor import LexborHTMLParser, LexborNode
+
+from node.importing.parsers.outline import Outline, fenced
+from node.importing.parsers.piece import SourceFile
+from node.text_files import TextError
+
+MAX_DEPTH: Final = 1_000
+MAX_ELEMENTS: Final = 1_200_000
+_INVISIBLE: Final = frozenset(
+    {"script", "style", "template", "noscript", "iframe", "datalist", "annotation", "rp", "head"}
+)
+_BLOCKS: Final = frozenset(
+    """address article aside body caption center dd details dialog div dl dt fieldset figcaption
+    figure footer form header hgroup hr legend main optgroup option p section summary tbody td
+    textarea tfoot th thead tr table""".split()  # noqa: SIM905
+)
+_SPACED: Final = frozenset({"button", "label", "select", "svg", "text", "title", "desc", "mtd"})
+_MARKS: Final = {
+    "b": "**",
+    "strong": "**",
+    "i": "*",
+    "em": "*",
+    "del": "~~",
+    "s": "~~",
+    "strike": "~~",
+    "code": "`",
+    "kbd": "`",
+    "samp": "`",
+}
+_HEADINGS: Final = {f"h{level}": level for level in range(1, 7)}
+_LISTS: Final = frozenset({"ul", "ol", "menu"})
+_VOID: Final = frozenset(
+    "area base br col embed hr img input link meta param source track wbr".split()  # noqa: SIM905
+)
+_SELF_ENDING: Final = frozenset({"p", "li", "dd", "dt", "tr", "td", "th", "option", "a"})
+_TAG: Final = re.compile(
+    r"<!--.*?(?:-->|\Z)|<(script|style)\b.*?(?:</\1|\Z)|<(/?)([a-z][^\s/<>]*+)([^<>]*+)",
+    re.DOTALL | re.IGNORECASE,
+)
+_BLANKS: Final = re.compile(r"[ \t\r\n\f]+")
+_LANGUAGE: Final = re.compile(r"(?:language|lang|highlight)-([\w+#-]{1,30})")
+_Step: TypeAlias = Callable[[], None]
+
+
+def parse(markup: str) -> LexborHTMLParser:
+    """Parse a page as a browser does. Raises TextError beyond the limits."""
+    _check_limits(markup)
+    return LexborHTMLParser(markup.encode("utf-8", "replace"))
+
+
+def _check_limits(markup: str) -> None:
+    """Estimate the depth before parsing, which takes time in proportion to it for each tag."""
+    stack: list[str] = []
+    opened, elements = Counter[str](), 0
+    for found in _TAG.finditer(markup):
+        _, is_end, name, rest = found.groups()
+        if name is None:
+            continue
+        name = name.lower()
+        if opened[name] and (is_end or (name in _SELF_ENDING and not _is_nested(name, stack))):
+            while (closed := stack.pop()) != name:
+                opened[closed] -= 1
+            opened[name] -= 1
+        elements += not is_end
+        if not is_end and name not in _VOID and (name in _BLOCKS or not rest.endswith("/")):
+            stack.append(name)
+            opened[name] += 1
+        if len(stack) > MAX_DEPTH:
+            raise TextError(f"is nested deeper than the limit of {MAX_DEPTH:,} elements")
+        if elements > MAX_ELEMENTS:
+            raise TextError(f"has more than the limit of {MAX_ELEMENTS:,} elements")
+
+
+def _is_nested(name: str, stack: list[str]) -> bool:
+    """Whether a new list or table was opened inside the innermost `name`."""
+    return next(each for each in reversed(stack) if each in (name, *_LISTS, "table", "dl")) != name
+
+
+def outline_of(page: LexborHTMLParser, file: SourceFile) -> Outline:
+    """The visible text of a page, without its navigation."""
+    return _Converter(page, file).run()
+
+
+class _Converter:
+    """Walks the tree with an explicit stack. Entering an element returns what leaving it does."""
+
+    def __init__(self, page: LexborHTMLParser, file: SourceFile) -> None:
+        self._page, self._file = page, file
+        self._outline = Outline()
+        self._text: list[str] = []  # of the open paragraph, cell or heading
+        self._flat = 0  # open cells and headings, in which blocks only add a space
+        self._lists: list[int | None] = []  # the next number of each open list
+        self._marker = ""  # of a list item that has no text yet
+        self._quotes = 0
+        self._marks: set[str] = set()
+        self._rows: list[list[str]] | None = None  # of the open table
+        self._layout = _layout_tables(page)
+
+    def run(self) -> Outline:
+        stack: list[tuple[LexborNode | None, _Step | None]] = []
+        body = self._page.body
+        node = body.first_child if body else None
+        while node is not None or stack:
+            if node is None:
+                node, leave = stack.pop()
+                if leave:
+                    leave()
+            elif node.is_text_node:
+                self._text.append(_BLANKS.sub(" ", node.text_content or ""))
+                node = node.next
+            elif node.is_element_node and self._is_shown(node) and not self._leaf(node):
+                stack.append((node.next, self._enter(node)))
+                node = node.first_child
+            else:
+                node = node.next
+        self._flush()
+        return self._outline
+
+    def _is_shown(self, node: LexborNode) -> bool:
+        tag, given = node.tag, node.attributes
+        if tag in _INVISIBLE:
+            return False
+        is_hidden = "hidden" in given and given["hidden"] != "until-found"
+        if tag == "nav" or is_hidden or given.get("role") in ("navigation", "search"):
+            self._file.note("left out: navigation and hidden elements")
+            return False
+        if tag == "a" and {"headerlink", "anchor"} & {*(given.get("class") or "").split()}:
+            return any(map(str.isalnum, node.text()))  # not a permalink sign
+        return True
+
+    def _leaf(self, node: LexborNode) -> bool:
+        """Write an element that is not walked into; False for any other."""
+        tag = node.tag
+        if tag == "br":
+            self._text.append(" " if self._flat else "\n")
+        elif tag == "img":
+            self._text.append(f" {alt} " if (alt := node.attributes.get("alt")) else "")
+        elif tag == "input":
+            given = node.attributes
+            kind = (given.get("type") or "").lower()
+            if kind in ("checkbox", "radio"):
+                self._text.append("[x] " if "checked" in given else "[ ] ")
+            elif kind not in ("hidden", "password"):
+                self._text.append(f" {given.get('value') or given.get('placeholder') or ''} ")
+        elif tag == "pre" and not self._flat:
+            self._code(node)
+        else:
+            return False
+        return True
+
+    def _code(self, node: LexborNode) -> None:
+        self._flush()
+        parts = (
+            each.text_content or ("\n" if each.tag in ("br", "div") else "")
+            for each in node.traverse(include_text=True)
+        )
+        code = self._file.without_embedded("".join(parts))
+        near = [node, node.css_first("code"), node.parent, node.parent and node.parent.parent]
+        found = _LANGUAGE.search(
+            " ".join(each.attributes.get("class") or "" for each in near if each)
+        )
+        language = found[1] if found else ""
+        if self._lists:
+            self._write("\n".join(fenced(code.strip("\n"), language)))
+        else:
+            self._outline.code(code, language)
+
+    def _enter(self, node: LexborNode) -> _Step | None:
+        tag = node.tag or ""
+        if tag in _MARKS or tag in ("a", "sup", "sub", "rt", "q"):
+            return self._enter_inline(node, tag)
+        is_structure = tag in _HEADINGS or tag in _LISTS or tag in ("li", "blockquote", "pre")
+        if tag in _SPACED or (self._flat and (is_structure or tag in _BLOCKS)):
+            self._text.append(" ")
+            return self._space
+        if not is_structure and tag not in _BLOCKS:
+            return None
+        self._flush()
+        if tag in _HEADINGS:
+            return self._capture(partial(self._outline.heading, _HEADINGS[tag]))
+        if tag in _LISTS:
+            self._lists.append(_integer(node, "start", 1) if tag == "ol" else None)
+            return self._leave_list
+        if tag == "li" and self._lists:
+            number = self._lists[-1]
+            if number is not None:
+                number = _integer(node, "value", number)
+                self._lists[-1] = number + 1
+            self._marker = "-" if number is None else f"{number}."
+        elif tag == "blockquote":
+            self._quotes += 1
+            return self._leave_quote
+        elif tag == "table" and node.mem_id not in self._layout:
+            self._rows = []
+            return self._leave_table
+        elif tag == "tr" and self._rows is not None:
+            self._rows.append([])
+        elif tag in ("td", "th") and self._rows:
+            row, spanned = self._rows[-1], min(_integer(node, "colspan", 1), 20) - 1
+            return self._capture(lambda text: row.extend([text, *[""] * spanned]))
+        return self._flush
+
+    def _enter_inline(self, node: LexborNode, tag: str) -> _Step | None:
+        mark = _MARKS.get(tag, tag)
+        is_heading = self._flat and self._rows is None
+        if mark in self._marks or "`" in self._marks or (is_heading and tag in (*_MARKS, "a")):
+            return None
+        self._marks.add(mark)
+        parts, start = self._text, len(self._text)
+
+        def leave() -> None:
+            self._marks.remove(mark)
+            if parts is self._text and (inner := (text := "".join(parts[start:])).strip()):
+                before = parts[start - 1][-1:] if start else ""
+                lead, trail = text[: text.index(inner)], text[len(text.rstrip()) :]
+                parts[start:] = [f"{lead}{_marked(node, tag, inner, before)}{trail}"]
+
+        return leave
+
+    def _capture(self, use: Callable[[str], None]) -> _Step:
+        def leave() -> None:
+            self._flat -= 1
+            use(self._take())
+
+        self._flat += 1
+        return leave
+
+    def _space(self) -> None:
+        self._text.append(" ")
+
+    def _leave_list(self) -> None:
+        self._flush()
+        self._lists.pop()
+        if not self._lists:
+            self._outline.end_list()
+
+    def _leave_quote(self) -> None:
+        self._flush()
+        self._quotes -= 1
+
+    def _leave_table(self) -> None:
+        self._flush()
+        self._outline.table(self._rows or [])
+        self._rows = None
+
+    def _take(self) -> str:
+        text, self._text = self._file.without_embedded("".join(self._text)), []
+        return "\n".join(_BLANKS.sub(" ", line).strip() for line in text.strip().split("\n"))
+
+    def _flush(self) -> None:
+        if self._text and (text := self._take()):
+            self._write("> " + text.replace("\n", "\n> ") if self._quotes else text)
+
+    def _write(self, text: str) -> None:
+        if self._lists:
+            self._outline.item(len(self._lists) - 1, self._marker, text)
+            self._marker = ""
+        else:
+            self._outline.paragraph(text)
+
+
+def _marked(node: LexborNode, tag: str, text: str, before: str) -> str:
+    """Inline text with what is needed to keep its meaning; `before` is the preceding character."""
+    if tag in _MARKS:
+        return f"{_MARKS[tag]}{text}{_MARKS[tag]}"
+    if tag == "sup":
+        return (
+            text
+            if text in ("st", "nd", "rd", "th") or (not text[0].isalnum() and text[0] not in "-−+")
+            else f"^{text}"
+        )
+    if tag == "sub":
+        return f"_{text}" if before.isdigit() else text
+    if tag != "a":
+        return f"“{text}”" if tag == "q" else f"({text})"
+    target = (node.attributes.get("href") or "").strip()
+    if target.lower().startswith(("mailto:", "tel:")):
+        address = unquote(target.partition(":")[2].partition("?")[0])
+        return text if address in text else f"{text} ({address})"
+    if not target.startswith("http"):
+        return text
+    return f"<{target}>" if text == target else f"[{text}]({target})"
+
+
+def _integer(node: LexborNode, name: str, default: int) -> int:
+    text = (node.attributes.get(name) or "").strip()
+    return int(text) if text.isascii() and text.isdigit() and len(text) < 10 else default
+
+
+def _layout_tables(page: LexborHTMLParser) -> set[int]:
+    """The ids of elements around tables, headings or code; such a table is only for layout."""
+    found: set[int] = set()
+    for inner in page.css("table, h1, h2, h3, h4, h5, h6, pre"):
+        node = inner.parent
+        while node is not None and node.mem_id not in found:
+            found.add(node.mem_id)
+            node = node.parent
+    return found

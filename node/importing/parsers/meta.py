@@ -1,0 +1,43 @@
+"""Messenger and Instagram: `message_1.json`, newest first, its UTF-8 misdecoded as Latin-1."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from node.importing.parsers.conversation import list_if_any, turns
+from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+
+
+def _conversations(value: Any) -> list[Any]:
+    return list_if_any(
+        value,
+        lambda conversation: {"participants", "messages", "thread_path"} <= conversation.keys(),
+    )
+
+
+def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
+    """The messages of a thread, the oldest first."""
+    yield from turns(
+        [
+            {
+                "who": _repaired(each.get("sender_name")),
+                "text": _repaired(each.get("content")),
+                "time": each.get("timestamp_ms"),
+            }
+            for each in reversed(conversation["messages"])
+        ],
+        file,
+        f"meta:{conversation['thread_path']}",
+        _repaired(conversation.get("title")),
+    )
+
+
+def _repaired(text: Any) -> Any:
+    try:
+        return text.encode("latin-1").decode("utf-8") if isinstance(text, str) else None
+    except UnicodeError:
+        return text
+
+
+READER: Final = ExportReader(_conversations, _read)

@@ -1,0 +1,138 @@
+"""What readers take and return."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Any, Final, TypeAlias
+
+from node.importing.parsers.times import Times
+from node.text_files import MIB, TextError, numbered_lines, open_text, too_large
+
+MAX_TEXT: Final = 16 * MIB
+"""Maximum bytes of a text file that is parsed as a whole."""
+MAX_LINES: Final = 3_000_000
+MAX_NOTES: Final = 200
+"""Distinct notes per file; further ones are counted together."""
+NOT_UTF8: Final = "is not UTF-8 text; give its encoding, such as --encoding windows-1252"
+NO_TEXT: Final = "contains NUL characters; if it is UTF-16 text, use --encoding utf-16-le"
+_EMBEDDED: Final = re.compile(
+    r"(?:^\[[^\[\]\n]{1,100}\]: ?<?)?"  # Google Docs defines its images as link references
+    r"data:[\w.+-]{1,40}/[\w.+-]{1,80}(?:;[\w=.-]{1,40}){0,4};base64,"
+    r"[A-Za-z0-9+/%]{16,}+(?:\n[A-Za-z0-9+/]{60,}+)*(?:\n[A-Za-z0-9+/]*+(?=[=)\"']))?=*(?:>$)?",
+    re.MULTILINE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Piece:
+    """A part of a file that becomes one memory."""
+
+    at: str  # its location, appended to the file name: `:LINE`, `[NUMBER]` or ` page 2`
+    text: str
+    titles: tuple[str, ...] = ()  # the headings above it, outermost first
+    fields: Mapping[str, Any] = field(default_factory=dict)  # for `POST /api/memory/import`
+    conversation: str | None = None  # defaults to the file; `#NAME` is a part of the file
+    key: str | None = None  # its id in the file or conversation; defaults to titles, then text
+    is_untitled: bool = False  # the file name serves as its title
+    is_message: bool = False  # its type defaults to `turn`
+    other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
+    raw: str | None = None  # the text that the first release stored for it, if that differs
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """A part of a file that cannot be stored."""
+
+    at: str  # as in Piece; empty for the whole file
+    error: str
+
+
+@dataclass(frozen=True, slots=True)
+class Skipped:
+    """The file has nothing that can be imported."""
+
+    reason: str
+
+
+ReadResult: TypeAlias = Piece | Fault | Skipped
+
+
+@dataclass(slots=True)
+class SourceFile:
+    """A file that is being read, with the user's options and the notes made so far."""
+
+    path: Path
+    encoding: str | None = None  # applies if the file is not UTF-8
+    times: Times = field(default_factory=Times)
+    is_format_given: bool = False  # by `--format`, so readers must not switch to another one
+    header_row: int | None = None  # from `--header-row`; 0 means that tables have no header
+    projects: Collection[str] = ()  # names and ids of the node's projects
+    share: bool = False  # from `--share`
+    notes: dict[str, tuple[str, int]] = field(default_factory=dict)  # first location and count
+
+    def note(self, text: str, at: str = "", count: int = 1) -> None:
+        """Report a guess, or something that was left out, `count` times."""
+        if text not in self.notes and len(self.notes) >= MAX_NOTES:
+            text = "further guesses or omissions, too many to list"
+        first, before = self.notes.get(text, (at, 0))
+        if count:
+            self.notes[text] = first, before + count
+
+    @property
+    def damage(self) -> str:
+        """The error for text that cannot be decoded."""
+        if self.encoding is None:
+            return NOT_UTF8
+        return f"is neither UTF-8 nor {self.encoding} text"
+
+    @contextmanager
+    def open(self) -> Iterator[IO[str]]:
+        """The text, with surrogates for undecodable bytes. Reading may raise UnicodeError."""
+        with self.path.open("rb") as stream, open_text(stream, self.encoding) as text:
+            yield text
+
+    def check_size(self, limit: int) -> None:
+        """Raise TextError if the file has more than `limit` bytes."""
+        if self.path.stat().st_size > limit:
+            raise too_large(limit)
+
+    def read(self, limit: int = MAX_TEXT) -> str:
+        """The whole text. Raises TextError or UnicodeError."""
+        self.check_size(limit)
+        with self.open() as stream:
+            text = stream.read().removeprefix("\ufeff")
+        if "\0" in text:
+            raise TextError(NO_TEXT)
+        if text.count("\n") > MAX_LINES:
+            raise TextError(f"has more than the limit of {MAX_LINES:,} lines")
+        return text
+
+    def read_lines(self) -> Iterator[tuple[int, str | TextError]]:
+        """Stream the lines, as `numbered_lines` does. Raises TextError or UnicodeError."""
+        with self.open() as stream:
+            for number, line in numbered_lines(stream):
+                if number == 1 and isinstance(line, str) and "\0" in line[:4]:
+                    raise TextError(NO_TEXT)
+                yield number, line
+
+    def without_embedded(self, text: str, at: str = "") -> str:
+        """The text without base64 data URLs, such as pasted images; line numbers are preserved."""
+        if ";base64," not in text:
+            return text
+        text, count = _EMBEDDED.subn(lambda found: "\n" * found[0].count("\n"), text)
+        self.note("left out: embedded images and other base64 data", at, count)
+        return text
+
+
+@dataclass(frozen=True, slots=True)
+class ExportReader:
+    """Reads one application's JSON export."""
+
+    conversations: Callable[[Any], list[Any]]
+    """The conversations in a JSON value; empty if it is in another format."""
+    read: Callable[[Any, SourceFile], Iterator[ReadResult]]
+    """The messages of a conversation; may raise AttributeError, KeyError, TypeError, ValueError."""

@@ -1,0 +1,239 @@
+"""Splits documents into texts of a useful size, each with the headings above it.
+
+A section of up to MAX_CHARS characters is one text. A longer one is cut before a paragraph, or
+before a line that introduces what follows, such as a function signature. Code, lists and tables
+stay whole up to MAX_BLOCK_CHARS characters. Above that they are cut at blank lines, items and rows;
+each part repeats the code fence or the table header.
+"""
+
+from __future__ import annotations
+
+import re
+from array import array
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from typing import Final
+
+from node.importing.parsers.piece import Piece
+
+MIN_CHARS: Final = 100
+"""Characters below which a text is joined with its neighbour in the section."""
+MAX_CHARS: Final = 1_200
+"""Maximum characters of a paragraph, or of a text of several blocks."""
+MAX_BLOCK_CHARS: Final = 6_000
+"""Maximum characters of code, a list or a table that stays whole."""
+MAX_TITLE: Final = 500
+"""A longer heading is read as a paragraph, since every text below it would repeat it."""
+SIGNATURE: Final = 400
+"""Maximum characters of a block that counts as a function signature."""
+CONTINUED: Final = "(continued)"
+"""First line of the second and later parts of a block."""
+_SENTENCE: Final = re.compile(r"(?<=[.!?…])\s+|(?<=[。！？])|\n")
+_LINE: Final = re.compile("\n")
+_BLANK: Final = re.compile(r"\s+")
+_SIGNATURE: Final = re.compile(r"(?:\)(?:\s*+->[^\n]*+)?[`:*]*+|\*\*)\Z")
+"""The end of a signature, or of a line in bold."""
+
+
+@dataclass(frozen=True, slots=True)
+class Heading:
+    """A heading; one without a title ends the sections of its level."""
+
+    line: int  # from 1
+    level: int  # a lower level contains the higher ones
+    title: str
+    text: str  # as in the file
+
+
+class Kind(Enum):
+    """How a block may be cut."""
+
+    PROSE = auto()  # at sentences
+    CODE = auto()  # as LIST, and a short one can be a signature
+    LIST = auto()  # only above MAX_BLOCK_CHARS characters; also tables
+
+
+@dataclass(frozen=True, slots=True)
+class Block:
+    """A paragraph, code, a list or a table."""
+
+    line: int  # from 1
+    lines: Sequence[str]
+    blanks: int = 1  # empty lines after it
+    kind: Kind = Kind.PROSE
+    cuts: Sequence[int] = ()  # indexes of lines that begin items or rows
+    head: int = 0  # number of first lines that each part repeats
+    foot: int = 0  # number of last lines that each part repeats
+
+    @property
+    def text(self) -> str:
+        return "\n".join(self.lines)
+
+    @property
+    def size(self) -> int:
+        """Length in characters, including line endings and the blank lines after it."""
+        return sum(map(len, self.lines)) + len(self.lines) + self.blanks
+
+    @property
+    def introduces(self) -> bool:
+        """Whether it belongs to the next block: a signature, or a line that ends with a colon."""
+        inner = "\n".join(self.lines[self.head : len(self.lines) - self.foot]).rstrip()
+        return self.kind is not Kind.LIST and (
+            (self.kind is Kind.PROSE and inner.endswith(":"))
+            or (len(inner) <= SIGNATURE and _SIGNATURE.search(inner) is not None)
+        )
+
+
+def has_text(lines: Iterable[str]) -> bool:
+    """Whether any line is not blank."""
+    return any(line.strip() for line in lines)
+
+
+def block_of(line: int, lines: Sequence[str], kind: Kind = Kind.PROSE) -> Block:
+    """Build a block without leading and trailing blank lines; `line` numbers `lines[0]`.
+
+    At least one line must not be blank.
+    """
+    full = [at for at, text in enumerate(lines) if text.strip()]
+    first, last = full[0], full[-1] + 1
+    return Block(line + first, lines[first:last], len(lines) - last, kind)
+
+
+@dataclass(slots=True)
+class _Section:
+    """Blocks under the same headings; `bare` has the headings that no text follows."""
+
+    path: tuple[str, ...]
+    blocks: list[Block] = field(default_factory=list)
+    bare: list[Block] = field(default_factory=list)
+
+
+def split(
+    parts: Iterable[Heading | Block], titles: tuple[str, ...] = (), enough: int = MAX_CHARS
+) -> Iterator[Piece]:
+    """Split a document into texts; `titles` precede the headings of each.
+
+    A text ends before a paragraph as soon as it has `enough` characters. A heading with nothing
+    below it is text of the section above.
+    """
+    for section in _sections([*map(_short_or_block, parts)], titles):
+        for group in _packed([*section.blocks, *section.bare], enough):
+            text = "".join(block.text + "\n" * (block.blanks + 1) for block in group)
+            if text := text.rstrip():  # a part of a long line can be blank
+                yield Piece(f":{group[0].line}", text, section.path)
+
+
+def has_title(parts: Sequence[Heading | Block]) -> bool:
+    """Whether a document starts with a top-level heading that all other headings are below."""
+    if not parts or not isinstance(first := parts[0], Heading) or first.level > 1:
+        return False
+    return not any(isinstance(part, Heading) and part.level <= first.level for part in parts[1:])
+
+
+def _short_or_block(part: Heading | Block) -> Heading | Block:
+    if isinstance(part, Heading) and len(part.title) > MAX_TITLE:
+        return Block(part.line, part.text.split("\n"))
+    return part
+
+
+def _sections(parts: Sequence[Heading | Block], titles: tuple[str, ...]) -> list[_Section]:
+    found: list[_Section] = []
+    above: list[Heading] = []
+    begins = True
+    for part, after in zip(parts, [*parts, None][1:], strict=True):
+        if isinstance(part, Heading):
+            above = [heading for heading in above if heading.level < part.level]
+            if not part.title:
+                continue
+            if isinstance(after, Block) or (after is not None and after.level > part.level):
+                above.append(part)
+                begins = True
+                continue
+        path = tuple(heading.title for heading in above)
+        if titles[-1:] == path[:1]:
+            path = path[1:]
+        if begins or found[-1].path != titles + path:
+            found.append(_Section(titles + path))
+            begins = False
+        if isinstance(part, Heading):
+            found[-1].bare.append(Block(part.line, part.text.split("\n")))
+        else:
+            found[-1].blocks.append(part)
+    return found
+
+
+def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
+    """Group blocks into texts; a last group below MIN_CHARS characters joins the previous one."""
+    groups: list[list[Block]] = []
+    held: list[Block] = []
+    size = whole_size = 0
+    whole = 0  # leading blocks of `held` that do not introduce the next block
+    for block in (part for each in blocks for part in _parts(each)):
+        length = block.size
+        is_full = size + length > MAX_CHARS or (size >= enough and block.kind is Kind.PROSE)
+        if is_full and size >= MIN_CHARS:
+            if size > MAX_BLOCK_CHARS:
+                whole, whole_size = len(held), size
+            if whole:
+                groups.append(held[:whole])
+                held, size, whole, whole_size = held[whole:], size - whole_size, 0, 0
+        held.append(block)
+        size += length
+        if not block.introduces:
+            whole, whole_size = len(held), size
+    if groups and size < MIN_CHARS:
+        groups[-1] += held
+    elif held:
+        groups.append(held)
+    yield from groups
+
+
+def _parts(block: Block) -> Iterator[Block]:
+    """The block, or its parts when it is too long."""
+    most = MAX_CHARS if block.kind is Kind.PROSE else MAX_BLOCK_CHARS
+    if block.size <= most:
+        yield block
+        return
+    if sum(map(len, block.lines[: block.head])) > most // 2:  # too long to repeat
+        block = replace(block, head=0, foot=0)
+    end = len(block.lines) - block.foot
+    head, inner, foot = block.lines[: block.head], block.lines[block.head : end], block.lines[end:]
+    body = "\n".join(inner)
+    begins = [0, *(match.end() for match in _LINE.finditer(body))]
+    wanted: list[Sequence[int]]
+    if block.kind is Kind.PROSE:
+        wanted = [
+            array("q", (match.end() for match in each.finditer(body)))
+            for each in (_SENTENCE, _BLANK)
+        ]
+    elif block.cuts:
+        wanted = [[begins[at - block.head] for at in block.cuts if at >= block.head], begins]
+    else:
+        wanted = [
+            [at for at, line in zip(begins[1:], inner, strict=False) if not line.strip()],
+            begins,
+        ]
+    for start, stop in _slices(len(body), most, wanted):
+        lines = [*head, *body[start:stop].rstrip("\n").split("\n"), *foot]
+        line = block.line
+        if start:
+            line += block.head + bisect_right(begins, start) - 1
+            lines = lines if block.kind is Kind.PROSE else [CONTINUED, "", *lines]
+        yield replace(block, line=line, lines=lines)
+
+
+def _slices(size: int, most: int, wanted: Sequence[Sequence[int]]) -> Iterator[tuple[int, int]]:
+    """Ranges of up to `most` characters, each ending at the best kind of boundary nearby."""
+    start = 0
+    while size - start > most:
+        stop = start + most
+        for places in wanted:
+            at = bisect_right(places, start + most)
+            if at and places[at - 1] > start + most // 4:
+                stop = places[at - 1]
+                break
+        yield start, stop
+        start = stop
+    yield start, size

@@ -1,0 +1,167 @@
+"""Finds the header of a CSV file or a sheet, and turns each row below it into a memory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import chain, islice
+from typing import Final, TypeAlias
+
+from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
+from node.importing.parsers.record import (
+    RESTRICTING,
+    SPEAKER,
+    TIME,
+    Shape,
+    field_name,
+    read_record,
+    text_field,
+)
+
+TOP: Final = 30
+"""Leading rows that are searched for the header."""
+MAX_COLUMNS: Final = 16_384
+Row: TypeAlias = tuple[str, list[str]]
+"""A row's location and its cells, of which at least one is not blank."""
+_MAX_NAME: Final = 500
+_KNOWN: Final = frozenset({*SPEAKER, *TIME, *RESTRICTING, "id", "tags", "type", "title"})
+_VALUE: Final = re.compile(r"[-+$€£(]?\d[\d\s.,:/T%+Z)-]*|\S+@\S+\.\w+|https?://\S+")
+_YEAR: Final = re.compile(r"(?:19|20)\d\d")
+_TOTAL: Final = re.compile(r"(?:grand |sub)?totals?:?", re.IGNORECASE)
+_OVERRIDE: Final = "--header-row overrides this"
+
+
+def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
+    """One memory per row: its text column, or else all its cells with their column names."""
+    rows = iter(rows)
+    first = [*islice(rows, TOP + (file.header_row or 0))]
+    top = [row for row in first if not isinstance(row, Fault)]
+    yield from (row for row in first if isinstance(row, Fault) and not top)
+    if not top:
+        return
+    index = _header_index(top, file)
+    header = [] if index is None else top[index][1]
+    above = {at for at, _ in top[: 0 if index is None else index + 1]}
+    title = " ".join(
+        cell.strip() for _, cells in top[: index or 0] for cell in cells if cell.strip()
+    )
+    if title:
+        shown = title if len(title) <= 200 else f"{title[:200]}…"
+        file.note(f"left out: the rows above the header, {shown!r}", top[0][0], index or 0)
+    names = _columns([" ".join(name.split()) for name in header])
+    has_text = text_field({field_name(name) for name in names}) is not None
+    count = 0
+    for row in chain(first, rows):
+        if isinstance(row, Fault):
+            yield row
+        elif row[0] not in above:
+            count += 1
+            if has_text and _is_total(row[1]):
+                file.note("left out: rows of totals", row[0])
+                continue
+            yield _piece(row, names, file, has_text=has_text)
+    if not count:
+        file.note(f"left out: the header, which has no rows below it; {_OVERRIDE}", top[0][0])
+
+
+def _is_total(cells: Sequence[str]) -> bool:
+    first, *others = (cell.strip() for cell in cells if cell.strip())
+    return bool(_TOTAL.fullmatch(first) and others) and all(map(_VALUE.fullmatch, others))
+
+
+def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
+    """The index of the header among the first rows; None if there is none."""
+    if file.header_row is not None:
+        numbers = (int(re.findall(r"\d+", at)[-1]) for at, _ in top)
+        found = (index for index, number in enumerate(numbers) if number >= file.header_row)
+        return next(found, None) if file.header_row else None
+    filled = [[cell.strip() for cell in cells if cell.strip()] for _, cells in top]
+    width = sorted(map(len, filled))[len(filled) * 2 // 3]
+    named = [
+        (len(names & _KNOWN), -index)
+        for index, cells in enumerate(filled)
+        if text_field(names := {field_name(cell[:_MAX_NAME]) for cell in cells})
+        and _can_be_header(cells)
+        and (index == 0 or names & _KNOWN or _is_below_titles(filled, index))
+    ]
+    # Full rows above a later candidate are data, unless that row names several known fields.
+    named = [
+        each for each in named if each[0] > 1 or -each[1] < 3 or _is_below_titles(filled, -each[1])
+    ]
+    if named:
+        index = -max(named)[1]
+        if index:
+            file.note(f"guessed: this row is the header; {_OVERRIDE}", top[index][0])
+        return index
+    index = next(at for at, cells in enumerate(filled) if not _is_title(cells, width))
+    if not _can_be_header(filled[index]) or (width == 1 and len(filled[index][0].split()) > 2):
+        file.note(f"guessed: the table has no header; {_OVERRIDE}", top[0][0])
+        return None
+    if index or len({field_name(cell) for cell in filled[index]} & _KNOWN) < 2:
+        shown = ", ".join(filled[index])[:80]
+        file.note(f"guessed: this row is the header ({shown}); {_OVERRIDE}", top[index][0])
+    return index
+
+
+def _is_title(cells: Sequence[str], width: int) -> bool:
+    """Whether a row above the header is a title, a label with its value or a row of group names."""
+    if len(cells) >= width:
+        return False
+    return len(cells) * 2 <= width or cells[0].startswith("#") or cells[0].endswith(":")
+
+
+def _is_below_titles(filled: Sequence[Sequence[str]], index: int) -> bool:
+    width = len(filled[index])
+    return all(len(cells) < width or cells[0].endswith(":") for cells in filled[:index])
+
+
+def _can_be_header(cells: Sequence[str]) -> bool:
+    """Numbers, dates and addresses are values, but a header may have some, such as years."""
+    if max(map(len, cells)) > _MAX_NAME:
+        return False
+    values = [cell for cell in cells if _VALUE.fullmatch(cell) and not _YEAR.fullmatch(cell)]
+    return not values or not {field_name(cell) for cell in cells}.isdisjoint(
+        {*_KNOWN, "content", "text"}
+    )
+
+
+def _columns(names: Sequence[str]) -> list[str]:
+    """The column names; missing and repeated ones get the column number."""
+    first = {name: at for at, name in reversed([*enumerate(names)])}
+    return [
+        name[:_MAX_NAME]
+        if name and first[name] == at
+        else f"{name[:_MAX_NAME] or 'column'} {at + 1}"
+        for at, name in enumerate(names)
+    ]
+
+
+def _piece(row: Row, names: Sequence[str], file: SourceFile, *, has_text: bool) -> Piece | Fault:
+    at, cells = row
+    if len(cells) > MAX_COLUMNS:
+        return Fault(at, f"has more than the limit of {MAX_COLUMNS:,} columns")
+    values = [(number, cell.strip()) for number, cell in enumerate(cells) if cell.strip()]
+    if not names:
+        return Piece(at, file.without_embedded(", ".join(cell for _, cell in values), at))
+    record = {names[n] if n < len(names) else f"column {n + 1}": cell for n, cell in values}
+    if values[-1][0] >= len(names):
+        if has_text and any(field_name(name) in RESTRICTING for name in names):
+            return Fault(
+                at, "has more cells than the header; quote cells that contain the separator"
+            )
+        file.note("a row has more cells than the header; is a separator missing its quotes?", at)
+    if has_text:
+        found = read_record(dict.fromkeys(names[:50]) | record, at, file, Shape.ROW)
+        is_empty = isinstance(found, Piece) and not found.text
+        return Fault(at, "the text column is empty") if is_empty else found
+    text = file.without_embedded("\n".join(f"{name}: {cell}" for name, cell in record.items()), at)
+    known = {name: cell for name, cell in record.items() if field_name(name) in _DESCRIBING}
+    found = read_record(known, at, file, Shape.PROPERTIES)
+    return found if isinstance(found, Fault) else replace(found, text=text)
+
+
+_DESCRIBING: Final = frozenset(
+    {*_KNOWN - {"id", "title", "name", "role"}, "importance", "pinned", "metadata"}
+)
+"""Columns that set fields even in a table without a text column."""

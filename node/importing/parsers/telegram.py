@@ -1,0 +1,55 @@
+"""Telegram: `result.json` of one chat or of all; a text may be a list of styled spans."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from node.importing.parsers.content import text_of
+from node.importing.parsers.conversation import list_if_any, turns
+from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+
+
+def _conversations(value: Any) -> list[Any]:
+    if not isinstance(value, dict):
+        return []
+    parts = [value.get("chats"), value.get("left_chats")]
+    every = [chat for part in parts if isinstance(part, dict) for chat in part.get("list") or ()]
+    return list_if_any(every or value, lambda chat: {"type", "id", "messages"} <= chat.keys())
+
+
+def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
+    """The messages of a chat, without system messages such as joins."""
+    yield from turns(
+        [
+            {
+                "id": each.get("id"),
+                "who": each.get("from") or each.get("from_id"),
+                "text": _text(each),
+                "time": each.get("date_unixtime") or each.get("date"),
+            }
+            if isinstance(each, dict) and each.get("type", "message") == "message"
+            else {}
+            for each in conversation["messages"]
+        ],
+        file,
+        f"telegram:{conversation['id']}",
+        conversation.get("name"),
+    )
+
+
+def _text(message: dict[str, Any]) -> str:
+    """A message's text with its link URLs; for a poll, the question and the answers."""
+    spans = message.get("text")
+    if isinstance(spans, list):
+        spans = [
+            [span, f" ({span['href']})"] if isinstance(span, dict) and span.get("href") else span
+            for span in spans
+        ]
+    poll = message.get("poll")
+    if spans or not isinstance(poll, dict):
+        return text_of(spans, between="")
+    return "\n- ".join([str(poll.get("question")), *map(text_of, poll.get("answers") or ())])
+
+
+READER: Final = ExportReader(_conversations, _read)

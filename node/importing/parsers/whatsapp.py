@@ -1,0 +1,173 @@
+"""WhatsApp: `_chat.txt`, whose times are in the phone's locale.
+
+Unless the user gives it, the order of day and month is inferred from the whole file, in which times
+never decrease.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+from itertools import pairwise
+from typing import Final
+
+from node.importing.parsers.conversation import turn
+from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
+from node.importing.parsers.times import DAY_FIRST, MONTH_FIRST, guessed_order, iso
+from node.text_files import MIB
+
+MAX_BYTES: Final = 32 * MIB
+_MARK: Final = "\u200e"
+"""Precedes text that WhatsApp inserts: `image omitted`, `<This message was edited>`.
+
+It also occurs in user text that mixes writing directions.
+"""
+_ADDED: Final = re.compile(
+    rf"\A{_MARK}[^\n]*\Z|(?<!\s)(?:\s*+(?:{_MARK}<[^<>\n]*>|•\s{_MARK}[^\n]*))+"
+)
+"""A run of inserted texts; only one that ends the message is removed.
+
+With an anchor at its end, each run would be searched again from every part of it.
+"""
+_QUOTED: Final = re.compile('["“„«][^"”“»]*["”“»]')
+_MARKS: Final = f"{_MARK}\u200f\u202a\u202b\u202c\ufeff"
+_HEAD: Final = re.compile(
+    r"(?:\[(?=.{6,40}\]\s)|(?=.{6,40}(?:\s[-–]|,)\s))"
+    r"(?P<date>(\d{1,4})[./年년-]\s?(\d{1,2})[./月월-]\s?(\d{1,4}))[.日일]?[,،]?\s++"
+    r"(?P<before>[^\W\d_]{1,4}\.?)?\s*"  # `um`, `à`, `kl.`, or AM/PM
+    r"(?P<hour>\d{1,2})[:.](?P<minute>\d{2})(?:[:.](?P<second>\d{2}))?"
+    r"(?:\s*(?:(?P<half>[AaPp])(?:\.?\s?[Mm]\.?)?|(?P<after>[صم])|Uhr|h))?"
+    r"(?:\]|\s[-–]|(?(before),|(?!)))\s(?P<text>.*)"  # the comma in Korean
+)
+_AFTERNOON: Final = frozenset({"下午", "晚上", "中午", "午後", "오후", "م"})
+_MORNING: Final = frozenset({"上午", "早上", "凌晨", "清晨", "午前", "오전", "ص"})
+_SPEAKER: Final = re.compile(r"([^:]{1,100}):(?:\s+(.*))?")
+_OMITTED: Final = re.compile(
+    r"<[^<>\n]{3,40}>|\S+ \(file attached\)|null"
+    r"|This message was deleted\.?|You deleted this message\.?"
+)
+_MEDIA: Final = "left out: media, notices and deleted messages"
+_CHAT_NAME: Final = re.compile(r"whatsapp|^_chat\b", re.IGNORECASE)
+_DIARY: Final = re.compile(r"\d{4}-\d\d-\d\d \d")
+"""The usual start of an entry in a diary or a log."""
+
+_Times = list[datetime | None]
+_Head = tuple[int, "re.Match[str]", list[str]]
+"""A message's first line number, that line's match, and its continuation lines."""
+
+
+def fits(text: str, name: str) -> bool:
+    """Whether the whole of a file looks like a chat, and not like a diary with times in it."""
+    if not _heads([text.lstrip().partition("\n")[0]]):
+        return False
+    heads = _heads(text.split("\n"))
+    speakers = [found[1] for _, head, _ in heads if (found := _SPEAKER.fullmatch(head["text"]))]
+    if not heads or _CHAT_NAME.search(name):
+        return bool(speakers)
+    return (
+        _DIARY.match(heads[0][1][0]) is None
+        and len(speakers) >= max(2, len(heads) * 3 / 4)
+        and len(set(speakers)) <= max(2, len(speakers) // 2)
+    )
+
+
+def read(file: SourceFile) -> Iterator[ReadResult]:
+    """The messages of a file."""
+    text = file.read(MAX_BYTES)
+    if not _heads([text.lstrip().partition("\n")[0]]):
+        yield Fault(":1", "is not a WhatsApp chat: it does not start with a date and time")
+    else:
+        yield from read_messages(text, file)
+
+
+def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
+    """The messages with their continuation lines, without system messages and omitted media."""
+    heads = _heads(text.split("\n"))
+    times, others = _times([head for _, head, _ in heads], file)
+    for (line, head, more), time, other in zip(heads, times, others, strict=True):
+        at, speaker = f":{line}", _SPEAKER.fullmatch(head["text"])
+        # A system message may have a colon inside quotes: `Ann created group "Trip: Rome"`.
+        if speaker is None or re.search('["“„«]', _QUOTED.sub("", speaker[1])):
+            file.note("left out: lines without a speaker, such as system messages", at)
+            continue
+        whole = "\n".join([speaker[2] or "", *more]).strip()
+        said = _without_added(whole)
+        if said and said != whole:
+            file.note(_MEDIA, at)
+        said = said.removeprefix(_MARK).replace(f"\n{_MARK}", "\n")
+        if time is None:
+            yield Fault(at, "the date does not exist; check --date-order")
+        elif not said or _OMITTED.fullmatch(said):
+            file.note(_MEDIA, at)
+        else:
+            who = speaker[1].strip(f"~ \u202f\u00a0{_MARKS}")
+            found = turn({"who": who, "text": said, "time": time}, at, file)
+            if isinstance(found, Piece) and other is not None and other != time:
+                found = replace(found, other_times=(iso(other.astimezone()),))
+            yield found
+
+
+def _without_added(text: str) -> str:
+    return _ADDED.sub(lambda run: run[0] if run.end() < len(text) else "", text).strip()
+
+
+def _heads(lines: Sequence[str]) -> list[_Head]:
+    found: list[_Head] = []
+    for number, line in enumerate(lines, 1):
+        start, mark, rest = line.lstrip(_MARKS).partition(": ")
+        head = _HEAD.fullmatch(start.replace("\u200f", "") + mark + rest)
+        if head is not None:
+            found.append((number, head, []))
+        elif found:
+            found[-1][2].append(line)
+    return found
+
+
+def _times(heads: Sequence[re.Match[str]], file: SourceFile) -> tuple[_Times, _Times]:
+    """The messages' times, and what they would be with day and month swapped."""
+    is_east_asian = bool(heads) and heads[0]["before"] in _MORNING | _AFTERNOON
+    if not heads or len(heads[0][2]) == 4 or (is_east_asian and len(heads[0][4]) != 4):
+        times = [_time(head, 0, 1, 2) for head in heads]
+        return times, times
+    ways = {
+        DAY_FIRST: [_time(head, 2, 1, 0) for head in heads],
+        MONTH_FIRST: [_time(head, 2, 0, 1) for head in heads],
+    }
+    # If the dates do not settle it: US phones write 3/4/24, with no leading zeros.
+    is_american = "/" in heads[0]["date"] and not any(
+        len(head[4]) != 2 or head[2].startswith("0") or head[3].startswith("0") for head in heads
+    )
+    likely = (MONTH_FIRST, DAY_FIRST) if is_american else (DAY_FIRST, MONTH_FIRST)
+    order = file.times.order or min(likely, key=lambda each: _contradictions(ways[each]))
+    times, other = ways.pop(order), ways.popitem()[1]
+    if file.times.order is None and times != other and None not in other:
+        file.note(guessed_order(order))
+    return times, other
+
+
+def _contradictions(times: Sequence[datetime | None]) -> int:
+    """The number of times that are invalid, in the future, or earlier than the previous one."""
+    now = datetime.now()
+    known = [time for time in times if time is not None and time <= now]
+    return len(times) - len(known) + sum(after < before for before, after in pairwise(known))
+
+
+def _time(head: re.Match[str], year: int, month: int, day: int) -> datetime | None:
+    date = [int(part) for part in head.group(2, 3, 4)]
+    hour = int(head["hour"])
+    half = head["half"] or head["after"] or head["before"] or ""  # AM/PM marker
+    if half in _AFTERNOON or half in ("p", "P"):
+        hour = hour % 12 + 12
+    elif half in _MORNING or half in ("a", "A"):
+        hour %= 12
+    whole = date[year] + (2000 if date[year] < 100 else 0)
+    if not 1971 <= whole < 3000:
+        return None
+    try:
+        return datetime(
+            whole, date[month], date[day], hour, int(head["minute"]), int(head["second"] or 0)
+        )
+    except (ValueError, OverflowError):
+        return None

@@ -1,0 +1,267 @@
+"""Sends the items of an import in batches, and continues where an interrupted run stopped."""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, field
+from threading import Thread
+from typing import Any, Final, TypeAlias
+
+import click
+
+from node.cli.command_group import ERROR, Failure
+from node.cli.node_api import Node
+from node.cli.progress import shown_progress
+from node.importing.progress import START, ImportProgress, ProgressFile, extend_digest
+from node.importing.read_ahead import ReadAhead
+from node.importing.sources import Entry, ImportFault, ImportItem, SkippedFile
+
+BATCH_ITEMS: Final = 200
+"""Items per request: the number that the node stores in one commit."""
+BATCH_BYTES: Final = 1 << 20
+IN_FLIGHT: Final = 2
+"""Concurrent requests: the node stores one while the next is in transit."""
+SHOWN: Final = 20
+"""Maximum number of failures, and of skipped files, that are listed."""
+GONE: Final = 410
+"""HTTP status of an item that was erased or forgotten on the node."""
+
+Items = Callable[[], Iterator[Entry]]
+"""Reads the sources from the start."""
+Batch: TypeAlias = list[ImportItem | ImportFault]
+
+
+@dataclass(slots=True)
+class Confirmed:
+    """What `--sync` needs of the node's results."""
+
+    ids: set[str] = field(default_factory=set)  # of the memories that the sources still have
+    failed: set[str] = field(default_factory=set)  # trails of files with a rejected item
+
+    def add(self, item: ImportItem, result: Mapping[str, Any]) -> None:
+        if "error" in result:
+            self.failed.add(item.trail)
+        elif "id" in result:
+            self.ids.add(result["id"])
+
+
+@dataclass(slots=True)
+class Summary:
+    """Counts of an import, as `--json` prints them."""
+
+    read: int = 0  # items found in the files
+    stored: int = 0  # new memories
+    updated: int = 0  # memories whose text changed in the source
+    deduped: int = 0  # items that were already stored
+    refused: int = 0  # items that were erased or forgotten on the node
+    failed: int = 0  # items that cannot be stored
+    resumed: int = 0  # items that an interrupted run had sent before
+    skipped: int = 0  # files without memories
+    failures: list[dict[str, Any]] = field(default_factory=list)  # `place` and `error`, up to 20
+    skipped_files: list[dict[str, Any]] = field(default_factory=list)  # `place` and `reason`
+
+    def fail(self, place: str, error: str, *, refused: bool = False) -> None:
+        """Count an item that is not stored; the first 20 are kept with their error."""
+        if refused:
+            self.refused += 1
+        else:
+            self.failed += 1
+        if len(self.failures) < SHOWN:
+            self.failures.append({"place": place, "error": error})
+
+    def count(self, entry: Entry) -> None:
+        """Count an entry that was read; records the reason for a fault or a skipped file."""
+        if isinstance(entry, SkippedFile):
+            self.skipped += 1
+            if len(self.skipped_files) < SHOWN:
+                self.skipped_files.append({"place": entry.place, "reason": entry.reason})
+            return
+        self.read += 1
+        if isinstance(entry, ImportFault):
+            self.fail(entry.place, entry.error)
+
+    def add(self, item: ImportItem, result: Mapping[str, Any]) -> None:
+        """Count the node's result for an item."""
+        if "error" in result:
+            self.fail(item.place, result["error"], refused=result["status"] == GONE)
+        elif not result["deduped"]:
+            self.stored += 1
+        elif "content" in result.get("merged", ()):
+            self.updated += 1
+        else:
+            self.deduped += 1
+
+
+class _Request(Thread):
+    """Sends one import request in a daemon thread, which does not delay an interrupted command."""
+
+    def __init__(self, node: Node, lines: list[dict[str, Any]]) -> None:
+        super().__init__(daemon=True)
+        self._node = node
+        self._lines = lines
+        self._results: list[dict[str, Any]] = []
+        self._error: Exception | None = None
+        self.start()
+
+    def run(self) -> None:
+        """Send the request and keep its results or its error."""
+        try:
+            if self._lines:
+                answer = self._node.post_lines("/api/memory/import", self._lines)
+                self._results = answer["results"]
+        except Exception as error:  # noqa: BLE001 - raised by `results`
+            self._error = error
+
+    def results(self) -> list[dict[str, Any]]:
+        """Wait for the result of each line. Raises Failure."""
+        self.join()
+        if self._error is not None:
+            raise self._error
+        return self._results
+
+
+class ImportRun:
+    """Sends items in batches and saves the progress after each."""
+
+    def __init__(
+        self,
+        node: Node,
+        target: Mapping[str, Any],
+        items: Items,
+        progress: ProgressFile,
+        confirmed: Confirmed | None = None,
+    ) -> None:
+        """`target` holds the fields, added to each line, that name the receiving agent."""
+        self._node = node
+        self._target = target
+        self._items = items
+        self._progress = progress
+        self._confirmed = confirmed
+        self._summary = Summary()
+        self._saving = True
+
+    def run(self) -> Summary:
+        """Send all items that no earlier run has sent."""
+        started = self._progress.read()
+        entries = ReadAhead(self._items)
+        if started.count and not self._resume(started, entries):
+            entries.close()
+            started, entries = ImportProgress(), ReadAhead(self._items)
+            self._summary = Summary()
+        if started.count:
+            click.echo(f"continuing after the first {started.count}", err=True)
+        progress = shown_progress("importing", lambda: entries.total, started.count)
+        with progress as advance, self._interrupted():
+            digest, last_id = started.digest, started.last_id
+            for batch, results in self._sent(batches(self._without_skipped(entries))):
+                last_id = self._count(batch, results) or last_id
+                for item in batch:
+                    digest = extend_digest(digest, item)
+                self._save(digest, last_id)
+                advance(len(batch))
+        self._progress.delete()
+        return self._summary
+
+    def _resume(self, started: ImportProgress, entries: ReadAhead) -> bool:
+        """Skip the entries that an earlier run sent; False if they or the node have changed."""
+        digest, count = START, 0
+        with shown_progress("reading") as advance:
+            for item in self._without_skipped(entries):
+                digest, count = extend_digest(digest, item), count + 1
+                advance(1)
+                if count == started.count:
+                    break
+        is_same = count == started.count and digest == started.digest
+        if not is_same or started.last_id is None or not self._has(started.last_id):
+            return False
+        found = self._summary
+        self._summary = Summary(**started.summary)
+        self._summary.resumed = started.count
+        self._summary.skipped, self._summary.skipped_files = found.skipped, found.skipped_files
+        return True
+
+    def _without_skipped(self, entries: ReadAhead) -> Iterator[ImportItem | ImportFault]:
+        for entry in entries:
+            if isinstance(entry, SkippedFile):
+                self._summary.count(entry)
+            else:
+                yield entry
+
+    def _sent(self, every: Iterable[Batch]) -> Iterator[tuple[Batch, list[dict[str, Any]]]]:
+        """Send batches, two in flight at a time; yields each with its results, in order."""
+        sending: deque[tuple[Batch, _Request]] = deque()
+        for batch in every:
+            items = [item for item in batch if isinstance(item, ImportItem)]
+            lines = [{**item.body, **self._target} for item in items]
+            sending.append((batch, _Request(self._node, lines)))
+            if len(sending) == IN_FLIGHT:
+                first, request = sending.popleft()
+                yield first, request.results()
+        for last, request in sending:
+            yield last, request.results()
+
+    def _save(self, digest: str, last_id: str | None) -> None:
+        """Save the progress. A failure is printed once and does not stop the import."""
+        if not self._saving:
+            return
+        try:
+            self._progress.save(
+                ImportProgress(self._summary.read, digest, last_id, asdict(self._summary))
+            )
+        except OSError as error:
+            self._saving = False
+            click.echo(f"cannot save the progress: {error.strerror}", err=True)
+
+    def _has(self, memory_id: str) -> bool:
+        """Whether the node has a memory; False also for a token that may not read."""
+        try:
+            return (
+                self._node.get_or_none(
+                    f"/api/memory/{memory_id}", agent_id=self._target["to_agent"]
+                )
+                is not None
+            )
+        except Failure as error:
+            if error.code != ERROR:
+                raise
+            return False
+
+    def _count(self, batch: Batch, results: Iterable[dict[str, Any]]) -> str | None:
+        """Count a batch; returns one of its memory ids, or None if nothing was stored."""
+        last_id = None
+        for item in batch:
+            self._summary.count(item)
+        items = (item for item in batch if isinstance(item, ImportItem))
+        for item, result in zip(items, results, strict=True):
+            self._summary.add(item, result)
+            if self._confirmed is not None:
+                self._confirmed.add(item, result)
+            last_id = result.get("id", last_id) if "error" not in result else last_id
+        return last_id
+
+    @contextmanager
+    def _interrupted(self) -> Iterator[None]:
+        try:
+            yield
+        except (KeyboardInterrupt, Failure):
+            text = f"stopped after {self._summary.read}; run the same command to continue"
+            click.echo(text, err=True)
+            raise
+
+
+def batches(items: Iterable[ImportItem | ImportFault]) -> Iterator[Batch]:
+    """Batches of up to 200 items and 1 MiB of JSON, in order."""
+    batch: Batch = []
+    size = 0
+    for item in items:
+        length = len(json.dumps(item.body)) if isinstance(item, ImportItem) else 0
+        if batch and (len(batch) == BATCH_ITEMS or size + length > BATCH_BYTES):
+            yield batch
+            batch, size = [], 0
+        batch.append(item)
+        size += length
+    if batch:
+        yield batch

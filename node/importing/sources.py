@@ -1,0 +1,355 @@
+"""Reads files and folders into items to import; `parsers/formats.py` lists the formats.
+
+Every item has a location (`place`, such as `file:line`) and a source id, which makes a repeated
+import idempotent. A section that has changed replaces its memory, since its source id is the same.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import groupby
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+from unicodedata import is_normalized
+
+from node.importing.origins import Origin, label, readable
+from node.importing.parsers.formats import BY_SUFFIX, FORMATS, FileFormat
+from node.importing.parsers.piece import Fault, Piece, Skipped, SourceFile
+from node.importing.parsers.times import Times
+from node.text_files import is_damaged
+from storage.content import MAX_BYTES
+from storage.model import compose
+
+ARCHIVES: Final = (".zip", ".gz", ".tgz", ".tar", ".7z", ".rar", ".bz2", ".xz")
+CLOSED: Final = "cannot be read: Permission denied"
+LINK_OUT: Final = "is a link that leads out of the folder"
+EMPTY: Final = "has no text"
+MAX_NOTES: Final = 1_000
+_CONVERSIONS: Final = {
+    **dict.fromkeys((".doc", ".odt", ".rtf", ".pages"), ".docx"),
+    **dict.fromkeys((".xls", ".ods", ".xlsm", ".numbers"), ".xlsx"),
+    **dict.fromkeys((".ppt", ".odp", ".key"), ".pptx"),
+}
+_TEXT_IF_NAMED: Final = ("", ".log", ".text")
+"""Suffixes of files that are read as text if they are named, but not in a folder."""
+_MEANINGLESS_NAME: Final = re.compile(r"[a-z]?|\d{1,3}|index|readme|untitled ?\d*", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class ImportItem:
+    """A memory to store: `place` is `file:line`, `body` a line of `POST /api/memory/import`."""
+
+    place: str
+    body: dict[str, Any]
+    trail: str = field(default="", compare=False)  # identifies its file; see `origins`
+
+
+@dataclass(frozen=True, slots=True)
+class ImportFault:
+    """An item that cannot be stored."""
+
+    place: str
+    error: str
+
+
+@dataclass(frozen=True, slots=True)
+class SkippedFile:
+    """A file in a folder that gives no memories."""
+
+    place: str
+    reason: str
+
+
+Entry: TypeAlias = ImportItem | ImportFault | SkippedFile
+
+
+@dataclass(frozen=True, slots=True)
+class ReadOptions:
+    """How the user wants files to be read."""
+
+    format: str | None = None  # overrides the suffix
+    encoding: str | None = None
+    date_order: str | None = None
+    header_row: int | None = None
+    projects: Collection[str] = ()  # the node's, in lower case
+    share: bool = False  # also transcripts of coding assistants
+
+
+@dataclass(slots=True)
+class Findings:
+    """What reading has shown apart from the items."""
+
+    notes: dict[str, tuple[str, int]] = field(default_factory=dict)
+    """The first place and the count of each guess or omission."""
+    complete: set[str] = field(default_factory=set)
+    """The trails of the files that were read without an error."""
+
+    def note(self, text: str, place: str, count: int = 1) -> None:
+        if text not in self.notes and len(self.notes) >= MAX_NOTES:
+            text = "further guesses or omissions, too many to list"
+        first, before = self.notes.get(text, (place, 0))
+        self.notes[text] = first, before + count
+
+
+def read_items(
+    source: Path,
+    extras: Mapping[str, Any],
+    options: ReadOptions | None = None,
+    findings: Findings | None = None,
+    origin: Origin | None = None,
+) -> Iterator[Entry]:
+    """The items of a file or a folder, always in the same order.
+
+    `extras` are `project`, `type` and `tags` from the command line. `origin` is given for a copy of
+    piped input.
+    """
+    reading = _Reading(extras, options or ReadOptions(), findings or Findings())
+    return reading.folder(source) if source.is_dir() else reading.named_file(source, origin)
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    extras: Mapping[str, Any]
+    options: ReadOptions
+    findings: Findings
+
+    def _format(self, file: Path) -> FileFormat | None:
+        given = self.options.format
+        return FORMATS[given] if given else BY_SUFFIX.get(file.suffix.lower())
+
+    def named_file(self, file: Path, origin: Origin | None) -> Iterator[Entry]:
+        """Unlike a file in a folder, one that the user named is never just skipped."""
+        format_ = self._format(file)
+        if format_ is None and file.suffix.lower() in _TEXT_IF_NAMED:
+            format_ = FORMATS["text"]
+        if format_ is None:
+            is_known = file.suffix.lower() in (*ARCHIVES, *_CONVERSIONS)
+            hint = "" if is_known else "; if it is plain text, use --format text"
+            yield ImportFault(readable(file.name), f"{_why_skipped(file)}{hint}")
+            return
+        for entry in self._file(file, file.name, format_, origin):
+            yield (
+                ImportFault(entry.place, entry.reason) if isinstance(entry, SkippedFile) else entry
+            )
+
+    def folder(self, source: Path, inside: str = "") -> Iterator[Entry]:
+        root, folder = source.resolve(), source / inside
+        if not os.access(folder, os.R_OK | os.X_OK):
+            yield ImportFault(readable(inside.rstrip("/") or source.name), CLOSED)
+            return
+        for file in sorted(folder.iterdir()):
+            name = f"{inside}{file.name}"
+            if file.name.startswith((".", "~$")):  # `~$`: Office's lock files
+                self.findings.note("left out: hidden files and folders", readable(name))
+            elif file.is_symlink() and not file.is_file():
+                yield SkippedFile(readable(name), _why_not_followed(file, root))
+            elif file.is_dir():
+                yield from self.folder(source, f"{name}/")
+            elif not file.is_file():
+                yield SkippedFile(readable(name), "is not a regular file")
+            elif not file.resolve().is_relative_to(root):
+                yield ImportFault(readable(name), LINK_OUT)
+            elif (format_ := self._format(file)) is None:
+                yield SkippedFile(readable(name), _why_skipped(file))
+            else:
+                yield from self._file(file, name, format_)
+
+    def _file(
+        self, path: Path, given_name: str, format_: FileFormat, origin: Origin | None = None
+    ) -> Iterator[Entry]:
+        name = readable(given_name)
+        if is_damaged(os.fsencode(given_name).decode("utf-8", "surrogateescape")):
+            yield ImportFault(name, "its name is not UTF-8 text")
+            return
+        options, title = self.options, readable(path.stem).strip()
+        if origin is not None or _MEANINGLESS_NAME.fullmatch(title):
+            title = ""
+        file = SourceFile(
+            path,
+            options.encoding,
+            Times(options.date_order),
+            is_format_given=options.format is not None,
+            header_row=options.header_row,
+            projects=options.projects,
+            share=options.share,
+        )
+        origin = origin or Origin.of(path)
+        sources, is_empty, is_complete = _Sources(origin, name), True, True
+        for each in format_.read(file):
+            is_empty = False
+            found = (_fault(each, file) or each) if isinstance(each, Piece) else each
+            if isinstance(found, Piece):
+                body = _body(found, title, self.extras)
+                body |= sources.fields(found, body)
+                yield ImportItem(f"{name}{found.at}", body, origin.trail)
+                continue
+            is_complete = False
+            if isinstance(found, Skipped):
+                yield SkippedFile(name, found.reason)
+            else:
+                yield ImportFault(f"{name}{found.at}", found.error)
+        for text, (at, count) in file.notes.items():
+            self.findings.note(text, f"{name}{at}", count)
+        if is_complete:
+            self.findings.complete.add(origin.trail)
+        if is_empty:
+            yield SkippedFile(name, EMPTY)
+
+
+def _why_not_followed(link: Path, root: Path) -> str:
+    if not link.is_dir():
+        return "is a broken link"
+    return "is a link to another folder" if link.resolve().is_relative_to(root) else LINK_OUT
+
+
+def _why_skipped(file: Path) -> str:
+    suffix = readable(file.suffix.lower())
+    if suffix in ARCHIVES:
+        return "is an archive; unpack it first"
+    hint = f"; convert it to {_CONVERSIONS[suffix]}" if suffix in _CONVERSIONS else ""
+    return f"there is no reader for {suffix or 'files without a suffix'}{hint}"
+
+
+class _UniqueNames:
+    """Hands out `name`, `name.2`, and so on, skipping names such as `1.0.2` that are taken."""
+
+    def __init__(self) -> None:
+        self._last, self._taken = Counter[str](), set[str]()
+
+    def take(self, name: str) -> str:
+        while True:
+            self._last[name] += 1
+            unique = name if self._last[name] == 1 else f"{name}.{self._last[name]}"
+            if unique not in self._taken:
+                self._taken.add(unique)
+                return unique
+
+
+class _Sources:
+    """Gives the pieces of one file their source ids and positions."""
+
+    def __init__(self, origin: Origin, name: str) -> None:
+        self._origin, self._name = origin, name
+        self._positions = Counter[str]()
+        self._names, self._earlier_names = _UniqueNames(), _UniqueNames()
+
+    def fields(self, piece: Piece, body: Mapping[str, Any]) -> dict[str, Any]:
+        if "id" in body:
+            return {}
+        origin, part = self._origin, piece.conversation or ""
+        key, *other_keys = _keys(piece)
+        is_in_file = part[:1] in ("", "#")
+        prefix = f"{origin.path}{part}" if is_in_file else part
+        earlier = [
+            self._earlier_names.take(label(f"{prefix}#{each}")) for each in (key, *other_keys)
+        ]
+        if "source_id" in body or "idempotency_key" in body:
+            # Earlier releases ignored these fields in tables.
+            return {"previous_source_ids": earlier} if "source_id" in body else {}
+        fields: dict[str, Any] = {"source_type": body.get("source_type", "file")}
+        if is_in_file and origin.trail:
+            fields["source_id"] = origin.source_id(self._names.take(f"{part}#{key}"))
+            redated = other_keys[1 : 1 + len(piece.other_times)]
+            earlier += [origin.source_id(self._names.take(f"{part}#{each}")) for each in redated]
+            earlier.insert(0, fields["source_id"])
+        else:
+            fields["source_id"] = earlier[0]
+        if not is_in_file:  # earlier releases read transcripts as plain records of the file
+            earlier = [
+                *earlier[:1],
+                self._earlier_names.take(label(f"{origin.path}#{_digest(piece.text)}")),
+            ]
+        elif piece.raw or not (piece.titles or piece.key):  # as in the first release
+            digest = _digest(piece.raw) if piece.raw and not is_damaged(piece.raw) else key
+            earlier.append(label(f"{self._name[-200:]}#{digest}"))
+        fields["previous_source_ids"] = earlier
+        if "sequence" not in body and "position" not in body:
+            fields["sequence"] = origin.sequence(part) if is_in_file else label(part)
+            fields["position"] = self._positions[part]
+            self._positions[part] += 1
+        return fields
+
+
+def _keys(piece: Piece) -> list[str]:
+    """The id of a piece within its file, then those that an earlier import may have given it."""
+    if named := piece.key or " > ".join(piece.titles):
+        return [named]
+    if piece.fields.get("type", "turn" if piece.is_message else None) != "turn":
+        return [_digest(piece.text)]
+    who = str(piece.fields.get("who") or "")
+    times = dict.fromkeys([piece.fields.get("created_at"), *piece.other_times, None])
+    own, *others = (_digest(f"{who}\n{time or ''}\n{piece.text}") for time in times)
+    return [own, _digest(piece.text), *others]
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(compose(text).encode()).hexdigest()[:16]
+
+
+def _with_joined_accents(text: str) -> str:
+    """Join the accents that macOS writes as separate characters.
+
+    NFC alone would also replace single characters, such as the variants of kanji in names.
+    """
+    if is_normalized("NFC", text):
+        return text
+    runs = groupby(text, partial(is_normalized, "NFC"))
+    return "".join(compose("".join(run)) if is_plain else "".join(run) for is_plain, run in runs)
+
+
+def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str, Any]:
+    """The import line for a piece: its fields, its headings and text, and `extras`."""
+    body = {name: value for name, value in piece.fields.items() if value is not None}
+    titles = piece.titles
+    if (
+        piece.is_untitled
+        and file_title
+        and file_title.casefold() not in map(str.casefold, titles[:1])
+    ):
+        titles = (file_title, *titles)
+    body["content"] = piece.text
+    if titles:
+        section = " > ".join(titles)
+        body["content"] = f"{section}\n\n{piece.text}"
+        body["metadata"] = {"section": section} | body.get("metadata", {})
+    if "id" not in body:
+        body["content"] = _with_joined_accents(body["content"])
+    if extras.get("project"):
+        body["to_project"] = extras["project"]
+    if kind := extras.get("type") or ("turn" if piece.is_message else None):
+        body.setdefault("type", kind)
+    if extras.get("tags") and isinstance(listed := body.get("tags", []), list):
+        body["tags"] = [*listed, *(tag for tag in extras["tags"] if tag not in listed)]
+    return body
+
+
+def _fault(piece: Piece, file: SourceFile) -> Fault | None:
+    if not piece.text.strip():
+        return Fault(piece.at, "content is required")
+    if len(piece.text.encode("utf-8", "replace")) > MAX_BYTES:
+        return Fault(piece.at, f"content exceeds {MAX_BYTES} bytes")
+    try:
+        every = [piece.text, piece.titles, piece.fields, piece.conversation, piece.key]
+        json.dumps(every, ensure_ascii=False, allow_nan=False).encode()
+    except UnicodeEncodeError as error:
+        if not "\udc80" <= error.object[error.start] <= "\udcff":  # not an undecodable byte
+            return Fault(piece.at, "contains a character that cannot be stored")
+        return Fault(_line_of_damage(piece), file.damage)
+    except ValueError:
+        return Fault(piece.at, "contains NaN or an infinite number")
+    return None
+
+
+def _line_of_damage(piece: Piece) -> str:
+    """`:line` of the first line with undecodable bytes; `piece.at` if that is no line number."""
+    lines = piece.text.split("\n")
+    first = next((at for at, line in enumerate(lines) if is_damaged(line)), 0)
+    number = piece.at.removeprefix(":")
+    return f":{int(number) + first}" if number.isdecimal() else piece.at

@@ -37,9 +37,9 @@ from node.memory.delivery_feed import Feed
 from node.memory.operations.search import RECALL
 from node.memory.operations.writes import REMEMBER
 from node.runtime.services import Services
-from node.search.mesh.default_reach import default_reach
+from node.search.plan import has_shortcut
 from node.search.prepared_query import PreparedQuery
-from node.search.query import degraded_searches, now_ms, prepare_queries, reads_graph
+from node.search.query import degraded_searches, now_ms, prepare_queries
 from storage.errors import MnemeshError
 from storage.foreground import RECALL_S
 from storage.model import AgentProfile
@@ -264,17 +264,9 @@ class AgentSession:
             elif isinstance(request, messages.Credit):
                 if request.id in self._windows:
                     self._windows[request.id].add(request.more)
-            elif (
-                isinstance(request, messages.Recall)
-                and request.fast
-                and not self._services.memory.residency.has_cold
-                and not self._services.memory.is_catching_up(agent.project_id)
-                and request.reach in (None, "local")
-                and not (request.filters or request.around or request.now or request.explain)
-            ):  # `reach`: whether to query peers; `around`: add the memories next to each hit
-                (by_text if request.vector is None else by_vector)[agent.users].append(request)
             elif isinstance(request, messages.Recall) and self._is_in_memory(agent, request):
-                hybrid[agent.users].append(request)
+                fast = by_text if request.vector is None else by_vector
+                (fast if request.fast else hybrid)[agent.users].append(request)
             elif isinstance(request, messages.Remember) and request.facts is None and agent is own:
                 # `facts`: entities, claims and links for the knowledge graph
                 group = await self._add_to_group(nursery, group, agent, request, len(body))
@@ -446,21 +438,11 @@ class AgentSession:
     # --- in-memory recalls -------------------------------------------------------------------
 
     def _is_in_memory(self, agent: AgentProfile, request: messages.Recall) -> bool:
-        """Whether a hybrid recall needs no database: all memories in RAM, no knowledge graph."""
-        context = self._services.memory
-        is_local = (request.reach or default_reach(context, agent)) == "local"
-        is_plain = is_local and not (
-            request.fast
-            or request.filters
-            or request.around
-            or request.now
-            or request.explain
-            or agent.users.all_users
-            or reads_graph(context, agent)
-            or context.is_catching_up(agent.project_id)  # these answers cannot mark copies
-            or context.reranker is not None
+        """Whether a recall needs no database; a hybrid one that is logged does."""
+        services = self._services
+        return has_shortcut(services.memory, agent, request) and (
+            request.fast or not services.recall_log.is_on()
         )
-        return is_plain and context.residency.is_complete and not self._services.recall_log.is_on()
 
     async def _answer_group(self, agent: AgentProfile, requests: Sequence[messages.Recall]) -> None:
         try:

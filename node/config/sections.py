@@ -50,7 +50,7 @@ from node.search.ranking.scoring import SIGNALS
 from node.telemetry.logs import KEEP_DAYS, LogSettings
 from storage.content import MAX_BYTES
 from storage.errors import InvalidInput, StartRefused
-from storage.hot.settings import HotSettings
+from storage.hot.settings import HotSettings, IndexChoice
 from storage.model import ReadPolicy, name_key
 from storage.rows.knowledge.feedback import Bounds
 from storage.rows.knowledge.graph_walk import TraversalConfig
@@ -163,11 +163,13 @@ class EvictionSection(Section):
     ceiling: Ceiling = 1_000_000  # a number of memories, or a size of RAM such as `4GiB`
     idle: PositiveDuration | None = None  # a memory unread for this long is evicted
 
-    def settings(self) -> HotSettings:
-        """The settings of the hot graph."""
+    def settings(self, index: IndexChoice = "auto") -> HotSettings:
+        """The settings of the hot graph; `index` is that of the section `search`."""
         if isinstance(self.ceiling, str):
-            return HotSettings(ceiling_bytes=parse_size(self.ceiling), idle_ms=self.idle)
-        return HotSettings(ceiling=self.ceiling, idle_ms=self.idle)
+            return HotSettings(
+                ceiling_bytes=parse_size(self.ceiling), idle_ms=self.idle, index=index
+            )
+        return HotSettings(ceiling=self.ceiling, idle_ms=self.idle, index=index)
 
 
 def _backup_window(value: object) -> object:
@@ -439,6 +441,8 @@ class SearchSection(Section):
     graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3
     # whether a recall that does not say asks other nodes
     reach: Literal["local", "auto", "mesh", "project"] = "local"
+    # whether the vectors in RAM are linked (graph) or not (scan); auto: by their number
+    index: IndexChoice = "auto"
     # overrides of the weights of the ranking's signals, such as {recency: 0}
     weights: dict[str, Annotated[float, Field(ge=0, le=100)]] = Field(default_factory=dict)
 

@@ -81,7 +81,7 @@ class Eviction:
             check()
         now_ms = wall_ms(self._wall)
         if now_ms < self._last_ms:  # the clock was set back, so expired memories may be live again
-            self._residency.has_cold = True  # some live rows are not in the graph
+            self._residency.state.mark_cold()  # some live rows are not in the graph
         self._last_ms = now_ms
         self._residency.graph.hide_expired(now_ms)
         return self._residency.evict(self._residency.graph.plan_eviction(now_ms))

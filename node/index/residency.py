@@ -18,6 +18,7 @@ import trio
 from numpy.typing import NDArray
 
 from gossip.questions.own_digests import OwnDigests
+from node.index.state import IndexState
 from node.memory.correction_index import CorrectionIndex
 from node.memory.maps.cache import MapCache
 from storage.errors import MnemeshError
@@ -86,11 +87,7 @@ class Residency:
         self._mean_words = mean_words
         """The mean length of all texts, of which the residents may be a biased part; 0: unknown."""
         self.model = model
-        self._has_cold = False
-        self._cold_marks = 0
-        """Incremented whenever rows may have become cold, so that `load` can detect a race."""
-        self.degraded: str | None = None
-        """Why the graph is not filled yet; None when it is."""
+        self.state = IndexState()
         self.removing: Callable[[MemoryId], bool] | None = None
         """`was_removed` while a removal runs, else None; searches exclude what it names."""
         self.words = WordIndex(graph.lookup)
@@ -110,29 +107,17 @@ class Residency:
         self._accesses: Counter[MemoryId] = Counter()
         self._removals = 0
         self._deferred_at: float | None = None
-        self.keeps_cold = False
-        """Whether rows are cold because they were idle before this start."""
 
     @property
     def has_cold(self) -> bool:
-        """False only while every live row with a vector of any model is known to be resident."""
-        return self._has_cold
-
-    @has_cold.setter
-    def has_cold(self, value: bool) -> None:
-        self._has_cold = value
-        self._cold_marks += value
-
-    @property
-    def cold_marks(self) -> int:
-        """Changes whenever rows may have become cold."""
-        return self._cold_marks
+        """Whether some memories may be outside the graph."""
+        return self.state.has_cold
 
     @property
     def can_fill(self) -> bool:
         """Whether `load` may clear `has_cold`: rows are cold, but not for lack of capacity."""
         stats = self.graph.stats()
-        was_evicted = stats.evicted_total or self.keeps_cold
+        was_evicted = stats.evicted_total or self.state.keeps_cold
         return self.has_cold and not was_evicted and stats.resident < stats.ceiling
 
     @property
@@ -147,7 +132,8 @@ class Residency:
 
     def defer(self, stored: Sequence[Memory]) -> None:
         """Leave the new memories of an import cold; `load` inserts them when it has ended."""
-        self.has_cold, self._deferred_at = True, time.monotonic()
+        self.state.mark_cold()
+        self._deferred_at = time.monotonic()
         self._announce(stored)
 
     async def load(self, db: Database) -> int:
@@ -155,7 +141,7 @@ class Residency:
 
         May run while the node serves: records that are resident are newer and stay.
         """
-        marks, ceiling = self._cold_marks, self.graph.stats().ceiling
+        marks, ceiling = self.state.marks, self.graph.stats().ceiling
         ids = await db.read(memories.load_order, self.model, self._node.wall(), ceiling + 1)
         cold = [memory_id for memory_id in ids if memory_id not in self.graph]
         # In the order of their random ids: BM25 weighs a text by the mean length of those before.
@@ -166,10 +152,9 @@ class Residency:
                     return len(self.graph)
                 await self.load_page(db, chosen[start : start + LOAD_PAGE])
         others = await db.read(memories.has_other_vectors, self.model, self._node.wall())
-        if marks == self._cold_marks:
-            self.has_cold = others or any(memory_id not in self.graph for memory_id in cold)
+        is_missing = any(memory_id not in self.graph for memory_id in cold)
+        if self.state.loaded(marks, has_cold=others or is_missing):
             self._deferred_at = None
-        self.degraded = None
         return len(self.graph)
 
     async def load_page(self, db: Database, ids: Sequence[MemoryId]) -> None:
@@ -225,11 +210,6 @@ class Residency:
         """`index_words` in a thread; a cancelled call ends after its step."""
         await trio.to_thread.run_sync(self.index_words, trio.from_thread.check_cancelled)
 
-    def degrade(self, reason: str) -> None:
-        """Mark the graph as incomplete until the next `load`; recalls search the rows meanwhile."""
-        self.degraded = reason
-        self.has_cold = True
-
     async def refresh(
         self, db: Database, ids: Sequence[MemoryId], *, only_changed: bool = False
     ) -> int:
@@ -257,7 +237,7 @@ class Residency:
             with trio.CancelScope(shield=True):
                 await self._insert([StoredMemory(*row) for row in rows], only_absent=only_absent)
         except IndexFault as error:
-            self.has_cold = True
+            self.state.mark_cold()
             log.warning("%d stored memories stay cold: %s", len(rows), error)
 
     async def receive(self, db: Database, rows: Sequence[StoredMemory]) -> None:
@@ -339,7 +319,7 @@ class Residency:
     async def readmit(self, db: Database, memory_id: MemoryId, deadline_s: float) -> None:
         """`warm` for an undeleted memory, which may have been removed before."""
         self._removed.pop(memory_id, None)
-        self.has_cold = True
+        self.state.mark_cold()
         await self.warm(db, [memory_id], deadline_s)
 
     async def hide(self, ids: Sequence[MemoryId]) -> None:
@@ -357,7 +337,7 @@ class Residency:
 
     async def make_cold(self, ids: Sequence[MemoryId]) -> None:
         """Hide memories whose rows may have changed until they are read again. Not cancellable."""
-        self.has_cold = True
+        self.state.mark_cold()
         self.digests.removed(ids)
         self.maps.removed(ids)
         self._on_removal(ids)
@@ -392,13 +372,13 @@ class Residency:
     def evict(self, ids: Sequence[MemoryId]) -> int:
         """Remove residents whose rows stay; returns their number."""
         if ids:
-            self.has_cold = True
+            self.state.mark_cold()
         return self.graph.evict(ids)
 
     def set_limits(self, settings: HotSettings) -> None:
         """`HotGraph.set_limits`; memories evicted by a lower ceiling (capacity) become cold."""
         if self.graph.set_limits(settings).evicted:
-            self.has_cold = True
+            self.state.mark_cold()
 
     async def _insert_checked(
         self, db: Database, rows: Sequence[StoredMemory], *, only_absent: bool = False
@@ -477,7 +457,7 @@ class Residency:
     async def _insert(self, rows: Sequence[StoredMemory], *, only_absent: bool = False) -> None:
         given, rows = len(rows), [row for row in rows if np.count_nonzero(row.vector)]
         if len(rows) < given:
-            self.has_cold = True
+            self.state.mark_cold()
             log.warning("%d memories stay cold: their vectors are zero", given - len(rows))
         if not rows:
             return
@@ -492,7 +472,7 @@ class Residency:
                 self._insert_in_thread, rows, only_absent, limiter=limiter
             )
         if report.evicted or report.refused:
-            self.has_cold = True
+            self.state.mark_cold()
         self._announce([row.memory for row in rows])
 
     def _announce(self, stored: Sequence[Memory]) -> None:

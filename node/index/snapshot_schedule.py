@@ -156,7 +156,9 @@ class Snapshots:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Fill a graph that `load` left incomplete, then call `tick` every 30 s until cancelled."""
         task_status.started()
-        first_after = 0.0 if self._residency.degraded else None  # a long fill is saved at once
+        first_after = (
+            0.0 if self._residency.state.degraded else None
+        )  # a long fill is saved at once
         while self._changed or self._listed or self._residency.can_fill:
             with self._node.health.attempt("snapshots"):
                 await self._load_listed()
@@ -208,7 +210,7 @@ class Snapshots:
         Every commit is in the graph then, so the next start has no rows to read again.
         """
         is_slow = self.last is not None and self.last.seconds > STOP_S
-        is_loading = self._residency.degraded or self._changed or self._listed
+        is_loading = self._residency.state.degraded or self._changed or self._listed
         if is_loading or is_slow or not self._has_changed():
             return
         try:
@@ -268,7 +270,7 @@ class Snapshots:
         `degraded` says why the graph is not filled yet; None when it is.
         """
         return {
-            "degraded": self._residency.degraded,
+            "degraded": self._residency.state.degraded,
             "started_from": self.start.source if self.start else None,
             "snapshot_refused": self.start.refused if self.start else None,
             "snapshot_at": self.last_at.isoformat() if self.last_at else None,
@@ -285,13 +287,14 @@ class Snapshots:
             _, has_mark = await self._db.read_committed(generations.find, stamp.mark)
             check_stamp(stamp, present, has_mark=has_mark)
             if image.listing:
-                self._listed, self._residency.has_cold = (image.listing, stamp), True
+                self._listed = image.listing, stamp
+                self._residency.state.mark_cold()
                 return GraphLoadResult(0, "snapshot")
             return await self._restore(image, stamp)
         except (SnapshotRefused, BadImage) as error:
             log.warning("the snapshot is refused: %s", error)
             await trio.to_thread.run_sync(self.folder.set_aside)
-            self._residency.degrade(
+            self._residency.state.degrade(
                 "the snapshot was rejected and the graph is loading from the database"
             )
             return GraphLoadResult(0, "rows", refused=str(error))
@@ -299,7 +302,7 @@ class Snapshots:
     async def _read_rows(self) -> GraphLoadResult:
         """Fill the graph now, or while the node serves when that would take long."""
         if await self._has_more_rows(self.most_loaded):
-            self._residency.degrade(
+            self._residency.state.degrade(
                 "there is no snapshot and the graph is loading from the database"
             )
             return GraphLoadResult(0, "rows")
@@ -331,9 +334,9 @@ class Snapshots:
             self._stamps = deque([(time.monotonic(), stamp)])
         await trio.to_thread.run_sync(graph.hide, self._changed)  # their rows may differ
         # Cold memories are those that are only in the database.
-        residency.has_cold = has_others or len(graph) < known
+        residency.state.compared(has_cold=has_others or len(graph) < known)
         if graph.evicts_idle:  # a restart must not undo their eviction
-            residency.keeps_cold = has_others and len(new) < limit
+            residency.state.found_idle(has_idle=has_others and len(new) < limit)
         return GraphLoadResult(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
 
     async def _has_more_rows(self, count: int) -> bool:
@@ -358,8 +361,8 @@ class Snapshots:
             for start in range(0, len(new), PAGE):
                 await residency.load_page(self._db, new[start : start + PAGE])
             has_others = await self._has_more_rows(len(graph) + FEW_COLD)
-            residency.keeps_cold = has_others and not residency.has_deferred
-        if not residency.keeps_cold:
+            residency.state.found_idle(has_idle=has_others and not residency.has_deferred)
+        if not residency.state.keeps_cold:
             await residency.load(self._db)
         self._listed = None
 
@@ -394,7 +397,7 @@ class Snapshots:
 
     def is_due(self, *, is_quiet: bool) -> bool:
         """Whether a snapshot should be written; `is_quiet` if the graph has stopped changing."""
-        if self._residency.degraded or not self._has_changed():
+        if self._residency.state.degraded or not self._has_changed():
             return False
         if self._is_missing:
             return True
@@ -424,7 +427,7 @@ class Snapshots:
 
     def _gauge(self, source: str | None = None) -> None:
         if self._metrics is not None:
-            self._metrics.degraded.set(self._residency.degraded is not None)
+            self._metrics.degraded.set(self._residency.state.degraded is not None)
             if source is not None:
                 self._metrics.starts_total.labels(source).inc()
 

@@ -103,7 +103,7 @@ async def write_group(context: MemoryContext, batch: Sequence[PreparedDraft]) ->
     try:
         inserted = await _insert_without_conflicts(context, batch)
     except CommitUnknown:
-        context.residency.has_cold = True  # rows may be missing from the in-memory index
+        context.residency.state.mark_cold()  # rows may be missing from the in-memory index
         raise
     if not inserted:
         return await write_batch(context, batch)
@@ -116,7 +116,7 @@ async def write_group(context: MemoryContext, batch: Sequence[PreparedDraft]) ->
             except MnemeshError as error:
                 written = CommittedBatch([error] * len(others))
             except BaseException:
-                context.residency.has_cold = True  # what is inserted never reaches `publish`
+                context.residency.state.mark_cold()  # what is inserted never reaches `publish`
                 raise
     outcomes: dict[int, Outcome] = dict(zip(others, written.outcomes, strict=True))
     for position, memory in inserted.items():
@@ -138,7 +138,7 @@ async def write_batch(
     try:
         return await context.db.transact(_transaction, context, batch, whole)
     except CommitUnknown:
-        context.residency.has_cold = True
+        context.residency.state.mark_cold()
         if replaced := [one for each in batch for one in each.draft.replaces]:
             await context.residency.make_cold(replaced)
         raise

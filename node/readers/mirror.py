@@ -197,7 +197,7 @@ class Mirror:
             await residency.load_wanted(db)
         if not residency.can_fill or self._is_importing() or time.monotonic() < self._fill_at:
             return
-        marks, ceiling, now = residency.cold_marks, graph.stats().ceiling, services.local.wall()
+        marks, ceiling, now = residency.state.marks, graph.stats().ceiling, services.local.wall()
         ids = await db.read(memories.load_order, model, now, ceiling + 1)
         cold = [each for each in ids if each not in graph and each not in self._hidden]
         cold = cold[: max(ceiling - len(graph), 0)]
@@ -209,10 +209,9 @@ class Mirror:
                     page = [each for each in cold[start : start + PAGE] if each not in graph]
                     await residency.receive(db, await self._live_rows(page))
         others = await db.read(memories.has_other_vectors, model, now)
-        if marks == residency.cold_marks:  # a row that was deleted meanwhile needs another round
-            is_missing = any(each not in graph and each not in self._hidden for each in ids)
-            residency.has_cold = others or is_missing
-        residency.degraded = None
+        # A row that was deleted meanwhile needs another round.
+        is_missing = any(each not in graph and each not in self._hidden for each in ids)
+        residency.state.loaded(marks, has_cold=others or is_missing)
         self._fill_at = time.monotonic() + REFILL_S * residency.has_cold
 
     def _is_importing(self) -> bool:

@@ -135,7 +135,7 @@ async def open_reader(
             embedder,
             calibration,
             ClockStart(reserve, None),
-            config.eviction.settings(),
+            config.eviction.settings(config.search.index),
             reranker,
             shared=shared,
             shared_tiers=(cluster.files.tier,) if cluster else (),

@@ -152,7 +152,7 @@ async def open_node(
             await agent_ids.replace_old(db, node, workspace.agents)
             await _backfill_terms(db)
             await note_provider(db, config)
-        hot = config.eviction.settings()  # limits of the in-memory vector index
+        hot = config.eviction.settings(config.search.index)
         has_model = config.embedding.provider != "precomputed"
         # The calibration adapts similarity thresholds to the embedding model.
         calibration = Calibration()
@@ -287,7 +287,7 @@ async def sync_roster(services: Services) -> bool:
 
 def apply_config(services: Services, config: Config) -> None:
     """Apply the reloadable part of a configuration; raises MnemeshError to reject it."""
-    services.memory.residency.set_limits(config.eviction.settings())  # of the in-memory index
+    services.memory.residency.set_limits(config.eviction.settings(config.search.index))
     services.memory.settings = memory_settings(config, services.calibration)
     services.erasure.settings = config.erasure.settings()
     kept = config.retention

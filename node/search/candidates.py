@@ -6,24 +6,19 @@ memories are resident.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
-import msgspec
 import numpy as np
-from numpy.typing import NDArray
 
 from node.memory.context import MemoryContext
 from node.search.hits import RecallHit, scored_hit
 from node.search.prepared_query import PreparedQuery
-from node.search.query import has_words
-from node.search.ranking.context import CONTEXT, REACH, Floats, context_signals, is_ordered
-from node.search.ranking.dates import Period
-from node.search.ranking.links import LINKING, names_to_follow
-from node.search.ranking.question import Question, Words
+from node.search.ranking.context import CONTEXT, Floats, context_signals, is_ordered
+from node.search.ranking.links import names_to_follow
 from node.search.ranking.recency import SAME_TEXT
 from node.search.ranking.relevance import BEST_MATCHES, RARE, WordCoverage
 from node.search.ranking.scoring import (
@@ -38,9 +33,9 @@ from node.search.ranking.scoring import (
     score,
     shortlist,
 )
-from node.search.sources.ram import Labels, Matches, Near, passing, search_words_blocking
+from node.search.sources.ram import InGraph
+from node.search.sources.source import Labels, Matches, Near, Source
 from storage.filters import Filters
-from storage.hot.lookup import in_rows_of
 from storage.model import EPOCH, Resident
 from storage.rows.memories import FoundRow
 
@@ -57,112 +52,6 @@ SPARE: Final = 4
 """Candidates beyond the wanted ones, since cosines from int8 codes are rounded."""
 
 
-class Origin(Protocol):
-    """Where the candidates of one query come from; it knows each by a label other than 0."""
-
-    def records(self, labels: Labels) -> Sequence[Resident | None]:
-        """None for one that is gone. They may be outlines, without the text."""
-
-    def whole(self, label: int, record: Resident) -> Resident:
-        """The full record for one of `records`."""
-
-    def any_ordered(self, labels: Labels) -> bool:
-        """Whether any has a position in a sequence."""
-
-    def near_cosines(self, labels: Labels) -> Floats:
-        """Within 0.01."""
-
-    def cosines(self, labels: Sequence[int]) -> Mapping[int, float]:
-        """The exact cosines of those for which they are known."""
-
-    def term_scores(self, labels: Labels, records: Sequence[Resident]) -> Floats:
-        """What each term of the query adds to each BM25 score, of shape (n, terms)."""
-
-    def terms_held(self, labels: Labels) -> NDArray[np.bool_]:
-        """Which terms of the query each of a few word matches has, of shape (n, terms)."""
-
-    def created_in(self, period: Period) -> Labels:
-        """A superset of those from a period that pass."""
-
-    def said_by(self, speakers: Collection[str]) -> Labels:
-        """A superset of those of these speakers that pass."""
-
-    def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
-        """A superset of the neighbours in sequences that pass."""
-
-    def naming(self, names: Words) -> tuple[Labels, Floats]:
-        """Those that pass and have one of these names that few have, with their BM25 scores."""
-
-    def passing(self, labels: Labels) -> NDArray[np.bool_]:
-        """Which may be hits."""
-
-
-class InGraph:
-    """The `Origin` of residents. The label 0 stands for a memory that was read from its row."""
-
-    def __init__(self, context: MemoryContext, search: PreparedQuery, matches: Matches) -> None:
-        self._context, self._search, self._matches = context, search, matches
-        self._lookup = context.residency.graph.lookup
-
-    def records(self, labels: Labels) -> Sequence[Resident | None]:
-        return self._lookup.records(labels)
-
-    def whole(self, label: int, record: Resident) -> Resident:
-        return record
-
-    def any_ordered(self, labels: Labels) -> bool:
-        lookup = self._lookup
-        return lookup.has_sequences and any(map(is_ordered, filter(None, lookup.records(labels))))
-
-    def near_cosines(self, labels: Labels) -> Floats:
-        return self._lookup.near_cosines(labels, self._search.vector)
-
-    def cosines(self, labels: Sequence[int]) -> Mapping[int, float]:
-        return dict(self._lookup.cosines(labels, self._search.vector))
-
-    def term_scores(self, labels: Labels, records: Sequence[Resident]) -> Floats:
-        matches, words = self._matches, self._context.residency.words
-        by_term = matches.by_term.of(labels)
-        unindexed = (
-            np.flatnonzero(labels == 0).tolist()
-            if has_words(self._context, self._search)
-            else range(len(labels))
-        )
-        if unindexed:
-            terms = [term for forms in matches.words for term in forms]
-            for at in unindexed:
-                found = words.term_scores(records[at].content, matches.weights)
-                by_term[at] = [found.get(term, 0.0) for term in terms]
-        return by_term
-
-    def terms_held(self, labels: Labels) -> NDArray[np.bool_]:
-        return self._matches.by_term.held_by(labels)
-
-    def created_in(self, period: Period) -> Labels:
-        mask = self._context.masks.of(self._search)
-        return self._readable(self._lookup.created_between(*period, mask))
-
-    def said_by(self, speakers: Collection[str]) -> Labels:
-        return self._readable(self._lookup.said_by(speakers, self._context.masks.of(self._search)))
-
-    def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
-        return self._lookup.around(records, REACH)
-
-    def naming(self, names: Words) -> tuple[Labels, Floats]:
-        search = msgspec.structs.replace(self._search, question=Question(words=names))
-        found = search_words_blocking(self._context, search, frequencies=LINKING)
-        return found.labels, found.ranks
-
-    def passing(self, labels: Labels) -> NDArray[np.bool_]:
-        return passing(self._context, self._search, labels)
-
-    def _readable(self, labels: Labels) -> Labels:
-        mask = self._context.masks.of(self._search)
-        if (chosen := self._lookup.selected(self._search.filters, mask)) is not None:
-            labels = labels[in_rows_of(chosen)(labels)]
-        return labels[self._lookup.readable(labels, mask)]
-
-
 class Candidates:
     """The distinct memories that the searches of one recall found, in parallel columns.
 
@@ -176,10 +65,10 @@ class Candidates:
         near: Near,
         matches: Matches,
         limit: int | None = None,
-        origin: Origin | None = None,
+        source: Source | None = None,
     ) -> None:
         self._context, self._search, self._matches = context, search, matches
-        self._origin = origin or InGraph(context, search, matches)
+        self._source = source or InGraph(context, search, matches)
         self._coverage = WordCoverage(search.question, matches.weights, matches.frequencies)
         self.question = search.question
         self.memories: list[Resident] = []
@@ -198,7 +87,7 @@ class Candidates:
             self._cosines += others_by_label.values()
         elif len(others := self._new(matches.labels)):
             self.labels += others.tolist()
-            self._cosines += self._origin.near_cosines(others).tolist()
+            self._cosines += self._source.near_cosines(others).tolist()
         self._links: dict[int, float] = {}
         self._ranks = ranks = dict(zip(matched, matches.ranks.tolist(), strict=True))
         self._words = [ranks.get(label, 0.0) for label in self.labels]
@@ -206,7 +95,7 @@ class Candidates:
         self._weigh(list if is_weighed_later else self._held_by_matches)
         if limit is not None and self.question.is_plain and len(self.labels) > limit + SPARE:
             self._cut(limit + SPARE)
-        records = self._origin.records(np.array(self.labels, np.int64))
+        records = self._source.records(np.array(self.labels, np.int64))
         if not all(records):  # some have left the graph since the search
             self._keep([at for at, each in enumerate(records) if each])
         self.memories = [*filter(None, records)]
@@ -222,7 +111,7 @@ class Candidates:
         if not len(labels := self._matches.labels[:BEST_MATCHES]):
             return []
         starts = _starts(self._matches.words)
-        return [*np.logical_or.reduceat(self._origin.terms_held(labels), starts, axis=1).tolist()]
+        return [*np.logical_or.reduceat(self._source.terms_held(labels), starts, axis=1).tolist()]
 
     def _held_by_best(self, by_word: Floats | None = None) -> list[list[bool]]:
         """The same for the candidates with the best word scores; `by_word` are `_word_scores`."""
@@ -231,7 +120,7 @@ class Candidates:
         return [*(by_word[best] > 0).tolist()]
 
     def _cut(self, count: int) -> None:
-        if self.question.words and self._origin.any_ordered(np.array(self.labels, np.int64)):
+        if self.question.words and self._source.any_ordered(np.array(self.labels, np.int64)):
             return
         cosines, words = self._columns()
         by_meaning, by_words = note_weights(self.alpha, self._context.settings.weights)
@@ -298,7 +187,7 @@ class Candidates:
             return []
         is_said = said_by(self.memories, question)
         if question.speakers and np.count_nonzero(is_said) < limit:
-            self._add_nearest(self._origin.said_by(question.speakers))
+            self._add_nearest(self._source.said_by(question.speakers))
             is_said = said_by(self.memories, question)
         if question.aside or question.periods:
             by_word = self._word_scores()
@@ -313,8 +202,8 @@ class Candidates:
         seeds = [self.memories[at] for at in turns]
         self._has_context, self._is_narrowed = bool(seeds), True
         if seeds:
-            around = self._new(self._origin.around([self.labels[at] for at in turns], seeds))
-            self._add(around[self._origin.passing(around)])
+            around = self._new(self._source.around([self.labels[at] for at in turns], seeds))
+            self._add(around[self._source.passing(around)])
         return seeds
 
     def follow_names(self) -> bool:
@@ -334,10 +223,10 @@ class Candidates:
             pairs = zip(self._cosines, self._words, strict=True)
             scores = [self.alpha * cosine + by_words * words for cosine, words in pairs]
             at = scores.index(max(scores))
-        best = self._origin.whole(self.labels[at], self.memories[at])
+        best = self._source.whole(self.labels[at], self.memories[at])
         if not (names := names_to_follow(best, self._coverage.of(self._words[at]), self.question)):
             return False
-        labels, scores_of = self._origin.naming(names)
+        labels, scores_of = self._source.naming(names)
         is_other = labels != self.labels[at]
         if not is_other.any():
             return False
@@ -366,7 +255,7 @@ class Candidates:
         if not self.memories:
             return []
         residency, question = self._context.residency, self.question
-        memories = [*map(self._origin.whole, self.labels, self.memories)]
+        memories = [*map(self._source.whole, self.labels, self.memories)]
         if self._is_narrowed:
             pool, chosen = self._shortlist(limit)
             scored = finish(memories, chosen, question, limit)
@@ -374,11 +263,11 @@ class Candidates:
         else:
             rough = [label for label in self.labels if label and label not in self._exact]
             if rough and self.needs_cosines:
-                exact = self._origin.cosines(rough)
+                exact = self._source.cosines(rough)
                 self._cosines = [*map(exact.get, self.labels, self._cosines)]
             pool = self._pool()._replace(memories=memories)
             scored = score(pool, question, self.alpha, limit, self._context.settings.weights)
-        in_graph = isinstance(self._origin, InGraph)
+        in_graph = isinstance(self._source, InGraph)
         hits = []
         for each in scored:
             if not residency.was_removed(memory_id := memories[each.place].id):
@@ -400,7 +289,7 @@ class Candidates:
     def _add(self, labels: Labels) -> None:
         if not len(labels):
             return
-        cosines, records = self._origin.near_cosines(labels), self._origin.records(labels)
+        cosines, records = self._source.near_cosines(labels), self._source.records(labels)
         if 0 in self.labels or not all(records):
             # Some have left the graph since the search, or entered it after their rows were read.
             rows = {x.id for x, label in zip(self.memories, self.labels, strict=True) if not label}
@@ -413,16 +302,16 @@ class Candidates:
 
     def _add_periods(self) -> None:
         for period in self.question.periods:
-            self._add_nearest(self._origin.created_in(period))
+            self._add_nearest(self._source.created_in(period))
 
     def _add_nearest(self, labels: Labels) -> None:
         """Add those of these that may be hits and that are nearest the query."""
         if not 0 < len(labels) <= MOST_COMPARED:
             return
-        labels = labels[np.argsort(-self._origin.near_cosines(labels))]
+        labels = labels[np.argsort(-self._source.near_cosines(labels))]
         if not self._search.filters.has_other_filters:
             labels = labels[:SEEDS]
-        self._add(self._new(labels[self._origin.passing(labels)][:SEEDS]))
+        self._add(self._new(labels[self._source.passing(labels)][:SEEDS]))
 
     def _columns(self) -> tuple[Floats, Floats]:
         """Cosines and word scores, both from 0 to 1."""
@@ -441,7 +330,7 @@ class Candidates:
         matches, question = self._matches, self.question
         if not matches.words:
             return np.zeros((len(self.memories), 0), np.float32)
-        by_term = self._origin.term_scores(np.array(self.labels, np.int64), self.memories)
+        by_term = self._source.term_scores(np.array(self.labels, np.int64), self.memories)
         by_word: Floats = np.add.reduceat(by_term, _starts(matches.words), axis=1)
         if question.names:
             for column, forms in enumerate(matches.words):

@@ -195,7 +195,7 @@ def has_words(context: MemoryContext, search: PreparedQuery) -> bool:
 
 def degraded_searches(context: MemoryContext) -> tuple[str, ...]:
     """Why answers from the hot graph alone are incomplete now; empty when they are complete."""
-    return ("hot: being filled",) if context.residency.degraded else ()
+    return ("hot: being filled",) if context.residency.state.degraded else ()
 
 
 async def search_hot(context: MemoryContext, search: PreparedQuery) -> list[HotHit]:

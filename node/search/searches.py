@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
 from typing import Any, TypeAlias
@@ -19,29 +19,21 @@ import trio
 from node.knowledge.traversal import GraphWalk
 from node.memory.context import MemoryContext
 from node.search.candidates import SEEDS, Candidates
-from node.search.hits import word_pool
-from node.search.prepared_query import PreparedQuery, ResidentFilter
-from node.search.query import (
-    has_words,
-    now_ms,
-)
-from node.search.ranking.context import REACH, is_ordered
-from node.search.sources import files
+from node.search.plan import plan_searches
+from node.search.prepared_query import PreparedQuery
+from node.search.ranking.context import is_ordered
+from node.search.sources import files, rows
 from node.search.sources.ram import (
-    Matches,
-    Near,
     search_vectors,
     search_words,
-    with_row_counts,
 )
+from node.search.sources.source import Matches, Near
 from storage.errors import MnemeshError
-from storage.filters import Filters, readable_agents
-from storage.model import MemoryId, Reader, Resident
+from storage.filters import Filters
+from storage.model import MemoryId, Resident
 from storage.postgres.pool import CALLER
-from storage.rows import cold_rows, full_text, memories, neighbours
 from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memories import FoundRow
-from storage.users import GENERAL
 
 GRACE_S = 0.25
 """Seconds in which the hot graph may answer after the database has failed or used up the time."""
@@ -89,7 +81,7 @@ class Found:
     def speakers(self) -> set[str]:
         """The speakers of the memories that were read."""
         if self.indexed is not None and self.scan is not None:
-            return self.scan.origin.speakers
+            return self.scan.source.speakers
         return {row.memory.who for row in (*self.cold, *self.text) if row.memory.who}
 
     def results(self) -> dict[str, Any]:
@@ -101,7 +93,7 @@ class Found:
         if search == "scan":
             return len({*self.scan.labels.tolist()}) if self.scan else 0
         if search == "cold" and self.indexed is not None and self.scan is not None:
-            return self.scan.origin.read_count
+            return self.scan.source.read_count
         found = {"hot": self.hot.labels, "words": self.words.labels}
         return len(found[search] if search in found else getattr(self, search))
 
@@ -114,20 +106,6 @@ class _Searches:
     search: PreparedQuery
     limit: int
     found: Found
-
-    def needed(self) -> tuple[dict[str, _Work], dict[str, _Work]]:
-        """The searches that can find anything, by name: those in memory, and those in SQL."""
-        search, residency = self.search, self.context.residency
-        by_vector = search.has_vector
-        in_memory: dict[str, _Work] = {"hot": self.hot} if by_vector else {}
-        in_sql: dict[str, _Work] = {}
-        if search.question.words:
-            in_memory["words"] = self.words
-            if residency.has_cold or not has_words(self.context, search):
-                in_sql["text"] = self.text
-        if by_vector and residency.has_cold:
-            in_sql["cold"] = self.cold
-        return in_memory, in_sql
 
     async def scan(self) -> None:
         self.found.scan = await files.scan(self.context, self.search)
@@ -152,100 +130,21 @@ class _Searches:
         near = self.context.residency.graph.lookup.records(self.found.hot.labels[:1])
         is_plain = self.search.question.is_plain and not any(is_ordered(x) for x in near if x)
         limit = self.limit if is_plain else max(self.limit, SEEDS)
-        self.found.cold = await self._nearest_rows(self.search.filters, limit)
+        self.found.cold = await rows.nearest(self.context, self.search, self.search.filters, limit)
 
     async def period(self, wanted: Sequence[Filters]) -> None:
-        rows: list[FoundRow] = []
+        nearest: list[FoundRow] = []
         for filters in wanted:
-            rows += await self._nearest_rows(filters, self.limit)
-        self.found.period = rows
+            nearest += await rows.nearest(self.context, self.search, filters, self.limit)
+        self.found.period = nearest
 
     async def around(self, seeds: Sequence[Resident], known: Sequence[MemoryId]) -> None:
-        context, search = self.context, self.search
-        rows = await context.db.read_committed(
-            neighbours.around,
-            seeds,
-            REACH,
-            search.vector,
-            context.embedder.model_id,
-            search.reader,
-            context.now(),
-            superseded=search.superseded or search.as_of is not None,
-            known=known,
-        )
-        accept, node_id = ResidentFilter(search, now_ms(context)), context.node.node_id
-        self.found.around = [row for row in rows if accept(Resident.of(row.memory, node_id))]
-
-    async def _nearest_rows(self, filters: Filters, limit: int) -> Sequence[FoundRow]:
-        """The nearest general rows, and the nearest of the user's, which are compared exactly."""
-        context, search, reader = self.context, self.search, self.search.reader
-        rows: list[FoundRow] = []
-        if reader.users.general:
-            rows += await self._nearest_general(replace(reader, users=GENERAL), filters, limit)
-        if reader.users != GENERAL:
-            rows += await context.db.read(
-                memories.search_vectors,
-                search.vector,
-                context.embedder.model_id,
-                replace(reader, users=reader.users._replace(general=False)),
-                context.now(),
-                limit=limit,
-                filters=filters,
-                superseded=search.superseded,
-            )
-        return rows
-
-    async def _nearest_general(
-        self, reader: Reader, filters: Filters, limit: int
-    ) -> Sequence[FoundRow]:
-        context, search = self.context, self.search
-        asked = search.vector, context.embedder.model_id, reader, context.now()
-        if not filters.has_other_filters:  # a scan of the vectors alone is several times as fast
-            general = msgspec.structs.replace(search, reader=reader, filters=filters)
-            accept, node_id = ResidentFilter(general, now_ms(context)), context.node.node_id
-            agents = readable_agents(reader, filters.agents)
-            rows, is_all = await context.db.read(cold_rows.nearest, *asked[:2], agents, 2 * limit)
-            rows = [row for row in rows if accept(Resident.of(row.memory, node_id))]
-            if is_all or len(rows) >= limit:
-                return rows[:limit]
-        return await context.db.read(
-            memories.search_vectors,
-            *asked,
-            limit=limit,
-            filters=filters,
-            superseded=search.superseded,
-        )
+        self.found.around = await rows.around(self.context, self.search, seeds, known)
 
     async def text(self) -> None:
-        context, search, found = self.context, self.search, self.found
-        if not found.words.weights:
-            return
-        user_id = search.reader.user_id
-        read = (
-            context.db.read if search.filters.is_indexed or user_id else context.db.read_committed
-        )
-        if user_id is None:
-            agents = readable_agents(search.reader, search.filters.agents)
-            total = await context.db.read(cold_rows.count, agents)
-        else:
-            total = await context.db.read(memories.count_for_user, search.reader, context.now())
-        found.text, counts = await read(
-            full_text.search,
-            found.words.weights,
-            search.vector,
-            context.embedder.model_id,
-            search.reader,
-            context.now(),
-            limit=search.wanted,
-            alpha=context.settings.alpha,
-            cap=context.settings.word_candidates,
-            pool=word_pool(total),
-            filters=search.filters,
-            superseded=search.superseded,
-            resident=context.residency.graph if has_words(context, search) else (),
-        )
-        if counts and not search.filters.has_other_filters:
-            found.words = with_row_counts(context, search, found.words, counts, total)
+        found = self.found
+        if found.words.weights:
+            found.text, found.words = await rows.matches(self.context, self.search, found.words)
 
     async def graph(self, walk: GraphWalk) -> None:
         await walk.run(self.context)
@@ -267,7 +166,15 @@ async def run_searches(
     """
     found = Found()
     searches = _Searches(context, search, limit, found)
-    in_memory, in_sql = searches.needed()
+    plan = plan_searches(context, search)
+    by_name: dict[str, _Work] = {
+        "hot": searches.hot,
+        "words": searches.words,
+        "text": searches.text,
+        "cold": searches.cold,
+    }
+    in_memory = {name: by_name[name] for name in plan.in_ram}
+    in_sql = {name: by_name[name] for name in plan.in_rows}
     walks: dict[str, _Work] = {} if walk is None else {"graph": partial(searches.graph, walk)}
     if in_sql and await context.cold.try_catch_up((deadline - trio.current_time()) / 2):
         scan, fetch = {"scan": searches.scan}, {"cold": partial(searches.fetch, depth or limit)}

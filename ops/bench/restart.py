@@ -187,7 +187,7 @@ async def _killed(
         assert started.start is not None
         from_file += started.start.source == "snapshot"
         residency = started._residency
-        if residency.degraded:
+        if residency.state.degraded:
             await residency.load(db)
         wrong += (await _differ(db, started)) > 0
     result.figures["kills_started_from_file"] = from_file
@@ -240,7 +240,7 @@ async def _start(root: Path, db: Database, node: LocalNode) -> tuple[Snapshots, 
         begun = time.perf_counter()
         await snapshots.load()
         await snapshots._load_listed()
-        if snapshots._residency.degraded:
+        if snapshots._residency.state.degraded:
             await snapshots._residency.load(db)
         seconds = time.perf_counter() - begun
         nursery.cancel_scope.cancel()

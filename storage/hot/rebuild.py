@@ -42,11 +42,13 @@ class Rebuilder:
         self._rebuild_lock = threading.Lock()
 
     def needs_rebuild(self) -> bool:
-        """Whether too many slots are dead, or searches need links that the index lacks."""
+        """Whether too many slots are dead, or the index must gain or lose its links."""
         state = self._state
         with state.lock:
             if state.index.is_flat:
                 return not state.stays_flat
+            if state.settings.index == "scan":
+                return True
             dead, live = state.index.dead, state.index.live
             share = ERASED_SHARE if state.has_erased_slots else state.settings.dead_share
             return state.index.is_disconnected or dead > share * (live + dead)

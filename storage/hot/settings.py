@@ -3,14 +3,27 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from typing import Literal
 
 from storage.errors import InvalidInput
+
+IndexChoice = Literal["auto", "graph", "scan"]
 
 DAY_MS = 86_400_000
 MAX_CEILING = 1 << 27
 """An hnswlib label has 27 bits for the resident's table row and 36 for a write counter."""
 RELOADABLE = frozenset(
-    {"ceiling", "idle_ms", "half_life_ms", "ef", "batch", "exact_limit", "dead_share", "threads"}
+    {
+        "index",
+        "ceiling",
+        "idle_ms",
+        "half_life_ms",
+        "ef",
+        "batch",
+        "exact_limit",
+        "dead_share",
+        "threads",
+    }
 )
 """Fields that a running graph can change; the others need a restart."""
 
@@ -52,6 +65,8 @@ class HotSettings:
     """Threads that share a batch of searches or inserts."""
     seed: int = 100
     """Seed of HNSW's random level assignment."""
+    index: IndexChoice = "auto"
+    """`graph` always links the vectors, `scan` never does, and `auto` decides by their number."""
 
     def for_dimension(self, dimension: int) -> HotSettings:
         """These settings with a ceiling in bytes converted to a number of residents."""

@@ -138,21 +138,27 @@ class GraphState:
     @property
     def is_scanned(self) -> bool:
         """Whether `nearest` scans, and so may return estimates; the graph's cosines are exact."""
-        return self.scans(self._weighed(self.index.live))
+        may_scan = self.index.is_flat or self.settings.index != "graph"
+        return may_scan and self.scans(self._weighed(self.index.live))
 
     def scans(self, residents: int) -> bool:
         """Whether a scan serves so many residents better than the graph."""
         return residents >= SCAN_RESIDENTS and self.dim >= MIN_DIMENSION
 
+    def _needs_no_links(self, residents: int) -> bool:
+        choice = self.settings.index
+        return self.scans(residents) if choice == "auto" else choice == "scan"
+
     def drop_links(self) -> None:
         """Replace the HNSW index by a flat one if it is, or will soon be, only scanned."""
-        if not self.index.is_flat and self.scans(max(self.index.live, self.expected)):
+        if not self.index.is_flat and self._needs_no_links(max(self.index.live, self.expected)):
             self.index = FlatIndex.of(self.index, self.rows.live_labels(), self.settings)
 
     @property
     def stays_flat(self) -> bool:
-        """Whether the index is flat, and has not shrunk well below the size that is scanned."""
-        return self.index.is_flat and self.scans(self._weighed(max(self.index.live, self.expected)))
+        """Whether the index is flat, and neither its size nor the settings ask for links."""
+        residents = self._weighed(max(self.index.live, self.expected))
+        return self.index.is_flat and self._needs_no_links(residents)
 
     def _weighed(self, residents: int) -> int:
         """A flat index is scanned down to fewer residents, or it would be linked time and again."""
@@ -203,7 +209,7 @@ class GraphState:
         if len(linked) < len(labels):
             self.index.unlinked.add([*compress(labels, ~is_general)], units[~is_general])
         self.residents.add(residents, labels, units, heats, now_ms)
-        if self.scans(self.index.live):  # not in a search
+        if self.is_scanned and self.scans(self.index.live):  # not in a search
             self.rows.prepare_scan()
         if self.shadow is not None:
             self.shadow.note_added(linked)

@@ -1,4 +1,4 @@
-"""The index of a graph that is only scanned: its vectors without HNSW links."""
+"""The index of a graph that needs no links: only its vectors."""
 
 from __future__ import annotations
 

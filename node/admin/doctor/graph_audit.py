@@ -180,7 +180,7 @@ async def _compare_all(context: MemoryContext) -> _Findings:
     found.by_kind.update(await cold_audit.compare(context))
     after = residency.graph.stats()
     # `degraded`: the index is not filled yet
-    same = after.changes_total == before.changes_total and not residency.degraded
+    same = after.changes_total == before.changes_total and not residency.state.degraded
     found.wrong_flag = same and (found.cold > 0) != residency.has_cold
     return found
 
@@ -272,7 +272,7 @@ async def _check_tables(context: MemoryContext, found: _Findings) -> None:
 async def _repair(context: MemoryContext, found: _Findings) -> None:
     by_kind, residency = found.by_kind, context.residency
     if found.wrong_flag:
-        residency.has_cold = found.cold > 0
+        residency.state.compared(has_cold=found.cold > 0)
     for part in _batches(sorted(by_kind[ORPHAN])):
         await context.db.transact(resident_rows.drop_orphans, part)
     for part in _batches(sorted(by_kind[MISFILED])):
@@ -287,7 +287,7 @@ async def _repair(context: MemoryContext, found: _Findings) -> None:
     for part in _batches(sorted(to_reload)):
         await residency.refresh(context.db, part)
     if residency.graph.stats().evicted_total != found.evicted:
-        residency.has_cold = True
+        residency.state.mark_cold()
 
 
 async def _embed(context: MemoryContext, ids: Sequence[MemoryId]) -> None:

@@ -30,11 +30,8 @@ from node.search.ranking.recency import ranked_depth
 from node.search.sources.ram import (
     GROWTH,
     IN_SEQUENCES,
-    Labels,
-    Matches,
-    Near,
-    Scores,
 )
+from node.search.sources.source import Labels, Matches, Near, Scores
 from storage.cold.entries import speaker_label
 from storage.cold.search import Searcher, Selection, Terms
 from storage.cold.segment import Damaged
@@ -68,7 +65,7 @@ class IndexUnusable(Unavailable):
 
 
 class InIndex:
-    """The `Origin` of candidates in the cold index, with the records that were read for them."""
+    """The `Source` of candidates in the cold index, with the records that were read for them."""
 
     def __init__(self, context: MemoryContext, search: PreparedQuery) -> None:
         self._context, self._search = context, search
@@ -244,7 +241,7 @@ class InIndex:
 class Scan(NamedTuple):
     """The unchecked results of both searches of a query."""
 
-    origin: InIndex
+    source: InIndex
     near: Near
     matches: Matches
 
@@ -256,26 +253,26 @@ class Scan(NamedTuple):
 
 async def scan(context: MemoryContext, search: PreparedQuery) -> Scan:
     """The `wanted` nearest memories, and about as many by words. Raises IndexUnusable."""
-    origin = await _in_index(context, partial(InIndex, context, search), _is_quick(search))
-    return await _in_index(context, partial(_scan, origin, search.wanted))
+    source = await _in_index(context, partial(InIndex, context, search), _is_quick(search))
+    return await _in_index(context, partial(_scan, source, search.wanted))
 
 
 async def choose(
     context: MemoryContext, search: PreparedQuery, limit: int, found: Scan
 ) -> Candidates:
     """The candidates, ready to rank up to `limit` hits. Raises TooFew and IndexUnusable."""
-    origin, question = found.origin, search.question
+    source, question = found.source, search.question
     depth = ranked_depth(question, limit)
 
     def narrowed() -> Candidates:
         near, matches = _passing(found)
-        candidates = Candidates(context, search, near, matches, depth, origin)
+        candidates = Candidates(context, search, near, matches, depth, source)
         candidates.narrow(limit)
         return candidates
 
     async def read_all(candidates: Candidates) -> Candidates:
-        await origin.read(candidates.labels, scored=candidates.needs_cosines)
-        candidates.drop(origin.rejected)
+        await source.read(candidates.labels, scored=candidates.needs_cosines)
+        candidates.drop(source.rejected)
         await _in_index(context, partial(candidates.finalists, depth), is_quick=True)
         return candidates
 
@@ -284,14 +281,14 @@ async def choose(
         return await read_all(candidates) if has_links else candidates
 
     # It may equal the query, which only floats can tell.
-    await origin.read(found.near.labels[found.near.cosines > ALMOST_SAME].tolist(), scored=True)
+    await source.read(found.near.labels[found.near.cosines > ALMOST_SAME].tolist(), scored=True)
     is_quick = not (question.periods or question.speakers)
     if _is_decided(search.filters):
         candidates = await _in_index(context, narrowed, is_quick)
         finalists = await _in_index(context, partial(candidates.finalists, depth), is_quick=True)
-        others = origin.one_of_each_speaker(found.labels, {*finalists})
-        await origin.read([*finalists, *others], scored=candidates.needs_cosines)
-        if origin.rejected.isdisjoint(finalists):
+        others = source.one_of_each_speaker(found.labels, {*finalists})
+        await source.read([*finalists, *others], scored=candidates.needs_cosines)
+        if source.rejected.isdisjoint(finalists):
             return await linked(candidates)
     found = await _checked(context, search, found)
     return await linked(await read_all(await _in_index(context, narrowed, is_quick)))
@@ -300,11 +297,11 @@ async def choose(
 async def nearest(context: MemoryContext, search: PreparedQuery) -> list[HotHit]:
     """At least the `wanted` nearest, unordered. Raises TooFew and IndexUnusable."""
     count = search.wanted + SPARE
-    origin = await _in_index(context, partial(InIndex, context, search), _is_quick(search))
+    source = await _in_index(context, partial(InIndex, context, search), _is_quick(search))
     for _ in range(WIDENINGS + 1):
-        labels = (await _in_index(context, partial(origin.nearest, count))).labels
-        await origin.read(labels.tolist(), scored=True)
-        if len(hits := origin.hits(labels)) >= search.wanted or len(labels) < count:
+        labels = (await _in_index(context, partial(source.nearest, count))).labels
+        await source.read(labels.tolist(), scored=True)
+        if len(hits := source.hits(labels)) >= search.wanted or len(labels) < count:
             return hits
         count *= GROWTH
     raise TooFew
@@ -323,8 +320,8 @@ async def _in_index(context: MemoryContext, work: Callable[[], T], is_quick: boo
         raise IndexUnusable("the cold index is damaged and will be rebuilt") from error
 
 
-def _scan(origin: InIndex, count: int) -> Scan:
-    return Scan(origin, origin.nearest(count), origin.matches(count))
+def _scan(source: InIndex, count: int) -> Scan:
+    return Scan(source, source.nearest(count), source.matches(count))
 
 
 def _is_quick(search: PreparedQuery) -> bool:
@@ -338,14 +335,14 @@ def _is_decided(filters: Filters) -> bool:
 
 async def _checked(context: MemoryContext, search: PreparedQuery, found: Scan) -> Scan:
     """Read all candidates, and scan wider while less than half of the wanted ones pass."""
-    origin, count = found.origin, search.wanted
+    source, count = found.source, search.wanted
     for widenings in range(WIDENINGS + 1):
         if widenings:
             count *= GROWTH
-            found = await _in_index(context, partial(_scan, origin, count))
-        await origin.read(found.labels.tolist(), scored=search.has_vector)
+            found = await _in_index(context, partial(_scan, source, count))
+        await source.read(found.labels.tolist(), scored=search.has_vector)
         if all(
-            len(labels) < count or 2 * origin.passing(labels).sum() >= search.wanted
+            len(labels) < count or 2 * source.passing(labels).sum() >= search.wanted
             for labels in (found.near.labels, found.matches.labels)
         ):
             return found
@@ -354,13 +351,13 @@ async def _checked(context: MemoryContext, search: PreparedQuery, found: Scan) -
 
 def _passing(found: Scan) -> tuple[Near, Matches]:
     """The results without those rejected so far, and with the exact cosines that are known."""
-    origin, near, matches = found
-    if exact := origin.cosines(()):
+    source, near, matches = found
+    if exact := source.cosines(()):
         cosines = [*map(exact.get, near.labels.tolist(), near.cosines.tolist())]
         near = near._replace(cosines=np.array(cosines, np.float32))
-    if origin.rejected:
-        passed = origin.passing(near.labels)
+    if source.rejected:
+        passed = source.passing(near.labels)
         near = near._replace(labels=near.labels[passed], cosines=near.cosines[passed])
-        passed = origin.passing(matches.labels)
+        passed = source.passing(matches.labels)
         matches = matches._replace(labels=matches.labels[passed], ranks=matches.ranks[passed])
     return near, matches

@@ -6,11 +6,12 @@ filters that need it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import groupby
-from typing import Final, NamedTuple
+from typing import Final
 
+import msgspec
 import numpy as np
 import trio
 from numpy.typing import NDArray
@@ -18,13 +19,19 @@ from numpy.typing import NDArray
 from node.memory.context import MemoryContext
 from node.search.hits import best_matches, word_pool
 from node.search.prepared_query import PreparedQuery, ResidentFilter, rights_of
-from node.search.query import is_inline, now_ms, search_hot, selected, vector_query
+from node.search.query import has_words, is_inline, now_ms, search_hot, selected, vector_query
+from node.search.ranking.context import REACH, Floats, is_ordered
+from node.search.ranking.dates import Period
+from node.search.ranking.links import LINKING
+from node.search.ranking.question import Question, Words
+from node.search.sources.source import Labels, Matches, Near, Scores
 from storage.cold.search import MOSTLY
 from storage.hot.lookup import ResidentLookup, in_rows_of
 from storage.hot.reports import HotHit
 from storage.hot.state import ALMOST_SAME
+from storage.model import Resident
 from storage.words.user_words import UserWords
-from storage.words.word_index import TermScores, term_weights, word_frequencies
+from storage.words.word_index import term_weights, word_frequencies
 
 GROWTH: Final = 8
 """Factor by which a search increases its candidates when too few pass the filters."""
@@ -34,34 +41,71 @@ IN_SEQUENCES: Final = 2
 """Candidate multiplier if the best match is in a sequence, where the speaker and the date decide
 among weak matches."""
 
-Labels = NDArray[np.int64]
-Scores = NDArray[np.float32]
 
+class InGraph:
+    """The `Source` of residents. The label 0 stands for a memory that was read from its row."""
 
-class Near(NamedTuple):
-    """Residents by descending cosine; both arrays have shape (n,)."""
+    def __init__(self, context: MemoryContext, search: PreparedQuery, matches: Matches) -> None:
+        self._context, self._search, self._matches = context, search, matches
+        self._lookup = context.residency.graph.lookup
 
-    labels: Labels = np.empty(0, np.int64)
-    cosines: Scores = np.empty(0, np.float32)
-    is_rough: bool = False
-    """Whether the cosines are within 0.01 only."""
+    def records(self, labels: Labels) -> Sequence[Resident | None]:
+        return self._lookup.records(labels)
 
+    def whole(self, label: int, record: Resident) -> Resident:
+        return record
 
-class Matches(NamedTuple):
-    """Residents by descending BM25 score, and the query terms with a positive weight."""
+    def any_ordered(self, labels: Labels) -> bool:
+        lookup = self._lookup
+        return lookup.has_sequences and any(map(is_ordered, filter(None, lookup.records(labels))))
 
-    labels: Labels = np.empty(0, np.int64)
-    ranks: Scores = np.empty(0, np.float32)
-    weights: Mapping[str, float] = {}
-    words: Sequence[tuple[str, ...]] = ()
-    """The terms of each query word: its exact form, then its stems."""
-    shares: Sequence[float] = ()
-    """For each term of `words`, the fraction of the reader's residents that contain it."""
-    frequencies: Sequence[int] = ()
-    """For each word, the number of the reader's memories that contain it."""
-    by_term: TermScores = TermScores()
-    cosines: Scores | None = None
-    """Within 0.01, if the search has computed them."""
+    def near_cosines(self, labels: Labels) -> Floats:
+        return self._lookup.near_cosines(labels, self._search.vector)
+
+    def cosines(self, labels: Sequence[int]) -> Mapping[int, float]:
+        return dict(self._lookup.cosines(labels, self._search.vector))
+
+    def term_scores(self, labels: Labels, records: Sequence[Resident]) -> Floats:
+        matches, words = self._matches, self._context.residency.words
+        by_term = matches.by_term.of(labels)
+        unindexed = (
+            np.flatnonzero(labels == 0).tolist()
+            if has_words(self._context, self._search)
+            else range(len(labels))
+        )
+        if unindexed:
+            terms = [term for forms in matches.words for term in forms]
+            for at in unindexed:
+                found = words.term_scores(records[at].content, matches.weights)
+                by_term[at] = [found.get(term, 0.0) for term in terms]
+        return by_term
+
+    def terms_held(self, labels: Labels) -> NDArray[np.bool_]:
+        return self._matches.by_term.held_by(labels)
+
+    def created_in(self, period: Period) -> Labels:
+        mask = self._context.masks.of(self._search)
+        return self._readable(self._lookup.created_between(*period, mask))
+
+    def said_by(self, speakers: Collection[str]) -> Labels:
+        return self._readable(self._lookup.said_by(speakers, self._context.masks.of(self._search)))
+
+    def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
+        return self._lookup.around(records, REACH)
+
+    def naming(self, names: Words) -> tuple[Labels, Floats]:
+        search = msgspec.structs.replace(self._search, question=Question(words=names))
+        found = search_words_blocking(self._context, search, frequencies=LINKING)
+        return found.labels, found.ranks
+
+    def passing(self, labels: Labels) -> NDArray[np.bool_]:
+        return passing(self._context, self._search, labels)
+
+    def _readable(self, labels: Labels) -> Labels:
+        mask = self._context.masks.of(self._search)
+        if (chosen := self._lookup.selected(self._search.filters, mask)) is not None:
+            labels = labels[in_rows_of(chosen)(labels)]
+        return labels[self._lookup.readable(labels, mask)]
 
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
@@ -184,8 +228,8 @@ def _kept(
     """The indexes of the matches that become candidates."""
     lookup = context.residency.graph.lookup
     (best,) = lookup.records(labels[:1])
-    is_ordered = best is not None and best.details is not None and best.details.position is not None
-    count = search.wanted * (IN_SEQUENCES if is_ordered else 1)
+    is_turn = best is not None and best.details is not None and best.details.position is not None
+    count = search.wanted * (IN_SEQUENCES if is_turn else 1)
     return best_matches(cosines, ranks, context.settings.alpha, count)  # alpha: weight of cosines
 
 

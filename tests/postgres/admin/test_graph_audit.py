@@ -117,11 +117,11 @@ async def misfile_vector(world: World, memory: Memory) -> None:
 
 async def deny_cold(world: World, memory: Memory) -> None:
     world.graph.evict([memory.id])
-    world.context.residency.has_cold = False
+    world.context.residency.state.compared(has_cold=False)
 
 
 async def claim_cold(world: World, memory: Memory) -> None:
-    world.context.residency.has_cold = True
+    world.context.residency.state.mark_cold()
 
 
 async def drop_cold_entry(world: World, memory: Memory) -> None:
@@ -237,7 +237,7 @@ async def test_a_row_without_a_vector_is_found_by_meaning_after_the_repair(world
     await drop_vector(world, stored[2])
     await audit_graph(world.context, repair=True)
     world.context.residency.graph.evict([stored[2].id])
-    world.context.residency.has_cold = True
+    world.context.residency.state.mark_cold()
     assert stored[2].id in await world.found(agent, stored[2].content)
 
 

@@ -442,7 +442,7 @@ async def test_a_search_that_fails_or_hangs_is_named_and_residents_answer(
 ) -> None:
     agent = await world.agent("a1")
     memory = await world.store(agent, TEXT)
-    world.context.residency.has_cold = True
+    world.context.residency.state.mark_cold()
     world.configure(recall_deadline_s=0.2)
     reason = failure.code if failure else "deadline"
     cold = await world.store(agent, "another text")
@@ -473,7 +473,7 @@ async def test_a_memory_forgotten_during_a_recall_is_not_in_its_answer(
         await ending.forget(world.context, agent, [memory.id])
         return rows
 
-    world.context.residency.has_cold = True
+    world.context.residency.state.mark_cold()
     monkeypatch.setattr(world.db, "read_committed", forget_first)
     assert await world.found(agent, TEXT) == set()
 

@@ -242,7 +242,7 @@ async def test_a_deadline_of_the_caller_gives_a_partial_answer_marked_so(
     async def late(*args: object, **kwargs: object) -> None:
         await trio.sleep_forever()
 
-    world.context.residency.has_cold = True
+    world.context.residency.state.mark_cold()
     monkeypatch.setattr(type(world.db), "read_committed", late)
     answer = await world.recall(agent, "harbour opens", deadline_s=0.05)
     assert [hit.memory.id for hit in answer.hits] == [stored.id]

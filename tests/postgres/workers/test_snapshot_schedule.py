@@ -283,7 +283,7 @@ async def test_a_flipped_byte_degrades_until_the_rows_have_filled_the_graph(
     answer = await saved.recall(agent, "memory number 3 about subject 3")
     assert len(answer.hits) > 0
     await nursery.start(snapshots.run)
-    while context.residency.degraded:  # noqa: ASYNC110  # the worker has no event for tests
+    while context.residency.state.degraded:  # noqa: ASYNC110  # the worker has no event for tests
         await trio.sleep(0.01)
     assert snapshots.status()["degraded"] is None
     await equal_to_rows(saved)
@@ -331,7 +331,7 @@ async def test_the_database_of_another_time_refuses_the_file(saved: World) -> No
 async def test_a_lower_ceiling_refuses_the_file_and_the_rows_fill_it(saved: World) -> None:
     await saved.restart(ceiling=10)
     residency = saved.context.residency
-    assert residency.degraded is not None
+    assert residency.state.degraded is not None
     await residency.load(saved.db)
     assert len(residency.graph) == 10
     assert residency.has_cold

@@ -26,8 +26,8 @@ def id_of(number: int) -> bytes:
     return b"memory%010d" % number
 
 
-def new_graph() -> HotGraph:
-    return HotGraph(DIMENSION, HotSettings(exact_limit=0), lambda: 0)
+def new_graph(index="auto") -> HotGraph:
+    return HotGraph(DIMENSION, HotSettings(exact_limit=0, index=index), lambda: 0)
 
 
 def insert(graph: HotGraph, numbers: range) -> None:
@@ -75,6 +75,24 @@ def test_links_are_dropped_when_the_graph_grows_and_made_when_it_shrinks() -> No
     assert graph.needs_rebuild()
     graph.rebuild()
     assert_has(graph, range(350, 400), is_flat=False)
+
+
+@pytest.mark.parametrize("count", [30, 400])
+@pytest.mark.parametrize(("first", "second"), [("graph", "scan"), ("scan", "graph")])
+def test_a_forced_index_holds_at_any_size_until_the_setting_changes(first, second, count) -> None:
+    def check(index: str) -> None:
+        assert (graph._state.index.is_flat, graph.needs_rebuild()) == (index == "scan", False)
+        assert graph._state.is_scanned == (index == "scan" and count == 400)
+        assert graph.search(VECTORS[7], 1, agents=agents)[0].resident.id == id_of(7)
+
+    graph, agents = new_graph(first), frozenset([b"agent number one"])
+    insert(graph, range(count))
+    check(first)
+    graph.set_limits(HotSettings(exact_limit=0, index=second))
+    assert graph.needs_rebuild()
+    assert graph.search(VECTORS[7], 1, agents=agents)[0].resident.id == id_of(7)
+    graph.rebuild()
+    check(second)
 
 
 def test_a_large_load_makes_no_links() -> None:

@@ -180,11 +180,11 @@ def _command_line() -> str:
 
 
 def _help(call: str, command: click.Command) -> str:
-    """What `--help` prints, at a fixed width and without the line about itself."""
+    """What `--help` or `--help-all` prints, at a fixed width and without the line on `--help`."""
     context = click.Context(
         command, info_name=call, terminal_width=100, max_content_width=100, help_option_names=[]
     )
-    text = command.get_help(context)
+    text = cli.full_help(context) if command is cli else command.get_help(context)
     if command.name == "verify":  # the offline verifier parses its own arguments
         text += f"\n\n{EXIT_CODES}"
     return "\n".join(line.rstrip() for line in text.splitlines())

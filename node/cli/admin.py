@@ -20,6 +20,7 @@ from node.cli.command_group import (
     json_option,
     node_options,
 )
+from node.cli.command_help import Command
 from node.cli.node_api import LONG_TIMEOUT_S, Node, open_node, read_json, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import print_json, print_pairs, safe, table
@@ -39,7 +40,9 @@ def token() -> None:
     """
 
 
-@token.command("create")
+@token.command(
+    "create", common=("--role", "--agent", "--user-id", "--project", "--all", "--ttl", "--label")
+)
 @click.option(
     "--role",
     required=True,
@@ -218,7 +221,7 @@ def _scope_text(scope: str | dict[str, str | None]) -> str:
     return f"{kind} {name or '(erased)'}"
 
 
-@click.command()
+@click.command(cls=Command)
 @json_option
 @with_node
 def reload(node: Node, as_json: bool) -> None:

@@ -18,6 +18,7 @@ from typing import Any, Final, NoReturn, TypeVar
 
 import click
 
+from node.cli.command_help import Command, ConnectionOption
 from node.cli.terminal import allow_all_characters, safe
 from node.cli.user_options import user_option
 from node.runtime.workspace import Workspace, resolve_workspace
@@ -55,6 +56,8 @@ class NumberRange(click.FloatRange):
 
 class CommandGroup(click.Group):
     """A click group that exits with this program's codes instead of click's."""
+
+    command_class = Command
 
     def main(self, *args: Any, **extra: Any) -> NoReturn:
         extra["standalone_mode"] = False
@@ -164,17 +167,20 @@ def node_options(command: F) -> F:
     for option in (
         click.option(
             "--token",
+            cls=ConnectionOption,
             help="Bearer token, if auth.mode is team or hybrid [env MNEMESH_TOKEN].",
             metavar="TOKEN",
         ),
         click.option(
             "--url",
+            cls=ConnectionOption,
             help="The node's address, such as http://127.0.0.1:3850, or several separated by "
             "commas [env MNEMESH_URL].",
             metavar="URL",
         ),
         click.option(
             "--path",
+            cls=ConnectionOption,
             help="Workspace of the node to connect to [env MNEMESH_WORKSPACE].",
             metavar="FOLDER",
         ),

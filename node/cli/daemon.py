@@ -28,6 +28,7 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
+from node.cli.command_help import Command
 from node.cli.model_choice import create_with_model
 from node.cli.output_file import new_file
 from node.cli.terminal import print_json, print_pairs, safe
@@ -81,7 +82,7 @@ erasure:
 """
 
 
-@click.command()
+@click.command(cls=Command)
 @path_option
 @click.option(
     "--port",
@@ -198,7 +199,7 @@ def keep_invitation(workspace: Workspace, source: str) -> str:
     return invitation.mesh_id
 
 
-@click.command()
+@click.command(cls=Command, common=("--detach", "--port", "--path"))
 @path_option
 @click.option(
     "--port",
@@ -380,7 +381,7 @@ def _leave_terminal(workspace: Workspace) -> None:
     os.close(nothing)
 
 
-@click.command()
+@click.command(cls=Command)
 @path_option
 def down(path: str | None) -> None:
     """Stop a workspace's node and wait for it to exit.

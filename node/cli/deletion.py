@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from node.cli.command_group import Failure, agent_option, json_option
+from node.cli.command_help import Command
 from node.cli.filter_options import filter_options, given_filters
 from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.privacy.erase import WAIT_S, request_erasure
@@ -42,7 +43,8 @@ def _deletion_command(command: Any) -> Any:
         with_node,
     )[::-1]:
         command = option(command)
-    return click.command()(command)
+    common = ("--user", "--agent", "--like", "--dry-run", "--yes", "--json")
+    return click.command(cls=Command, common=common)(command)
 
 
 @_deletion_command
@@ -53,7 +55,7 @@ def _deletion_command(command: Any) -> Any:
     "codes are the same as for `mnemesh erase`.",
 )
 def forget(node: Node, evidence: bool, **given: Any) -> None:
-    """Delete memories for ever, here and at every peer.
+    """Permanently delete memories on every node.
 
     They cannot be recovered. `mnemesh delete` can be undone for 30 days; `mnemesh erase` deletes
     everything of an agent or a project and issues a certificate.
@@ -91,7 +93,7 @@ def delete(node: Node, **given: Any) -> None:
     _remove(node, "delete", "deleted", given)
 
 
-@click.command()
+@click.command(cls=Command)
 @click.argument("memory_id", metavar="ID")
 @agent_option
 @json_option

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import click
 
 from node.cli.command_group import NumberRange
+from node.cli.command_help import FilterOption
 from node.cli.times import utc_time
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -66,45 +68,42 @@ as_of_option: Final = click.option(
     help="Show what was true at TIME: 7d (ago), 2026-08-01 or 2026-08-01T12:00:00Z.",
 )
 
+_filter: Final = partial(click.option, cls=FilterOption)
 _OPTIONS = (
-    click.option(
-        "--project", multiple=True, metavar="NAME", help="Shared in this project; repeatable."
-    ),
-    click.option(
+    _filter("--project", multiple=True, metavar="NAME", help="Shared in this project; repeatable."),
+    _filter(
         "--type", multiple=True, metavar="TYPE", help="Of this type, such as fact; repeatable."
     ),
-    click.option("--tag", "tags", multiple=True, metavar="TAG", help="With all of these tags."),
-    click.option("--who", multiple=True, metavar="WHO", help="Said by this person or agent."),
-    click.option(
+    _filter("--tag", "tags", multiple=True, metavar="TAG", help="With all of these tags."),
+    _filter("--who", multiple=True, metavar="WHO", help="Said by this person or agent."),
+    _filter(
         "--since",
         callback=utc_time,
         metavar="TIME",
         help="Created at or after TIME: 7d, 12h or 30m (ago), 2026-08-01 or 2026-08-01T12:00:00Z.",
     ),
-    click.option("--until", callback=utc_time, metavar="TIME", help="Created before TIME."),
-    click.option(
+    _filter("--until", callback=utc_time, metavar="TIME", help="Created before TIME."),
+    _filter(
         "--importance-min",
         type=NumberRange(0, 1),
         metavar="0..1",
         help="With at least this importance.",
     ),
-    click.option(
-        "--pinned/--not-pinned", default=None, help="Only pinned, or only unpinned, memories."
-    ),
-    click.option(
+    _filter("--pinned/--not-pinned", default=None, help="Only pinned, or only unpinned, memories."),
+    _filter(
         "--visibility",
         type=click.Choice(["global", "private"]),
         help="Only memories that other agents can read, or only private ones.",
     ),
     # A scope label is free text by which users group their memories.
-    click.option("--scope", metavar="LABEL", help="With this scope label."),
-    click.option("--source-id", metavar="ID", help="From this source, such as a file."),
-    click.option(
+    _filter("--scope", metavar="LABEL", help="With this scope label."),
+    _filter("--source-id", metavar="ID", help="From this source, such as a file."),
+    _filter(
         "--sequence",
         metavar="NAME",
         help="Part of this conversation or file; `list` shows it in order.",
     ),
-    click.option(
+    _filter(
         "--metadata",
         multiple=True,
         callback=read_metadata,

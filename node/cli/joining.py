@@ -23,6 +23,7 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
+from node.cli.command_help import Command
 from node.cli.daemon import PORT, create_workspace, keep_invitation, start_detached
 from node.cli.members import labels
 from node.cli.model_choice import create_for_project
@@ -55,7 +56,7 @@ advertise_option = click.option(
 )
 
 
-@click.command()
+@click.command(cls=Command)
 @click.argument("project")
 @listen_option
 @advertise_option
@@ -136,7 +137,7 @@ def _is_loopback(address: str) -> bool:
         return host == "localhost"
 
 
-@click.command()
+@click.command(cls=Command)
 @click.argument("text", metavar="TICKET")
 @click.option("--name", help="This node's name in `mnemesh members`. Default: the host name.")
 @share_option

@@ -9,6 +9,7 @@ import click
 from rich.console import Console
 
 from node.cli.command_group import agent_option, json_option
+from node.cli.command_help import Command
 from node.cli.filter_options import filter_options, query_filters
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import one_line, print_json, table
@@ -16,7 +17,7 @@ from node.cli.terminal import one_line, print_json, table
 PAUSE_S: Final = 0.5
 
 
-@click.command("map")
+@click.command("map", cls=Command)
 @click.argument("text", default="")
 @click.option("--3d", "is_solid", is_flag=True, help="Use three dimensions.")
 @filter_options

@@ -16,6 +16,7 @@ from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.client.exceptions import ClientError
 from mnemesh.lease import Lease
 from node.cli.command_group import UNREACHABLE, Failure, find_workspace, node_options
+from node.cli.command_help import Command
 from node.cli.failover import REPEATABLE
 from node.cli.node_api import Node, error_text, open_node, read_json
 from node.cli.user_options import read_user_id
@@ -111,7 +112,7 @@ class NodeLink:
         )
 
 
-@click.command("mcp")
+@click.command("mcp", cls=Command)
 @click.option("--agent", metavar="NAME", help="Act as this agent. Default: the node's own agent.")
 @click.option(
     "--user",

@@ -12,6 +12,7 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import Failure, json_option
+from node.cli.command_help import Command
 from node.cli.node_api import Node, error_text, read_json, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
 from node.version import VERSION
@@ -99,7 +100,7 @@ def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], mod
     return f"{label(member)}: {', '.join(filter(None, parts))}"
 
 
-@click.command()
+@click.command(cls=Command)
 @json_option
 @with_node
 def members(node: Node, as_json: bool) -> None:
@@ -145,7 +146,7 @@ def members(node: Node, as_json: bool) -> None:
     table([*rows[0]] if rows else [], [[*row.values()] for row in rows])
 
 
-@click.command()
+@click.command(cls=Command)
 @click.argument("memory_id", metavar="ID")
 @click.argument("member", metavar="[NODE]", required=False)
 @json_option

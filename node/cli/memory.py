@@ -13,6 +13,7 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import Failure, NumberRange, agent_option, json_option
+from node.cli.command_help import Command
 from node.cli.filter_options import as_of_option, filter_options, metadata_option, query_filters
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import (
@@ -32,7 +33,7 @@ MAX_STDIN: Final = 2 << 20  # bytes
 _VERSION: Final = re.compile("[0-9a-f]{16}")
 
 
-@click.command()
+@click.command(cls=Command, common=("--user", "--agent", "--tag", "--who", "--pinned", "--json"))
 @click.argument("text")
 @agent_option
 @click.option(
@@ -143,7 +144,7 @@ def _standard_input() -> str:
         raise Failure("standard input is not valid UTF-8") from error
 
 
-@click.command()
+@click.command(cls=Command)
 @click.argument("memory_id", metavar="ID")
 @agent_option
 @json_option
@@ -170,7 +171,7 @@ def get(
         print_pairs(shown.items())
 
 
-@click.command("list")
+@click.command("list", cls=Command, common=("--user", "--agent", "--limit", "--cursor", "--json"))
 @click.option(
     "--agent",
     metavar="NAME",
@@ -240,7 +241,7 @@ def list_memories(
     next_page(page)
 
 
-@click.command()
+@click.command(cls=Command)
 @click.argument("memory_id", metavar="ID")
 @agent_option
 @click.option(
@@ -303,7 +304,9 @@ def _version(context: click.Context, option: click.Parameter, text: str | None) 
     return text
 
 
-@click.command()
+@click.command(
+    cls=Command, common=("--user", "--agent", "--add-tag", "--remove-tag", "--pinned", "--json")
+)
 @click.argument("memory_id", metavar="ID")
 @click.argument("text", required=False)
 @agent_option

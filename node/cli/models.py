@@ -14,6 +14,7 @@ import click
 
 from node.cli.command_group import (
     UNREACHABLE,
+    CommandGroup,
     Failure,
     existing_workspace,
     json_option,
@@ -34,7 +35,7 @@ RESTART_S: Final = 60.0
 """Seconds for which `--wait` waits for a node that does not answer."""
 
 
-@click.group("model")
+@click.group("model", cls=CommandGroup)
 def model() -> None:
     """Choose the embedding model, or download a reranker.
 

@@ -9,6 +9,7 @@ import click
 from rich.text import Text
 
 from node.cli.command_group import agent_option, json_option
+from node.cli.command_help import Command
 from node.cli.filter_options import as_of_option, filter_options, given_filters
 from node.cli.highlight import excerpt, highlighted, word_pattern
 from node.cli.members import labels
@@ -29,7 +30,9 @@ ADVICE: Final = {
 """Reasons why a member did not answer, with remedies."""
 
 
-@click.command()
+@click.command(
+    cls=Command, common=("--user", "--agent", "--limit", "--full", "--explain", "--json")
+)
 @click.argument("query")
 @agent_option
 @all_users_option

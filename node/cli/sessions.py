@@ -9,6 +9,7 @@ from typing import IO, Any
 import click
 
 from node.cli.command_group import CommandGroup, Failure, agent_option, json_option
+from node.cli.command_help import Command
 from node.cli.filter_options import as_of_option
 from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
@@ -19,7 +20,7 @@ def _echo_lines(text: str, indent: str = "") -> None:
         click.echo(indent + safe(line.expandtabs()))
 
 
-@click.command()
+@click.command(cls=Command, common=("--user", "--agent", "--session", "--max-tokens", "--json"))
 @click.argument("query", default="")
 @click.option("--max-tokens", type=int, default=1_000, show_default=True, help="The budget.")
 @click.option("--session", metavar="KEY", help="Record the context in this session.")
@@ -61,7 +62,7 @@ def context(
         click.echo(f"incomplete: {safe(name)}", err=True)
 
 
-@click.command()
+@click.command(cls=Command)
 @as_of_option
 @agent_option
 @json_option

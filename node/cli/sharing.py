@@ -10,6 +10,7 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import Failure, json_option
+from node.cli.command_help import Command
 from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.terminal import print_json, safe
 
@@ -70,7 +71,7 @@ def _share(node: Node, project: str, **body: Any) -> dict[str, Any]:
     return answer
 
 
-@click.command("share")
+@click.command("share", cls=Command)
 @click.argument("name", metavar="PROJECT")
 @click.option("--agent", metavar="NAME", help="Default: the node's own agent.")
 @click.option("--earlier", is_flag=True, help="Also share what it stored outside any project.")

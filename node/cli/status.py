@@ -24,6 +24,7 @@ from node.cli.command_group import (
     node_options,
     path_option,
 )
+from node.cli.command_help import Command
 from node.cli.members import outdated_option, post_despite_outdated, summary
 from node.cli.node_api import WARNED, Node, error_text, open_node, with_node
 from node.cli.output_file import output_options, write_document
@@ -37,7 +38,7 @@ PAUSE_S: Final = 0.1
 MAX_MEMBERS: Final = 20  # listed by `status`
 
 
-@click.command()
+@click.command(cls=Command)
 @click.option(
     "--wait",
     type=NumberRange(min=0),
@@ -217,7 +218,7 @@ def _time(text: str) -> str:
     return f"{datetime.fromisoformat(text).astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC ({age(text)} ago)"
 
 
-@click.command()
+@click.command(cls=Command)
 @path_option
 @click.option("--json", "as_json", is_flag=True, help="Print the results as JSON.")
 def doctor(path: str | None, as_json: bool) -> None:
@@ -338,7 +339,7 @@ def node_rotate_key(node: Node, yes: bool, as_json: bool) -> None:
     click.echo("next: mnemesh backup, since members reject a node restored from an earlier one")
 
 
-@click.command()
+@click.command(cls=Command)
 @with_node
 def ui(node: Node) -> None:
     """Print the URL of the node's web page.

@@ -19,6 +19,7 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import ERROR, Failure, agent_option, find_workspace, node_options
+from node.cli.command_help import Command
 from node.cli.node_api import Node, open_node, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
@@ -69,7 +70,9 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
     return name
 
 
-@click.command("import")
+@click.command(
+    "import", cls=Command, common=("--user", "--agent", "--tag", "--dry-run", "--sync", "--json")
+)
 @click.argument(
     "sources",
     nargs=-1,
@@ -345,7 +348,7 @@ def _list(lines: Sequence[tuple[str, str]], count: int) -> None:
         click.echo(f"  and {count - len(lines)} more", err=True)
 
 
-@click.command()
+@click.command(cls=Command)
 @output_options
 @agent_option
 @click.option(

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from node.cli.command_group import UNREACHABLE, Failure, agent_option, json_option, node_options
+from node.cli.command_help import Command
 from node.cli.node_api import Node, NodeBusy, open_node
 from node.cli.terminal import json_text, one_line, safe, writer
 
@@ -18,7 +19,7 @@ PAUSE_S = 1.0
 """Seconds between reconnection attempts."""
 
 
-@click.command()
+@click.command(cls=Command)
 @agent_option
 @click.option(
     "--after",

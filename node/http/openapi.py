@@ -15,6 +15,7 @@ from node.api.operation import Call, Operation
 from node.api.problems import ErrorBody
 from node.api.results import JsonObject, Result
 from node.api.route import HTML, JSON, NDJSON, Reply, Route
+from node.http.api_subjects import SUBJECTS, place_of, subject_of
 from node.http.browser_page import PREFIX
 from node.http.routes import ROUTES, ServedRoute, served
 from node.version import VERSION
@@ -53,7 +54,7 @@ def schema(version: str, dimension: int) -> dict[str, Any]:
     inputs: dict[str, Any] = {}
     results, result_types = _result_schemas()
     paths: dict[str, Any] = {}
-    for route in ALL_ROUTES:
+    for route in sorted(ALL_ROUTES, key=lambda each: place_of(each.operation)):
         described = _completed(_operation(route, inputs), dimension)
         responses = described["responses"] | _successes(route, results.get(route.operation.name))
         described["responses"] = dict(sorted(responses.items()))
@@ -64,6 +65,7 @@ def schema(version: str, dimension: int) -> dict[str, Any]:
     return {
         "openapi": "3.1.0",
         "info": {"title": "mnemesh", "version": version},
+        "tags": [{"name": each.name, "description": each.description} for each in SUBJECTS],
         "paths": paths,
         "components": {
             "schemas": _completed(inputs, dimension) | result_types | error,
@@ -113,6 +115,7 @@ def _operation(route: ServedRoute, definitions: dict[str, Any]) -> dict[str, Any
     ]
     required = [name for name in fields.pop("required", ()) if name not in in_path]
     described: dict[str, Any] = {
+        "tags": [subject_of(route.operation).name],
         "summary": route.operation.summary,
         "operationId": route.operation.name,
         "x-need": _need_text(route.operation.need),  # the required permission
@@ -191,23 +194,34 @@ def _need_text(need: Need) -> str:
 
 
 def page(schema: dict[str, Any]) -> str:
-    """The list of all operations as one HTML page without scripts or external files."""
-    rows = [
-        f"<tr><td><code>{html.escape(method.upper())}</code></td>"
-        f"<td><code>{html.escape(path)}</code></td>"
-        f"<td>{html.escape(operation.get('summary', ''))}</td>"
-        f"<td>{html.escape(operation.get('x-need', ''))}</td></tr>"
-        for path, operations in schema["paths"].items()
-        for method, operation in operations.items()
-    ]
+    """All operations by subject, as one HTML page without scripts or external files."""
+    rows: dict[str, list[str]] = {tag["name"]: [] for tag in schema["tags"]}
+    for path, operations in schema["paths"].items():
+        for method, operation in operations.items():
+            rows[operation["tags"][0]].append(
+                f"<tr><td><code>{html.escape(method.upper())}</code></td>"
+                f"<td><code>{html.escape(path)}</code></td>"
+                f"<td>{html.escape(operation['summary'])}</td>"
+                f"<td>{html.escape(operation['x-need'])}</td></tr>"
+            )
+    links, sections = [], []
+    for tag in schema["tags"]:
+        name = html.escape(tag["name"])
+        anchor = name.lower().replace(" ", "-")
+        links.append(f'<a href="#{anchor}">{name}</a>')
+        sections.append(
+            f'<h2 id="{anchor}">{name}</h2><p>{html.escape(tag["description"])}</p>'
+            "<table><tr><th>Method<th>Path<th>What it does<th>Needs</tr>"
+            f"{''.join(rows[tag['name']])}</table>"
+        )
     return (
         "<!doctype html><html lang=en><meta charset=utf-8><title>mnemesh API</title>"
         "<style>body{font:15px system-ui;margin:2rem}td,th{padding:.3rem .8rem;text-align:left}"
-        "tr:nth-child(even){background:#f4f4f4}</style>"
+        "table{width:100%}th:first-child{width:4rem}th:nth-child(2){width:30%}"
+        "th:last-child{width:8rem}tr:nth-child(even){background:#f4f4f4}</style>"
         "<h1>mnemesh API</h1><p>The machine-readable form is "
         '<a href="/openapi.json">/openapi.json</a>.</p>'
-        "<table><tr><th>Method<th>Path<th>What it does<th>Needs</tr>"
-        f"{''.join(rows)}</table></html>"
+        f"<nav>{' · '.join(links)}</nav>{''.join(sections)}</html>"
     )
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from node.cli.command_group import agent_option, json_option
+from node.cli.command_help import Command
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import print_json, print_pairs
 
@@ -209,7 +210,9 @@ def make_command(group: str, row: ChangeCommand) -> click.Command:
         print_json(answer) if as_json else print_change(answer["proposal"], dry_run=dry_run)
 
     text = f"{row.summary}\n\n\b\nExample:\n  mnemesh ontology {group} {row.name} {row.example}"
-    command = click.command(row.name, help=text)(change)
+    own = [_OPTIONS[name][0] for name in row.options[:2]]
+    common = (*own, "--reason", "--dry-run", "--agent", "--json")
+    command = click.command(row.name, cls=Command, help=text, common=common)(change)
     options = []
     for name in row.options:
         flag, about = _OPTIONS[name]

@@ -12,6 +12,7 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import Failure, agent_option, json_option
+from node.cli.command_help import Command
 from node.cli.knowledge.changes import print_change
 from node.cli.knowledge.entities import value_line
 from node.cli.node_api import Node, with_node
@@ -31,7 +32,7 @@ def about_a_claim(command: Callable[..., None]) -> Callable[..., None]:
     return command
 
 
-@click.command("versions")
+@click.command("versions", cls=Command)
 @click.option(
     "--kind", type=click.Choice(["attribute", "constraint"]), help="The kind [attribute]."
 )
@@ -60,7 +61,7 @@ def versions(
         table(HEADS, [value_line(one) for one in answer["items"]])
 
 
-@click.command("undo")
+@click.command("undo", cls=Command)
 @about_a_claim
 def undo(
     node: Node, entity: str, aspect: str, claim: str, group: str, agent: str | None, as_json: bool
@@ -83,7 +84,7 @@ def undo(
     print_json(answer) if as_json else print_change(answer["proposal"])
 
 
-@click.command("explain")
+@click.command("explain", cls=Command)
 @about_a_claim
 def explain(
     node: Node, entity: str, aspect: str, claim: str, group: str, agent: str | None, as_json: bool

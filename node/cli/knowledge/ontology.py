@@ -12,6 +12,7 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import ERROR, CommandGroup, Failure, agent_option, json_option
+from node.cli.command_help import Command
 from node.cli.knowledge.changes import (
     CHANGE_COMMANDS,
     change_options,
@@ -63,7 +64,7 @@ for each_command in CLAIM_COMMANDS:
     ontology.commands["claim"].add_command(each_command)  # type: ignore[attr-defined]
 
 
-@click.command("list")
+@click.command("list", cls=Command)
 @click.argument("entity", required=False)
 @click.option("--speaker", help="Only assertions by this speaker.")
 @agent_option

@@ -125,7 +125,7 @@ def erase() -> None:
 
 
 def _erase_command(kind: str) -> click.Command:
-    @erase.command(kind)
+    @erase.command(kind, common=("--dry-run", "--yes", "--basis", "--by", "--json"))
     @click.argument("scope", metavar="NAME_OR_ID")
     @_request_id_option
     @_assert_absent_option
@@ -164,7 +164,9 @@ for _kind in ("agent", "project"):
     _erase_command(_kind)
 
 
-@erase.command("user")
+@erase.command(
+    "user", common=("--agent", "--all-agents", "--project", "--dry-run", "--yes", "--json")
+)
 @user_options
 @click.option(
     "--all-agents",
@@ -223,7 +225,7 @@ def erase_user(
     click.get_current_context().exit(code)
 
 
-@erase.command("selection")
+@erase.command("selection", common=("--dry-run", "--yes", "--basis", "--by", "--json"))
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @erase_options
 @with_node

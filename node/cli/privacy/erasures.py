@@ -17,6 +17,7 @@ import httpx
 
 from erasure.offline.glossary import PENDING_ITEMS, count_lines, tier_lines
 from node.cli.command_group import ERASURE_USAGE, ERROR, CommandGroup, Failure, json_option
+from node.cli.command_help import Command
 from node.cli.members import labels
 from node.cli.node_api import Node, error_text, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
@@ -281,7 +282,7 @@ def erasure_reopen(node: Node, kind: str, scope: str) -> None:
     click.echo(f"reopened  {kind} {scope}")
 
 
-@click.command()
+@click.command(cls=Command)
 @click.argument("erasure_id", metavar="ID_OR_NAME")
 @output_option("A folder for all files, or a .json file for the certificate alone.", "PLACE")
 @click.option(

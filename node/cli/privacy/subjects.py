@@ -68,7 +68,7 @@ def subject() -> None:
     """
 
 
-@subject.command("search")
+@subject.command("search", common=("--who", "--near", "--output", "--json"))
 @condition_options
 @click.option(
     "--whole",

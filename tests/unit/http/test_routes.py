@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
+
 from node.access.authority import OPEN
+from node.http.api_subjects import SUBJECTS
 from node.http.openapi import ALL_ROUTES, page, schema
 
 OPEN_PATHS = {"/", "/health", "/ready", "/api/auth/whoami"}
@@ -81,3 +84,17 @@ def test_every_json_response_has_a_schema() -> None:
 def test_a_literal_path_is_matched_before_one_with_a_parameter() -> None:
     paths = [route.path for route in ALL_ROUTES if route.method == "GET"]
     assert paths.index("/api/memory/export") < paths.index("/api/memory/{id}")
+
+
+def test_operations_are_grouped_by_subject_with_the_core_first() -> None:
+    document = schema("1", 64)
+    operations = [each for path in document["paths"].values() for each in path.values()]
+    assert [each["operationId"] for each in operations[:2]] == ["remember", "recall"]
+    tags = [tag["name"] for tag in document["tags"]]
+    assert [*dict.fromkeys(each["tags"][0] for each in operations)] == tags
+    for subject in SUBJECTS:
+        names = {each["operationId"] for each in operations if each["tags"] == [subject.name]}
+        assert names >= {*subject.first}
+    text = page(document)
+    assert re.findall(r"<h2[^>]*>([^<]*)", text) == tags
+    assert text.count("<tr><td>") == len(operations)

@@ -2885,6 +2885,14 @@ class TokenList(Record, frozen=True, kw_only=True):
     tokens: list[TokenInfo]
 
 
+class Totals(Record, frozen=True, kw_only=True):
+    """Numbers of memories and sessions; `active_at` is null if there are none."""
+
+    memories: int
+    sessions: int
+    active_at: datetime | None
+
+
 class Transcript(Record, frozen=True, kw_only=True):
     """A session with a page of its turns, and the contexts that their prompts received."""
 
@@ -2951,6 +2959,26 @@ class UsageInput(TypedDict, total=False):
     id: Required[str]
     memories: Required[int]
     bytes: Required[int]
+
+
+class UserInfo(Record, frozen=True, kw_only=True):
+    """An end user. `memories` includes the turns of their sessions.
+
+    `active_at` is the time of their newest memory, or of the last activity in a session.
+    """
+
+    user_id: str
+    memories: int
+    sessions: int
+    active_at: datetime
+
+
+class UserPage(Record, frozen=True, kw_only=True):
+    """A page of users; `total` counts those of all pages."""
+
+    users: list[UserInfo]
+    total: int
+    next_cursor: str | None = field(default=None, name="nextCursor")
 
 
 class UserProfile(Record, frozen=True, kw_only=True):

@@ -2089,6 +2089,7 @@ class BlockingApi:
         all_users: bool | None = None,
         about: str | None = None,
         repository: str | None = None,
+        contains: str | None = None,
         cursor: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
@@ -2125,6 +2126,7 @@ class BlockingApi:
                 "all_users": all_users,
                 "about": about,
                 "repository": repository,
+                "contains": contains,
                 "cursor": cursor,
                 "offset": offset,
                 "limit": limit,
@@ -2622,6 +2624,7 @@ class BlockingApi:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
+        all_users: bool | None = None,
         limit: int | None = None,
         offset: int | None = None,
     ) -> types.SessionPage:
@@ -2633,7 +2636,13 @@ class BlockingApi:
         return self._invoke(
             "list_sessions",
             mnemesh.types.SessionPage,
-            {"agent_id": agent_id, "user_id": user_id, "limit": limit, "offset": offset},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "all_users": all_users,
+                "limit": limit,
+                "offset": offset,
+            },
             is_read=True,
         )
 
@@ -2650,6 +2659,26 @@ class BlockingApi:
         HTTP: `GET /api/auth/tokens`. Access: admin.
         """
         return self._invoke("list_tokens", mnemesh.types.TokenList, {}, is_read=True)
+
+    def list_users(
+        self,
+        *,
+        agent_id: str | None = None,
+        contains: str | None = None,
+        cursor: str | None = None,
+        limit: int | None = None,
+    ) -> types.UserPage:
+        """The end users that an agent has memories or sessions for, the most recently active first.
+
+        Defaults: `limit=50`.
+        HTTP: `GET /api/users`. Access: all_users or erase.
+        """
+        return self._invoke(
+            "list_users",
+            mnemesh.types.UserPage,
+            {"agent_id": agent_id, "contains": contains, "cursor": cursor, "limit": limit},
+            is_read=True,
+        )
 
     def map_memories(
         self,
@@ -3918,6 +3947,31 @@ class BlockingApi:
                 "speaker": speaker,
             },
             is_read=False,
+        )
+
+    def totals(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
+    ) -> types.Totals:
+        """Count the memories that an agent may read, and its sessions.
+
+        Defaults: `include_general=True`.
+        HTTP: `GET /api/totals`. Access: recall.
+        """
+        return self._invoke(
+            "totals",
+            mnemesh.types.Totals,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
+            },
+            is_read=True,
         )
 
     def unpin_entity(

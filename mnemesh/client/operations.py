@@ -2107,6 +2107,7 @@ class Api:
         all_users: bool | None = None,
         about: str | None = None,
         repository: str | None = None,
+        contains: str | None = None,
         cursor: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
@@ -2143,6 +2144,7 @@ class Api:
                 "all_users": all_users,
                 "about": about,
                 "repository": repository,
+                "contains": contains,
                 "cursor": cursor,
                 "offset": offset,
                 "limit": limit,
@@ -2640,6 +2642,7 @@ class Api:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
+        all_users: bool | None = None,
         limit: int | None = None,
         offset: int | None = None,
     ) -> types.SessionPage:
@@ -2651,7 +2654,13 @@ class Api:
         return await self._invoke(
             "list_sessions",
             mnemesh.types.SessionPage,
-            {"agent_id": agent_id, "user_id": user_id, "limit": limit, "offset": offset},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "all_users": all_users,
+                "limit": limit,
+                "offset": offset,
+            },
             is_read=True,
         )
 
@@ -2668,6 +2677,26 @@ class Api:
         HTTP: `GET /api/auth/tokens`. Access: admin.
         """
         return await self._invoke("list_tokens", mnemesh.types.TokenList, {}, is_read=True)
+
+    async def list_users(
+        self,
+        *,
+        agent_id: str | None = None,
+        contains: str | None = None,
+        cursor: str | None = None,
+        limit: int | None = None,
+    ) -> types.UserPage:
+        """The end users that an agent has memories or sessions for, the most recently active first.
+
+        Defaults: `limit=50`.
+        HTTP: `GET /api/users`. Access: all_users or erase.
+        """
+        return await self._invoke(
+            "list_users",
+            mnemesh.types.UserPage,
+            {"agent_id": agent_id, "contains": contains, "cursor": cursor, "limit": limit},
+            is_read=True,
+        )
 
     async def map_memories(
         self,
@@ -3938,6 +3967,31 @@ class Api:
                 "speaker": speaker,
             },
             is_read=False,
+        )
+
+    async def totals(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
+    ) -> types.Totals:
+        """Count the memories that an agent may read, and its sessions.
+
+        Defaults: `include_general=True`.
+        HTTP: `GET /api/totals`. Access: recall.
+        """
+        return await self._invoke(
+            "totals",
+            mnemesh.types.Totals,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
+            },
+            is_read=True,
         )
 
     async def unpin_entity(

@@ -353,6 +353,8 @@ SequenceNumber: TypeAlias = Annotated[
 VisibilityField: TypeAlias = Annotated[Visibility, BeforeValidator(_read_visibility)]
 StorableText: TypeAlias = Annotated[str, Field(pattern=r"^[^\x00]*$")]
 """Text without U+0000, which PostgreSQL cannot store."""
+SearchText: TypeAlias = Annotated[StorableText, Field(max_length=MAX_NAME)]
+"""Text that the entries of a list must contain; an empty one matches all."""
 _SCALAR: Final = {"type": ["string", "number", "boolean", "null"], "pattern": "^[^\x00]*$"}
 _KEYS: Final = {"propertyNames": {"pattern": "^[^\x00]*$"}}
 _VALUE: Final = _KEYS | {

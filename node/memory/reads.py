@@ -51,6 +51,7 @@ async def page(
     *,
     limit: int = 50,
     filters: Filters = NO_FILTERS,
+    words: Sequence[str] = (),
     after: SortKey | None = None,
     offset: int = 0,
 ) -> tuple[list[Memory], bool]:
@@ -67,6 +68,7 @@ async def page(
         context.now(),
         limit=limit + 1,
         filters=filters,
+        words=words,
         after=after,
         offset=offset,
     )

@@ -108,12 +108,14 @@ async def page(
     *,
     limit: int,
     filters: Filters = NO_FILTERS,
+    words: Sequence[str] = (),
     after: SortKey | None = None,
     offset: int = 0,
 ) -> list[Memory]:
     """Visible memories, newest first, those of one sequence by their position.
 
     `after` is the sort key of the previous page's last row, for a sequence its `place_in_sequence`.
+    Each text contains all `words`, in any letter case.
     """
     # These conditions have indexes of their own, and sorting their few rows can be the best plan.
     indexed = filters.agents, filters.projects, filters.sequence, filters.source_id, filters.pinned
@@ -130,6 +132,7 @@ async def page(
         **bounds,
         limit=limit,
         offset=offset,
+        words=list(words) or None,
         **arguments(filters),
         **reader_arguments(reader, now, superseded=filters.as_of is not None),
     )

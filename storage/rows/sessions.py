@@ -117,13 +117,15 @@ async def set_checkpoint(tx: Tx, session_id: bytes, entities: Sequence[bytes]) -
     await tx.execute(SQL.set_checkpoint, id=session_id, entities=list(entities))
 
 
-async def page(tx: Tx, owner: SessionKey, limit: int, offset: int = 0) -> list[Session]:
+async def page(
+    tx: Tx, owner: SessionKey, limit: int, offset: int = 0, all_users: bool = False
+) -> list[Session]:
     """The sessions of an owner, the most recently active first; `owner.key` is not used."""
     rows = await tx.fetch(
-        SQL.page,
+        SQL.page_of_all_users if all_users else SQL.page,
         agent_id=owner.agent_id,
         project_id=owner.project_id,
-        user_id=owner.user_id,
+        **({} if all_users else {"user_id": owner.user_id}),
         limit=limit,
         offset=offset,
     )

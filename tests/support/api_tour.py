@@ -286,6 +286,9 @@ async def _privacy(ask: Tour) -> None:
     await ask("POST /api/memory/remember", content="I like plums", **user)
     hold = await ask("POST /api/users/hold", ground="law", **user)
     await ask("DELETE /api/holds/{id}", id=hold["hold"])
+    await ask("POST /api/memory/remember", content="I like pears", user_id="u-2", agent_id="ann")
+    await ask("GET /api/users", agent_id="ann", limit=1)
+    await ask("GET /api/totals", **user)
     for verb in ("restrict", "unrestrict", "export", "records"):
         await ask(f"POST /api/users/{verb}", **user)
     async with trio.open_nursery() as nursery:

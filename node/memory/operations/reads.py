@@ -23,6 +23,7 @@ from node.api.inputs import (
     IncludeGeneral,
     Input,
     Name,
+    SearchText,
     User,
     clamped,
     converted,
@@ -132,7 +133,8 @@ class HistoryInput(GetInput):
 class ListInput(HitFilters):
     """A page of memories, after a cursor or an offset; `about` filters by the owning agent.
 
-    `repository` leaves out what belongs to other code repositories.
+    `repository` leaves out what belongs to other code repositories. `contains` keeps the memories
+    whose text has each of its words, in any letter case and also as a part of a longer word.
     """
 
     agent_id: Name | None = None
@@ -141,6 +143,7 @@ class ListInput(HitFilters):
     all_users: AllUsers = False
     about: Name | None = None
     repository: Name | None = None
+    contains: SearchText = ""
     cursor: MemoryCursor | None = None
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     limit: Annotated[int, clamped(50, 1, 200)] = 50
@@ -245,6 +248,7 @@ async def page(call: Call, given: ListInput) -> MemoryPage:
         agent,
         limit=given.limit,
         filters=filters,
+        words=given.contains.split(),
         after=given.cursor,
         offset=given.offset,
     )

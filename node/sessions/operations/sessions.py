@@ -17,6 +17,7 @@ from mnemesh.scrub import scrub, without_context
 from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_OFFSET,
+    AllUsers,
     Id,
     Input,
     Label,
@@ -124,6 +125,7 @@ class SessionsQuery(Input):
 
     agent_id: Name | None = None
     user_id: User = None
+    all_users: AllUsers = False
     limit: Annotated[int, clamped(20, 1, 200)] = 20
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
 
@@ -258,7 +260,9 @@ async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
     owner = session_key(call.agent(given.agent_id), "any")
     services = call.services
     await services.spool.catch_up()
-    found = await services.db.read(sessions.page, owner, given.limit + 1, given.offset)
+    found = await services.db.read(
+        sessions.page, owner, given.limit + 1, given.offset, call.users.all_users
+    )
     shown = found[: given.limit]
     known = await services.db.read(summaries, [each.id for each in shown], services.memory.now())
     infos = [_session_info(each, known.get(each.id, ())) for each in shown]

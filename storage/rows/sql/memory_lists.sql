@@ -25,6 +25,9 @@ WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined
                     :of_sequence, :of_metadata)
   AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
   AND true_at(m.created_at, m.superseded_at, :as_of)
+  AND (:words::text[] IS NULL OR NOT EXISTS (
+      SELECT FROM unnest(:words::text[]) w
+      WHERE strpos(lower(upper(m.content COLLATE unicode_case)), lower(upper(w COLLATE unicode_case))) = 0))
   AND (:before_at::timestamptz IS NULL
        OR (m.created_at, m.first_hlc, m.id) < (:before_at::timestamptz, :before_hlc::bigint, :before_id::bytea))
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC
@@ -42,6 +45,9 @@ WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined
                     :of_sequence, :of_metadata)
   AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
   AND true_at(m.created_at, m.superseded_at, :as_of)
+  AND (:words::text[] IS NULL OR NOT EXISTS (
+      SELECT FROM unnest(:words::text[]) w
+      WHERE strpos(lower(upper(m.content COLLATE unicode_case)), lower(upper(w COLLATE unicode_case))) = 0))
   AND (:after_position::integer IS NULL
        OR (coalesce(m.position, 2147483647), m.first_hlc, m.id) > (:after_position::integer, :after_hlc::bigint, :after_id::bytea))
 ORDER BY coalesce(m.position, 2147483647), m.first_hlc, m.id

@@ -37,6 +37,11 @@ WHERE agent_id = :agent_id AND coalesce(user_id, '') = coalesce(:user_id::text, 
   AND project_id IS NOT DISTINCT FROM :project_id::bytea
 ORDER BY active_at DESC, id LIMIT :limit OFFSET :offset;
 
+-- name: page_of_all_users
+-- As `page`, for all users of the agent.
+SELECT * FROM sessions WHERE agent_id = :agent_id AND project_id IS NOT DISTINCT FROM :project_id::bytea
+ORDER BY active_at DESC, id LIMIT :limit OFFSET :offset;
+
 -- name: idle
 -- Open sessions without activity since a time.
 SELECT * FROM sessions WHERE ended_at IS NULL AND active_at < :before ORDER BY active_at LIMIT :limit;

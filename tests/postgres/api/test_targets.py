@@ -394,7 +394,7 @@ async def ask(edge: Edge, route: ServedRoute, who: str, field: str, target: str)
     if route.path.endswith("by-source"):
         given["id"] = "x"
     path = re.sub(r"{(\w+)}", lambda found: given.pop(found[1], "0" * 32), route.path)
-    role = "officer" if route.operation.reach == "exact" else "agent"
+    role = "officer" if route.operation.reach == "exact" or operation == "list_users" else "agent"
     token = edge.token(role, scope, id=f"tok_{who}")
     if route.media == NDJSON:
         headers = {"Content-Type": NDJSON}

@@ -43,12 +43,13 @@ pytestmark = pytest.mark.postgres
 WITHOUT_USERS: Final = {
     "list_agents": "names agents only",
     "list_projects": "names projects only",
+    "list_users": "is only for those who see all users",
 }
 """Operations within an agent or project that cannot be called for a user."""
 SHOW_NOTHING: Final = frozenset(
     {
         *("get_agent", "agent_identity"),  # the same for all users
-        *("graph_totals", "refresh_items"),  # numbers
+        *("totals", "graph_totals", "refresh_items"),  # numbers
         "entity_health",  # empty until contexts were compared with prompts
         "map_memories",  # computed by a subprocess; tested in `test_users.py`
     }

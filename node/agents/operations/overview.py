@@ -1,0 +1,154 @@
+"""What an agent has stored: its end users, and the numbers of its memories and sessions."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import Annotated, Final
+
+from msgspec import UNSET
+from pydantic import Field
+
+from node.access.tokens import Permission
+from node.api.inputs import (
+    CURSOR,
+    EARLIEST,
+    AllUsers,
+    IncludeGeneral,
+    Input,
+    Name,
+    SearchText,
+    User,
+    clamped,
+    converted,
+    cursor_time,
+    described,
+)
+from node.api.operation import Call, Operation
+from node.api.results import CursorPage, Result, Time
+from node.api.route import Route
+from node.api.validation import expected
+from storage.model import iso_time
+from storage.rows import overview
+from storage.rows.overview import UserPlace
+from storage.users import EVERYONE
+
+_CURSOR: Final = re.compile("([0-9]{1,17})-([0-9a-f]{32})")
+
+
+def _write_cursor(place: UserPlace) -> str:
+    return f"{(place.active_at - EARLIEST) // timedelta(microseconds=1)}-{place.digest.hex()}"
+
+
+def _read_cursor(text: str) -> UserPlace:
+    match = _CURSOR.fullmatch(text)
+    if match is None:
+        raise expected(CURSOR)
+    return UserPlace(cursor_time(int(match[1])), bytes.fromhex(match[2]))
+
+
+UserCursor = Annotated[
+    UserPlace,
+    converted(
+        Annotated[str, Field(max_length=256), described(pattern=f"^{_CURSOR.pattern}$")],
+        _read_cursor,
+    ),
+]
+
+
+@dataclass(slots=True, kw_only=True)
+class UsersQuery(Input):
+    """A page of an agent's users. `contains` is a part of their ids, in any letter case."""
+
+    agent_id: Name | None = None
+    contains: SearchText = ""
+    cursor: UserCursor | None = None
+    limit: Annotated[int, clamped(50, 1, 200)] = 50
+
+
+@dataclass(slots=True, kw_only=True)
+class TotalsQuery(Input):
+    """Whose memories and sessions are counted, as for their lists."""
+
+    agent_id: Name | None = None
+    user_id: User = None
+    include_general: IncludeGeneral = True
+    all_users: AllUsers = False
+
+
+class UserInfo(Result):
+    """An end user. `memories` includes the turns of their sessions.
+
+    `active_at` is the time of their newest memory, or of the last activity in a session.
+    """
+
+    user_id: str
+    memories: int
+    sessions: int
+    active_at: Time
+
+
+class UserPage(CursorPage):
+    """A page of users; `total` counts those of all pages."""
+
+    users: list[UserInfo]
+    total: int
+
+
+class Totals(Result):
+    """Numbers of memories and sessions; `active_at` is null if there are none."""
+
+    memories: int
+    sessions: int
+    active_at: Time | None
+
+
+async def list_users(call: Call, given: UsersQuery) -> UserPage:
+    """The end users that an agent has memories or sessions for, the most recently active first.
+
+    Users who are restricted or being erased are left out.
+    """
+    services = call.services
+    reader = services.agents.reader(replace(call.reader(given.agent_id), users=EVERYONE))
+    await services.spool.catch_up()
+    rows, total = await services.db.read(
+        overview.users, reader, services.memory.now(), given.contains, given.cursor, given.limit + 1
+    )
+    shown = rows[: given.limit]
+    return UserPage(
+        [
+            UserInfo(row.user_id, row.memories, row.sessions, iso_time(row.place.active_at))
+            for row in shown
+        ],
+        total,
+        next_cursor=_write_cursor(shown[-1].place) if len(rows) > given.limit else UNSET,
+    )
+
+
+async def totals(call: Call, given: TotalsQuery) -> Totals:
+    """Count the memories that an agent may read, and its sessions."""
+    services = call.services
+    reader = services.agents.reader(call.reader(given.agent_id))
+    found = await services.db.read(overview.totals, reader, services.memory.now())
+    return Totals(found.memories, found.sessions, iso_time(found.active_at))
+
+
+LIST_USERS: Final = Operation(
+    "list_users",
+    (Permission.ALL_USERS, Permission.ERASE),
+    UsersQuery,
+    list_users,
+    Route("GET", "/api/users"),
+    rate="recall",
+    reach="within",
+)
+TOTALS: Final = Operation(
+    "totals",
+    Permission.RECALL,
+    TotalsQuery,
+    totals,
+    Route("GET", "/api/totals"),
+    rate="recall",
+    reach="within",
+)

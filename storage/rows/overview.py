@@ -1,0 +1,72 @@
+"""How much a reader (the querying agent) may see, in total and for each end user."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import NamedTuple
+
+from storage.model import Reader
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+from storage.rows import memories
+from storage.rows.memories import reader_arguments
+from storage.rows.user_scopes import use_indexes
+
+SQL = load("overview")
+
+
+class Counts(NamedTuple):
+    """Numbers of memories and sessions, and the time of the latest of them."""
+
+    memories: int
+    sessions: int
+    active_at: datetime | None
+
+
+class UserPlace(NamedTuple):
+    """A user's place in the list. It has a digest of the id, since cursors end up in logs."""
+
+    active_at: datetime
+    digest: bytes
+
+
+class UserRow(NamedTuple):
+    """A user with the numbers of their memories and sessions."""
+
+    user_id: str
+    memories: int
+    sessions: int
+    place: UserPlace
+
+
+async def totals(tx: Tx, reader: Reader, now: datetime) -> Counts:
+    """Count the memories that the reader may see, and its sessions."""
+    await tx.execute(memories.SQL.plan_for_values)
+    (row,) = await tx.fetch(SQL.totals, **reader_arguments(reader, now, superseded=False))
+    return Counts(*row)
+
+
+async def users(
+    tx: Tx, reader: Reader, now: datetime, contains: str, after: UserPlace | None, limit: int
+) -> tuple[list[UserRow], int]:
+    """A page of the users whose id contains a text, and how many of them there are in all."""
+    await use_indexes(tx)
+    rows = await tx.fetch(
+        SQL.users,
+        contains=contains,
+        before_at=after and after.active_at,
+        before_digest=after and after.digest,
+        limit=limit,
+        **reader_arguments(reader, now, superseded=False),
+    )
+    found = [
+        UserRow(
+            row["user_id"],
+            row["memories"],
+            row["sessions"],
+            UserPlace(row["active_at"], row["digest"]),
+        )
+        for row in rows
+        if row["user_id"] is not None
+    ]
+    return found, rows[0]["total"]

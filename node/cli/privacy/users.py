@@ -1,4 +1,4 @@
-"""`mnemesh user`: what is stored for one end user. `erase user` and `hold user` are elsewhere."""
+"""`mnemesh user`: end users and their data. `erase user` and `hold user` are elsewhere."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from typing import Any
 
 import click
 
-from node.cli.command_group import CommandGroup, json_option
+from node.cli.command_group import CommandGroup, agent_option, json_option
 from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.output_file import new_file
 from node.cli.privacy.holdings import user_lines
 from node.cli.privacy.user_options import user_options
-from node.cli.terminal import json_text, print_json, safe
+from node.cli.terminal import age, json_text, next_page, print_json, safe, table
 
 
 @click.group(cls=CommandGroup)
 def user() -> None:
-    """Report, export or restrict what is stored for one end user.
+    """List end users, and report, export or restrict their data.
 
     These commands cover this node. To delete the data on all nodes, use `mnemesh erase user`.
 
@@ -26,6 +26,46 @@ def user() -> None:
     Example:
       mnemesh user report ann@example.org --agent support
     """
+
+
+@user.command("list")
+@click.argument("text", default="")
+@agent_option
+@click.option(
+    "--limit", type=click.IntRange(1, 200), default=50, show_default=True, help="Users per page."
+)
+@click.option(
+    "--cursor",
+    metavar="CURSOR",
+    help="Fetch the next page, using the cursor printed by the previous one.",
+)
+@json_option
+@with_node
+def user_list(
+    node: Node, text: str, agent: str | None, limit: int, cursor: str | None, as_json: bool
+) -> None:
+    """List an agent's users, the most recently active first.
+
+    With TEXT, only users whose id contains that text are listed. Each turn of a session counts as a
+    memory. Restricted users are left out. A token needs the permission all_users or erase.
+
+    \b
+    Examples:
+      mnemesh user list
+      mnemesh user list example.org --agent support
+    """
+    page = node.get("/api/users", agent_id=agent, contains=text, limit=limit, cursor=cursor)
+    if as_json:
+        print_json(page)
+        return
+    rows = [
+        (one["user_id"], one["memories"], one["sessions"], f"{age(one['active_at'])} ago")
+        for one in page["users"]
+    ]
+    table(("user", "memories", "sessions", "last active"), rows)
+    if len(rows) < page["total"]:
+        click.echo(f"{len(rows)} of {page['total']} users")
+    next_page(page)
 
 
 @user.command()

@@ -61,6 +61,7 @@ PRINTS = {
     "profile": Prints("--agent {agent}"),
     "session end": Prints("{other} --agent {agent}", "{other}"),
     "session list": Prints("--agent {agent}", "{other}"),
+    "user list": Prints("--agent {agent}"),
     "session show": Prints("{other} --agent {agent}", "{other}"),
     "user report": Prints("{other} --agent {agent}", "{other}"),
     "ontology claim set": Prints("{other} run db 17 --agent {agent}", "set_claim_value applied"),

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from tests.postgres.cli.test_cli_node import run
 from tests.postgres.privacy.test_erased_users import erase, node, ok, remember
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
@@ -95,3 +96,13 @@ async def test_totals_and_searches_agree_with_the_lists(node: Edge) -> None:
     for text, count in (("tea", 2), (" tea  ANN likes", 1), ("GRÖßE", 2), ("%", 0), ("", 7)):
         found = await read(node, "/api/memories", all_users=True, contains=text)
         assert len(found["memories"]) == count, text
+
+
+async def test_the_command_lists_users_page_by_page(node: Edge, served: Edge) -> None:
+    await populate(node)
+    command = ("user", "list", "--agent", "support")
+    first = (await run(served, *command, "--limit", "4")).output
+    assert "4 of 5 users" in first
+    assert "1 of 5 users" in (await run(served, *command, "--cursor", first.split()[-1])).output
+    found = (await run(served, *command, "ANN")).output
+    assert found.split()[-5:-2] == ["ann", "2", "0"]

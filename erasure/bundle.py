@@ -18,12 +18,12 @@ from erasure.offline.crosscheck import still_held
 from erasure.offline.log_range import write_range
 from erasure.offline.signed_json import Envelope, keyid, public_bytes
 from erasure.offline.trust import KeyRole
-from storage import peer_keys
 from storage.errors import Conflict, NotFound
 from storage.model import MemoryId, NodeId
 from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, ledger
 from storage.rows.erasures import DocumentRow
+from storage.signers import peer_keys
 
 MEMORIES: Final = "pg.memories"
 """The only table for whose erased records inclusion proofs (openings) are served."""

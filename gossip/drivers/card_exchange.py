@@ -18,7 +18,6 @@ from gossip.wire.codec import paginate
 from gossip.wire.field_limits import CARDS_PER_PAGE
 from gossip.wire.hello import PROVES_KEYS
 from gossip.wire.messages import Cards
-from storage import agent_cards, peer_keys
 from storage.errors import InvalidInput
 from storage.identity import clock, records
 from storage.identity.access_list import Card, ProjectAccess
@@ -27,7 +26,6 @@ from storage.identity.keyring import public_bytes
 from storage.identity.record_verification import Unverifiable, open_card
 from storage.identity.records import BadSignature, InvalidRecord, NodeCard
 from storage.model import AgentId, MemoryId, NodeId, ProjectId, Scope, ScopeKind
-from storage.peer_keys import KeyProof
 from storage.postgres.pool import Tx
 from storage.rows import (
     memories,
@@ -37,6 +35,8 @@ from storage.rows import (
     tombstones,
 )
 from storage.rows.knowledge import graphs
+from storage.signers import agent_cards, peer_keys
+from storage.signers.peer_keys import KeyProof
 
 PURGE_PAGE = 1_000
 

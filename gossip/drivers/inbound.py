@@ -32,7 +32,7 @@ from storage.identity.records import (
     NonCanonical,
     WithdrawalBody,
 )
-from storage.item_values import ITEM, item_content
+from storage.items.values import ITEM, item_content
 from storage.metadata import parse_metadata
 from storage.model import MAX_AHEAD, Memory, MemoryId, MemoryKind, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx

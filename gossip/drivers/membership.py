@@ -21,7 +21,6 @@ from gossip.questions.digest_pull import MemberDigests
 from gossip.replica import Replica
 from gossip.wire.hello import KNOWS_USERS, shares_roster
 from gossip.wire.messages import Acl, Removed
-from storage import agent_cards
 from storage.identity.access_list import ProjectAccess
 from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId
@@ -32,6 +31,7 @@ from storage.rows import (
     peers,
     user_scopes,
 )
+from storage.signers import agent_cards
 
 log = logging.getLogger(__name__)
 

@@ -31,7 +31,7 @@ from node.access.authority import Authority, Credential
 from node.api.problems import WrongMediaType
 from node.api.route import JSON
 from node.http.endpoint import ClientGone, json_response, replayed, until_gone
-from node.runtime.services import Services
+from node.services import Services
 from node.version import VERSION
 from storage.errors import InvalidInput, NotFound
 from storage.users import check_user_id

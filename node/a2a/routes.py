@@ -30,7 +30,7 @@ from node.http.endpoint import (
     refusal,
     until_gone,
 )
-from node.runtime.services import Services
+from node.services import Services
 from storage.errors import NotFound
 
 CARD: Final = "/.well-known/agent-card.json"

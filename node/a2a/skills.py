@@ -21,7 +21,7 @@ from node.api import problems
 from node.api.inputs import Input, parse
 from node.api.operation import Call, Operation
 from node.api.results import JsonObject, as_json
-from node.memory.delivery_feed import Feed
+from node.memory.delivery.feed import Feed
 from node.memory.operations.deletion import FORGET
 from node.memory.operations.reads import GET_MANY, GetManyInput
 from node.memory.operations.search import RECALL, session_agent
@@ -30,7 +30,7 @@ from node.memory.operations.writes import REMEMBER
 from node.memory.reads import MAX_PAGE
 from node.privacy.operations.erasures import ERASE, GET_ERASURE, ErasureId
 from node.privacy.operations.results import erasure_info
-from node.runtime.services import Services
+from node.services import Services
 from storage.errors import InvalidInput, NotFound
 from storage.model import id_text, parse_id
 from storage.rows.maintenance.a2a_tasks import OPEN, StoredTask

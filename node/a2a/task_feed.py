@@ -10,7 +10,7 @@ from node.a2a.operations.tasks import GET_TASK, TaskInput, note_delivery
 from node.a2a.skills import Sender
 from node.api.operation import Call
 from node.api.results import as_json
-from node.memory.delivery_feed import PAGE, Feed
+from node.memory.delivery.feed import PAGE, Feed
 from node.memory.operations.transfer import WATCH, WatchInput, delivery_info
 from storage.model import id_text
 

@@ -46,7 +46,7 @@ from node.a2a.skills import Sender, ShownTask
 from node.a2a.task_feed import TaskFeed, subscribe
 from node.api import problems
 from node.api.inputs import parse
-from node.runtime.services import Services
+from node.services import Services
 from storage.errors import Conflict, NotFound
 from storage.model import iso_time
 

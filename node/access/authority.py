@@ -19,10 +19,10 @@ from node.access import tokens
 from node.access.open_watches import OpenWatches
 from node.access.refusals import AccessDenied, TooManyRequests, Unauthenticated
 from node.access.tokens import ALL, ROLES, Claims, Permission, TokenScope, TokenSecret
-from node.api.validation import not_allowed, one_of
 from node.config.field_types import is_loopback
 from node.config.sections import AuthSection, RateLimit, VolumeLimit
 from node.config.units import format_duration
+from node.validation import not_allowed, one_of
 from storage.errors import InvalidInput
 from storage.model import AgentId, ProjectId, Scope, ScopeKind
 from storage.users import UserId

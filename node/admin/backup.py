@@ -22,7 +22,7 @@ import msgspec
 import trio
 
 from node.config.load import Config
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.version import VERSION, commit
 from storage.durable_files import sync_folder
 from storage.errors import Conflict, InvalidInput

@@ -38,8 +38,8 @@ from node.admin.backup import (
     read_backup,
 )
 from node.config.load import Config, load_config
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
+from node.services import Services
 from node.workers.settings import retention_settings
 from storage.durable_files import write_file
 from storage.errors import Conflict

@@ -17,13 +17,13 @@ from numpy.typing import NDArray
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.codec import HEADER, FrameTooLarge, encode
 from node.agentport import views
-from node.runtime.services import Services
 from node.search.encoded_records import EncodedAnswer, EncodedRecords
 from node.search.hits import Source
 from node.search.prepared_query import PreparedQuery
 from node.search.query import RecallQuery, now_ms
 from node.search.ranking.relevance import MEANING_SHARE
 from node.search.recall import recall_residents
+from node.services import Services
 from storage.errors import InvalidInput
 from storage.model import AgentProfile, Resident
 

@@ -13,8 +13,8 @@ from node.api.operation import Call, Operation
 from node.api.results import encode
 from node.api.route import NDJSON
 from node.api.table import OPERATIONS
-from node.api.validation import printable_name
 from node.memory.operations.transfer import MAX_LINES, WATCH
+from node.validation import printable_name
 from storage.errors import InvalidInput
 
 PART_BYTES: Final = 256 * 1024

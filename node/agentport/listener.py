@@ -26,7 +26,7 @@ from node.access.authority import Credential
 from node.agentport.fast_recall import AnswerEncoder
 from node.agentport.session import AgentSession
 from node.agentport.settings import PortSettings
-from node.runtime.services import Services
+from node.services import Services
 from storage.errors import InvalidInput, StartRefused
 
 log = logging.getLogger(__name__)

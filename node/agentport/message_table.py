@@ -26,7 +26,6 @@ from node.api.inputs import (
     read_now,
 )
 from node.api.operation import Operation
-from node.api.validation import not_allowed, one_of
 from node.memory.operations.deletion import DELETE, FORGET, RECOVER, DeletionInput
 from node.memory.operations.items import (
     DELETE_ITEMS,
@@ -66,10 +65,11 @@ from node.memory.operations.writes import (
     ModifyInput,
     RememberInput,
 )
-from node.runtime.services import Services
+from node.services import Services
+from node.validation import not_allowed, one_of
 from storage.errors import InvalidInput
-from storage.item_conditions import parse_item_conditions
-from storage.item_values import parse_value
+from storage.items.conditions import parse_item_conditions
+from storage.items.values import parse_value
 from storage.metadata import parse_conditions, parse_metadata
 from storage.model import SortKey, Visibility, parse_id
 

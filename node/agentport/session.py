@@ -33,13 +33,13 @@ from node.agentport.settings import PortSettings
 from node.agentport.subscription import DeliveryWindow, deliver, send_detached
 from node.agents.operations.agents import CONNECT, ConnectInput
 from node.api.operation import Call, Operation, count_calls, observe
-from node.memory.delivery_feed import Feed
+from node.memory.delivery.feed import Feed
 from node.memory.operations.search import RECALL
 from node.memory.operations.writes import REMEMBER
-from node.runtime.services import Services
 from node.search.plan import has_shortcut
 from node.search.prepared_query import PreparedQuery
 from node.search.query import degraded_searches, now_ms, prepare_queries
+from node.services import Services
 from storage.errors import MnemeshError
 from storage.foreground import RECALL_S
 from storage.model import AgentProfile

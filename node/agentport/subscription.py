@@ -9,8 +9,8 @@ import trio
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
 from node.agentport import views
-from node.memory.delivery_feed import Feed
-from node.runtime.services import Services
+from node.memory.delivery.feed import Feed
+from node.services import Services
 
 
 class DeliveryWindow:

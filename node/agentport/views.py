@@ -15,17 +15,17 @@ from mnemesh.client.wire import messages, values
 from node.admin.operations.status import Health
 from node.api.operation import project_label
 from node.knowledge.remember_facts import WithFacts
-from node.memory.delivery_feed import Feed
+from node.memory.delivery.feed import Feed
 from node.memory.operations.deletion import Deletion, DeletionResult
 from node.memory.operations.reads import FoundMemories, HistoryPage, MemoryPage, write_cursor
 from node.memory.operations.writes import Outcome, Stored
 from node.memory.remember import Conversation
 from node.memory.writer import RememberResult
-from node.runtime.services import Services
 from node.search.hits import RecallHit
 from node.search.recall import RecallResult
+from node.services import Services
 from storage.errors import MnemeshError
-from storage.item_values import namespace_labels
+from storage.items.values import namespace_labels
 from storage.model import EPOCH, NO_DETAILS, Memory, Resident, to_ms, version_text
 from storage.rows import history
 from storage.rows.items import FoundItem

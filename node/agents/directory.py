@@ -9,7 +9,7 @@ import trio
 
 from gossip.cores.roster import Roster
 from node.agents.identity_files import archive_identity
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.errors import NotFound, NotHome, ScopeErased
 from storage.local_node import LocalNode
 from storage.model import (

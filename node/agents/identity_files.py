@@ -16,7 +16,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.text_files import is_damaged, open_text
 from storage.durable_files import sync_folder
 from storage.model import AgentProfile, id_text

@@ -18,7 +18,7 @@ from gossip.cores.affinity import quantise
 from gossip.cores.profile import MAX_ENTRIES, ProfileCandidate
 from gossip.hooks import LocalInterests
 from node.agents.directory import AgentDirectory
-from node.memory.local_delivery import LocalAgent
+from node.memory.delivery.local import LocalAgent
 from storage.local_node import LocalNode
 from storage.model import AgentId, AgentProfile, MemoryId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Database, Tx

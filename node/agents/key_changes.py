@@ -13,7 +13,6 @@ from gossip import service
 from gossip.gossip_context import GossipContext
 from gossip.wire.hello import shares_roster
 from node.agents.projects import ProjectDirectory
-from storage import peer_keys
 from storage.errors import Conflict, NotFound, Unavailable
 from storage.identity import clock
 from storage.identity.access_list import Project, ProjectAccess
@@ -23,6 +22,7 @@ from storage.model import NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasures, outbox, registry, scopes
 from storage.rows.outbox import OutboxTopic
+from storage.signers import peer_keys
 
 CONFIRM_S: Final = 10.0
 """How long a member may take to prove that it has received a key."""

@@ -19,7 +19,6 @@ from numpy.typing import NDArray
 from erasure import tombstone
 from node.agents.directory import DEFAULT_AGENT, MAX_NAME, AgentDirectory
 from node.embed.embedder import Embedder
-from storage import agent_cards
 from storage.content import check_name, check_text, normalize
 from storage.errors import Conflict, InvalidInput, NotFound, NotHome, ScopeErased, Unavailable
 from storage.local_node import LocalNode
@@ -42,6 +41,7 @@ from storage.postgres.pool import Database, Tx
 from storage.rows import history, memories, registry, scopes
 from storage.rows.privacy import holds
 from storage.rows.registry import LiveAccess
+from storage.signers import agent_cards
 
 MAX_DESCRIPTION = 4096
 """Maximum length of an agent's description in characters."""

@@ -30,9 +30,9 @@ from node.access.authority import (
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.route import Reply, Route
-from node.readers.barrier import Barrier
-from node.runtime.roles import Role
-from node.runtime.services import Services
+from node.process.barrier import Barrier
+from node.process.roles import Role
+from node.services import Services
 from storage.errors import (
     Conflict,
     InvalidInput,

@@ -23,7 +23,7 @@ from node.access.refusals import (
 from node.api.results import CamelResult, Omittable, as_json
 from node.embed.embedder import EmbeddingFailed
 from node.memory.modify import VersionConflict
-from node.runtime.services import Services
+from node.services import Services
 from storage.errors import (
     Conflict,
     ContentSuppressed,

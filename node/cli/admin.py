@@ -144,9 +144,9 @@ def _sign_offline(path: str | None, ttl_s: int | None) -> dict[str, str | None]:
     import trio
 
     from node.access.authority import Authority
+    from node.access.cluster_keys import cluster_key, read_shared
     from node.access.tokens import ALL, TokenSecret
     from node.config.load import load_config
-    from node.runtime.cluster_keys import cluster_key, read_shared
     from storage.identity.keyring import KeyStore
     from storage.model import iso_time
 

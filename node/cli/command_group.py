@@ -21,7 +21,7 @@ import click
 from node.cli.command_help import Command, ConnectionOption
 from node.cli.terminal import allow_all_characters, safe
 from node.cli.user_options import user_option
-from node.runtime.workspace import Workspace, resolve_workspace
+from node.process.workspace import Workspace, resolve_workspace
 from storage.errors import MnemeshError
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -32,7 +32,7 @@ from node.cli.command_help import Command
 from node.cli.model_choice import create_with_model
 from node.cli.output_file import new_file
 from node.cli.terminal import print_json, print_pairs, safe
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 PORT: Final = 3850
 STOP_S: Final = 30
@@ -296,9 +296,9 @@ def up(
     # A node's matrix products are small, and idle OpenBLAS threads busy-wait after each one.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()  # saves a tenth of the import time
+    from node.process.roles import Role
     from node.readers.reader import Parent
     from node.readers.workspace import BesideWorkspace, ReaderWorkspace
-    from node.runtime.roles import Role
     from node.runtime.run import run_node
 
     gc.freeze()  # modules are never garbage

@@ -21,7 +21,7 @@ from node.cli.assistant_settings import (
     install_options,
 )
 from node.cli.command_group import Failure, with_path
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 
 def check_hooks(workspace: Workspace) -> Iterator[CheckResult]:

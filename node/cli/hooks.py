@@ -35,7 +35,7 @@ from node.cli.daemon import PORT, create_workspace
 from node.cli.mcp_command import program
 from node.cli.node_api import base_urls
 from node.cli.user_options import user_fields
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 harness_argument = click.argument("harness", type=click.Choice([*HARNESSES]))
 settings_option = click.option(

@@ -34,7 +34,7 @@ from node.cli.status import await_ready
 from node.cli.terminal import print_json, print_pairs, safe, table
 from node.cli.times import up_to_a_year
 from node.embed.catalog import how_to_match, label_of
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.model import id_text
 
 LISTEN: Final = "0.0.0.0:3851"
@@ -250,7 +250,7 @@ def _finish(
 
 
 def _default_port() -> int:
-    from node.runtime.ports import ListenAddress, try_listen
+    from node.config.ports import ListenAddress, try_listen
 
     with ExitStack() as held:
         return 0 if try_listen(ListenAddress("network.port", "127.0.0.1", PORT), held) else PORT

@@ -23,7 +23,7 @@ from node.cli.command_group import (
     with_path,
 )
 from node.cli.terminal import print_json, print_pairs
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.errors import MnemeshError
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ import click
 
 from node.cli.command_group import Failure, with_path
 from node.embed.catalog import BUNDLED_ID, BUNDLED_NAME, MODELS, NamedModel, name_of
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.durable_files import locked_folder
 from storage.errors import MnemeshError
 

@@ -28,7 +28,7 @@ from node.cli.node_api import LONG_TIMEOUT_S, START_S, Node, NodeBusy
 from node.cli.status import await_ready
 from node.cli.terminal import print_json
 from node.embed.catalog import label_of
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 POLL_S: Final = 0.25
 RESTART_S: Final = 60.0

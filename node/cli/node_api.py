@@ -29,7 +29,7 @@ from node.cli.command_group import (
 )
 from node.cli.failover import FailoverTransport, NoneServed
 from node.cli.user_options import user_fields
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.version import VERSION
 
 TIMEOUT_S: Final = 60.0

@@ -30,7 +30,7 @@ from node.cli.node_api import WARNED, Node, error_text, open_node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import age, print_json, print_pairs, safe
 from node.embed.catalog import label_of
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 PROBLEMS: Final = 3  # exit code
 WAIT_S: Final = 60

@@ -38,7 +38,7 @@ from node.http.openapi import ALL_ROUTES
 from node.http.routes import ServedRoute
 from node.mcp.http_endpoint import PATH, mcp_endpoint
 from node.memory.operations.search import RECALL
-from node.runtime.services import Services
+from node.services import Services
 from storage.errors import Unavailable
 
 METHODS: Final = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})

@@ -27,10 +27,10 @@ from node.api.operation import Call
 from node.api.problems import BodyTooLarge, BodyTooSlow, WrongMediaType
 from node.api.results import encode
 from node.api.route import JSON, MAX_BODY, NDJSON, Reply
-from node.api.validation import printable_name
 from node.http.routes import ServedRoute
 from node.memory.operations.transfer import MAX_LINES
-from node.runtime.services import Services
+from node.services import Services
+from node.validation import printable_name
 from storage.errors import InvalidInput, MnemeshError
 from storage.postgres.asyncio_thread import AsyncioThread
 

@@ -23,7 +23,6 @@ from node.api.route import Reply
 from node.embed.embedder import INLINE_CHARACTERS
 from node.memory.operations.recall_results import recall_meta
 from node.memory.operations.results import hit_record
-from node.runtime.services import Services
 from node.search.encoded_records import EncodedAnswer, EncodedRecords
 from node.search.hits import Source
 from node.search.prepared_query import PreparedQuery
@@ -36,6 +35,7 @@ from node.search.query import (
 )
 from node.search.ranking.relevance import relevance
 from node.search.searches import Stage
+from node.services import Services
 from storage.content import collapse_space, normal_label
 from storage.errors import MnemeshError
 from storage.foreground import ANSWER_S

@@ -20,7 +20,7 @@ from node.config.sections import TlsSection
 from node.http.application import Application
 from node.http.connections import HEAD_S, LimitedProtocol, WaitingConnections
 from node.http.tls_acceptor import TlsAcceptor
-from node.runtime.services import Services
+from node.services import Services
 from storage.errors import StartRefused, Unavailable
 
 BACKLOG: Final = 512  # connections that wait to be accepted

@@ -14,8 +14,8 @@ from typing import Final
 import trio
 
 from node.index.residency import Residency
+from node.process.periodic import every
 from node.telemetry.metrics import EvictionMetrics
-from node.workers.periodic import every
 from storage.health import Health
 from storage.identity.clock import wall_ms
 from storage.postgres.pool import Database

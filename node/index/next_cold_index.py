@@ -14,7 +14,7 @@ import trio
 from erasure.tier_registry import ExternalTier, Target
 from node.embed.embedder import Embedder
 from node.index.cold_tier import ColdTier
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.cold.files import MANIFEST, SUFFIX, ColdFolder, count_keys
 from storage.cold.index import ColdIndex
 from storage.cold.segment import key_of_id

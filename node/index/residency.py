@@ -19,14 +19,14 @@ from numpy.typing import NDArray
 
 from gossip.questions.own_digests import OwnDigests
 from node.index.state import IndexState
-from node.memory.correction_index import CorrectionIndex
 from node.memory.maps.cache import MapCache
+from node.memory.superseding.correction_index import CorrectionIndex
 from storage.errors import MnemeshError
 from storage.hot.graph import HotGraph
 from storage.hot.image import Image
 from storage.hot.reports import InsertReport
 from storage.hot.settings import HotSettings
-from storage.item_values import searched_text
+from storage.items.values import searched_text
 from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, Resident, Scope, ScopeKind
 from storage.postgres.database_errors import CommitUnknown

@@ -23,8 +23,8 @@ import msgspec
 import trio
 
 from node.index.residency import Residency
+from node.process.periodic import every
 from node.telemetry.metrics import HotMetrics
-from node.workers.periodic import every
 from storage.errors import MnemeshError, ungrouped
 from storage.health import TaskKind
 from storage.hot.image import BadImage, Image, Listing

@@ -7,11 +7,11 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import Meta
 
-from node.api.validation import not_allowed, one_of
 from node.knowledge.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored_name
 from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Payload
 from node.memory.context import MemoryContext
+from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text, iso_time
 from storage.rows.knowledge import claims, entities

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from node.knowledge.entity_names import names_in
 from node.memory.context import MemoryContext
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import mentions

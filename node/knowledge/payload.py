@@ -23,7 +23,7 @@ from typing import (
 import msgspec
 from msgspec import Meta
 
-from node.api.validation import not_allowed, one_of
+from node.validation import not_allowed, one_of
 from storage.content import check_text
 from storage.errors import InvalidInput
 

@@ -12,8 +12,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from node.api.validation import printable_name
 from node.mcp.catalog import CLEARS
+from node.validation import printable_name
 from storage.errors import InvalidInput
 
 NEVER_EMPTY: Final = frozenset(("user_id",))

@@ -21,7 +21,6 @@ from node.api.inputs import parse_query
 from node.api.problems import count_refusal
 from node.api.results import encode
 from node.api.route import JSON, MAX_BODY
-from node.api.validation import printable_name
 from node.http.endpoint import (
     CLIENT_GONE,
     ClientGone,
@@ -35,7 +34,8 @@ from node.http.endpoint import (
 from node.mcp.catalog import HEADERS, REPOSITORY_HEADER
 from node.mcp.tool_call import ToolCall
 from node.mcp.tools import answer_call, read_call
-from node.runtime.services import Services
+from node.services import Services
+from node.validation import printable_name
 from storage.errors import InvalidInput
 from storage.users import check_user_id
 

@@ -26,7 +26,7 @@ from node.mcp.catalog import (
 from node.mcp.protocol import build_server, tool_result
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.mcp.tools import answer, answer_identity
-from node.runtime.services import Services
+from node.services import Services
 
 MEMORY_URI_PREFIX: Final = MEMORY_URI_TEMPLATE.removesuffix("{id}")
 ENTITY_URI_PREFIX: Final = ENTITY_URI_TEMPLATE.removesuffix("{name}")

@@ -12,7 +12,7 @@ from node.access.refusals import AccessDenied
 from node.admin.operations.status import STATUS
 from node.api.inputs import parse
 from node.api.operation import Call, Operation
-from node.runtime.services import Services
+from node.services import Services
 from storage.errors import InvalidInput
 from storage.filters import REPOSITORY
 from storage.users import check_user_id

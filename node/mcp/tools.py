@@ -18,7 +18,6 @@ from node.agents.operations.agents import AGENT_IDENTITY
 from node.api import problems
 from node.api.inputs import int_if_integral
 from node.api.results import as_json
-from node.api.validation import not_allowed, printable_name
 from node.knowledge.remember_facts import WithFacts
 from node.mcp.arguments import read_arguments
 from node.mcp.audience import audience
@@ -45,6 +44,7 @@ from node.memory.operations.writes import MODIFY, REMEMBER, REMEMBER_BATCH, Outc
 from node.memory.writer import RememberResult
 from node.search.degraded import warnings
 from node.search.recall import RecallResult
+from node.validation import not_allowed, printable_name
 from storage.errors import InvalidInput
 from storage.model import id_text, iso_time
 

@@ -18,9 +18,9 @@ from node.index.cold_tier import ColdTier
 from node.index.residency import Residency
 from node.knowledge.walk_report import WalkReport
 from node.memory.clusters import Clusters
+from node.memory.delivery.local import LocalDelivery
 from node.memory.fair_queue import PAUSE_FACTOR, CallerLocks, FairQueue
 from node.memory.group_commit import GroupCommit
-from node.memory.local_delivery import LocalDelivery
 from node.memory.quotas import Usages
 from node.memory.settings import MemorySettings
 from node.search.prepared_query import AccessMasks

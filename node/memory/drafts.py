@@ -15,14 +15,14 @@ import trio
 from numpy.typing import NDArray
 
 from gossip.drivers.diff_signing import WIRE_DTYPE
-from node.api.validation import not_allowed
 from node.embed.embedder import client_vector, embed_each
 from node.memory.context import MemoryContext
 from node.memory.exported_memory import ExportedMemory
+from node.validation import not_allowed
 from storage.content import NormalContent, check_name, check_text, normal_label, normalize
 from storage.errors import ContentSuppressed, InvalidInput
 from storage.identity.records import MAX_LABEL_BYTES, MAX_TAGS
-from storage.item_values import ITEM, item_content
+from storage.items.values import ITEM, item_content
 from storage.model import (
     LAST_POSITION,
     MAX_AHEAD,

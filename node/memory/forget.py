@@ -15,9 +15,9 @@ from numpy.typing import NDArray
 
 from erasure import tombstone
 from erasure.tombstone import ForgetResult
-from node.memory import corrections
 from node.memory.context import MemoryContext
 from node.memory.soft_delete import soft_delete_rows
+from node.memory.superseding import corrections
 from node.memory.writer import revise
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters

@@ -36,7 +36,7 @@ from node.memory.writer import CommittedBatch, RememberResult, publish, revise
 from storage.content import NormalContent
 from storage.errors import Conflict, InvalidInput, NotFound, StateConflict
 from storage.filters import Filters, real
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.metadata import have_conflict, merged_metadata
 from storage.model import (
     AgentId,

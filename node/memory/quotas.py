@@ -16,7 +16,7 @@ from typing import Final
 
 from node.memory.settings import Quota, Quotas
 from storage.errors import Forbidden
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.model import Memory, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import memories, user_scopes

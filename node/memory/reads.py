@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from functools import partial
 
 from node.memory.context import MemoryContext
-from node.memory.correction_history import correction_events
+from node.memory.superseding.correction_history import correction_events
 from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, Memory, MemoryId, SortKey

@@ -21,8 +21,8 @@ from node.knowledge.entity_names import canonical
 from node.memory.context import MemoryContext
 from node.privacy.readers import find_readers
 from node.search.query import embed_queries
+from node.search.recall_log import RecallLog
 from node.sessions.spool import Spool
-from node.telemetry.recall_log import RecallLog
 from storage.content import normal_label
 from storage.errors import InvalidInput
 from storage.metadata import parse_conditions

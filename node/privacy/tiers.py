@@ -25,7 +25,7 @@ from node.index.residency import Residency
 from node.index.snapshot_schedule import Snapshots
 from node.knowledge.walk_report import WalkReport
 from node.memory.maps.cache import MapCache
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.workers.memory_summary import SummaryFile
 from storage.cold.files import SUFFIX, count_keys
 from storage.cold.segment import Damaged, key_of_id

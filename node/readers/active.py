@@ -8,15 +8,15 @@ from typing import Final
 import trio
 
 from gossip.settings import parse_address
+from node.process.barrier import Barrier
+from node.process.periodic import every
 from node.readers import link
-from node.readers.barrier import Barrier
 from node.readers.follower import follower_name
 from node.readers.link_server import LinkServer
 from node.readers.mirror import clear_erasure
 from node.readers.pool import ReaderPool, remove_unused
 from node.readers.workspace import readers_folder
-from node.runtime.services import Services
-from node.workers.periodic import every
+from node.services import Services
 from storage.errors import Unavailable
 from storage.rows import followers
 

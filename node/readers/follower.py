@@ -23,16 +23,16 @@ from typing import Final, NamedTuple
 import trio
 
 from node.index import compiler
+from node.process import heap_trim
+from node.process.periodic import every
+from node.process.roles import Role
+from node.process.shared_call import SharedCall
 from node.readers import link
 from node.readers.connections import ReaderDatabase, Session
 from node.readers.mirror import Mirror, clear_erasure
-from node.readers.shared_call import SharedCall
 from node.runtime import app
 from node.runtime.failover import StartAgain
-from node.runtime.roles import Role
-from node.runtime.services import Services
-from node.workers import heap_trim
-from node.workers.periodic import every
+from node.services import Services
 from storage.errors import MnemeshError, Unavailable
 from storage.local_node import Notifier
 from storage.postgres.asyncio_thread import AsyncioThreadClosed

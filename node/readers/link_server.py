@@ -17,8 +17,8 @@ from node.agentport.session import AgentSession
 from node.http.application import Application
 from node.readers import link
 from node.readers.link import Accesses, Greeting, HttpPart, HttpRequest
-from node.runtime.services import Services
 from node.search.query import now_ms
+from node.services import Services
 
 log = logging.getLogger(__name__)
 

@@ -21,7 +21,7 @@ from erasure.tier_registry import Target
 from gossip.drivers.roster_exchange import load_records
 from node.index.residency import IMPORT_GAP_S
 from node.runtime.failover import StartAgain
-from node.runtime.services import Services
+from node.services import Services
 from storage.cold.segment import Keys, keys_of_ids
 from storage.local_node import LocalNode
 from storage.model import MemoryId, Scope, ScopeKind

@@ -23,9 +23,9 @@ import msgspec
 import trio
 
 from mnemesh.lease import PROGRAM
+from node.process.workspace import Workspace
 from node.readers.workspace import readers_folder
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
+from node.services import Services
 from storage.errors import Unavailable
 from storage.health import TaskKind
 

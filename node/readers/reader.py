@@ -15,12 +15,18 @@ from typing import Final, NamedTuple
 import msgspec
 import trio
 
+from node.access.cluster_keys import open_shared
 from node.agentport import listener
 from node.config.reload import Reloader
 from node.embed.calibration import Calibration, stored_calibration
 from node.embed.embedder import Embedder
+from node.embed.embedder_health import PROBE_INTERVAL_S
 from node.embed.reranker import load_reranker
 from node.http import server
+from node.monitoring.durations import record_durations
+from node.process.periodic import every
+from node.process.roles import Role
+from node.process.workspace import Workspace
 from node.readers import link, pool
 from node.readers.connections import open_reader_database
 from node.readers.follower import Follower, open_follower
@@ -28,17 +34,11 @@ from node.readers.http_gateway import ReaderApplication
 from node.readers.pool import Orders
 from node.readers.port_gateway import ReaderSession
 from node.runtime import app
-from node.runtime.cluster_keys import open_shared
 from node.runtime.cluster_start import Candidate, ClusterStart
 from node.runtime.composition import compose
 from node.runtime.failover import StartAgain
-from node.runtime.roles import Role
-from node.runtime.services import Services
 from node.runtime.switched_model import follow_switch
-from node.runtime.workspace import Workspace
-from node.telemetry.durations import record_durations
-from node.telemetry.embedder_health import PROBE_INTERVAL_S
-from node.workers.periodic import every
+from node.services import Services
 from storage.errors import MnemeshError, StartRefused, Unavailable
 from storage.identity.clock import HybridClock, wall_ms
 from storage.identity.keyring import KeyStore

@@ -10,9 +10,9 @@ import msgspec
 
 from node.access.tokens import Permission
 from node.api.table import OPERATIONS
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.search.mesh.default_reach import may_ask_by_default
+from node.services import Services
 
 
 class Place(Enum):

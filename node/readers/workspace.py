@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 
 def readers_folder(workspace: Workspace) -> Path:

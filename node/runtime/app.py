@@ -17,6 +17,7 @@ from typing import Final
 
 import trio
 
+from node.access.cluster_keys import missing_key
 from node.agents.moving import follow_cards
 from node.agents.projects import use_invitation
 from node.config.load import Config
@@ -26,19 +27,17 @@ from node.embed.calibration import Calibration, stored_calibration
 from node.embed.choose import for_stored, open_embedder
 from node.embed.embedder import Embedder
 from node.embed.reranker import load_reranker
+from node.monitoring.durations import record_durations
+from node.process.roles import Role
+from node.process.workspace import Workspace
 from node.readers.connections import CONNECTIONS
-from node.runtime.cluster_keys import missing_key
 from node.runtime.cluster_start import Candidate, ClusterStart, note_active, place_of
 from node.runtime.composition import compose, memory_settings
 from node.runtime.failover import accept_rollback, mark_if_behind, open_failover
 from node.runtime.future_stamps import replace_future_stamps
-from node.runtime.roles import Role
-from node.runtime.services import Services
 from node.runtime.switched_model import Handover, finish_switch, follow_switch, successor
-from node.runtime.workspace import Workspace
-from node.telemetry.durations import record_durations
+from node.services import Services
 from node.workers.model_switch import FEW_ROWS
-from storage import agent_ids
 from storage.errors import MnemeshError, NotHome, StartRefused, Unavailable, ungrouped
 from storage.health import TaskKind
 from storage.identity.access_list import AccessList
@@ -59,6 +58,7 @@ from storage.rows.node_state import ClockStart, read_reserve
 from storage.rows.registry import LiveAccess
 from storage.rows.scopes import Scopes
 from storage.settings import DatabaseSettings, EmbeddedSettings
+from storage.signers import agent_ids
 
 log = logging.getLogger(__name__)
 

@@ -10,10 +10,10 @@ from typing import Final
 
 import trio
 
-from node.runtime import cluster_keys
+from node.access import cluster_keys
+from node.process.workspace import Workspace
 from node.runtime.failover import StartAgain
 from node.runtime.shared_files import SharedFiles
-from node.runtime.workspace import Workspace
 from storage.durable_files import write_file
 from storage.identity.keyring import KeyStore
 from storage.postgres import migrate

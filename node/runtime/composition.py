@@ -33,6 +33,7 @@ from node.config.load import Config
 from node.config.reload import Reloader
 from node.embed.calibration import Calibration
 from node.embed.embedder import Embedder
+from node.embed.embedder_health import MonitoredEmbedder
 from node.embed.prefixes import for_queries
 from node.embed.reranker import Reranker
 from node.index.cold_tier import ColdTier
@@ -44,26 +45,25 @@ from node.knowledge.feedback import learn_from
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.worker import ModelWorker
 from node.knowledge.walk_report import WalkReport
-from node.memory import corrections
 from node.memory.clusters import Clusters
 from node.memory.context import MemoryContext
-from node.memory.local_delivery import LocalDelivery
+from node.memory.delivery.local import LocalDelivery
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.settings import MemorySettings, Quotas
+from node.memory.superseding import corrections
+from node.monitoring.alert_series import create_alert_series
 from node.privacy.finder import SubjectFinder
 from node.privacy.tiers import build_tiers, drop_scope
-from node.runtime.services import Services, update_recipients
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.search.mesh.shared_search import search_shared
 from node.search.query_batcher import QueryBatcher
 from node.search.ranking.scoring import WEIGHTS
+from node.search.recall_log import RecallLog
+from node.services import Services, update_recipients
 from node.sessions.spool import Spool, spool_tier
 from node.sessions.store import Sessions
-from node.telemetry.alert_series import create_alert_series
-from node.telemetry.embedder_health import MonitoredEmbedder
 from node.telemetry.metrics import build_metrics
-from node.telemetry.recall_log import RecallLog
 from node.version import VERSION, commit
 from node.workers.consolidation import Consolidation
 from node.workers.memory_summary import MemorySummary, SummaryFile

@@ -18,10 +18,10 @@ import trio
 
 from erasure import journal, ledger_check
 from erasure.log_entries import LedgerKind
+from node.process.failover_state import Failover, Rollback
+from node.process.workspace import Workspace
 from node.runtime.deletion_replay import replay
-from node.runtime.failover_state import Failover, Rollback
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
+from node.services import Services
 from storage.durable_files import write_file
 from storage.errors import Unavailable
 from storage.hot.graph import HotGraph

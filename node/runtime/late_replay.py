@@ -25,7 +25,7 @@ from storage.rows import memories, node_state, registry, user_scopes
 from storage.user_scope import UserScope
 
 if TYPE_CHECKING:
-    from node.runtime.services import Services
+    from node.services import Services
 
 log = logging.getLogger(__name__)
 

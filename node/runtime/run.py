@@ -26,33 +26,34 @@ import trio
 from erasure import driver, notices, physical_schedule
 from erasure.tombstone import finish_unpurged
 from gossip import service
+from node.access.cluster_keys import HOW, cluster_key, take_new_token_secret
 from node.admin import restore
 from node.agentport import listener
 from node.config.load import Config, load_config
+from node.config.ports import check_ports
 from node.config.reload import Reloader
+from node.embed.embedder_health import PROBE_INTERVAL_S
 from node.http.server import serve
 from node.import_guard import check_imports
 from node.index import compiler
-from node.memory import corrections
+from node.memory.superseding import corrections
+from node.monitoring.gauges import measure
+from node.process import heap_trim, service_manager
+from node.process.failover_state import Failover
+from node.process.periodic import every
+from node.process.roles import Role
+from node.process.signals import Signals, receive_signals
+from node.process.workspace import Workspace
 from node.readers import active
 from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
-from node.runtime import failover, late_replay, service_manager, standby
+from node.runtime import failover, late_replay, standby
 from node.runtime.app import open_node, sync_roster
-from node.runtime.cluster_keys import HOW, cluster_key, take_new_token_secret
 from node.runtime.cluster_start import Candidate
-from node.runtime.failover_state import Failover
-from node.runtime.ports import check_ports
-from node.runtime.roles import Role
-from node.runtime.services import Services
-from node.runtime.signals import Signals, receive_signals
 from node.runtime.switched_model import Handover
-from node.runtime.workspace import Workspace
-from node.telemetry.embedder_health import PROBE_INTERVAL_S
+from node.services import Services
 from node.telemetry.logs import open_logs
-from node.workers import heap_trim, statement_scan
+from node.workers import statement_scan
 from node.workers.disk_space import check_free_space
-from node.workers.gauges import measure
-from node.workers.periodic import every
 from node.workers.settings import retention_settings
 from storage.errors import MnemeshError, NotActive, StartRefused, first_error
 from storage.identity.clock import wall_ms

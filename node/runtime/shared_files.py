@@ -20,7 +20,7 @@ import trio
 
 from erasure.tier_registry import ExternalTier, Target
 from node.agents.identity_files import TEMPLATES
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.durable_files import sync_folder, write_file
 from storage.model import id_text
 from storage.rows.node_files import SealedFiles

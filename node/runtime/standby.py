@@ -16,13 +16,13 @@ from typing import Final
 import trio
 
 from erasure import journal
+from node.process.periodic import every
+from node.process.roles import Role
 from node.readers.follower import open_follower
 from node.runtime import app, failover
 from node.runtime.cluster_start import has_same_history, note_active, was_active
 from node.runtime.failover import StartAgain
-from node.runtime.roles import Role
-from node.runtime.services import Services
-from node.workers.periodic import every
+from node.services import Services
 from storage.errors import Unavailable, ungrouped
 from storage.postgres import migrate
 from storage.postgres.cluster_lock import ClusterLock

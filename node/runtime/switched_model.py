@@ -17,8 +17,8 @@ from node.config.model_keys import ModelKeys
 from node.config.reload import Reloader
 from node.embed.choose import for_stored, open_embedder
 from node.embed.embedder import Embedder
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
+from node.services import Services
 from storage.errors import Conflict, MnemeshError
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database, Tx, open_database

@@ -30,7 +30,7 @@ from node.sessions.profile import (
 from node.sessions.small_talk import is_pleasantry, is_trace
 from node.sessions.summaries import EXTRACTIVE
 from storage.filters import NO_FILTERS, Filters
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.model import NO_DETAILS, MemoryId, MemoryKind, Resident
 from storage.postgres.pool import Tx
 from storage.rows import memory_lists, sessions

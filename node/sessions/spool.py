@@ -25,9 +25,9 @@ from node.agents.directory import AgentDirectory
 from node.memory.context import MemoryContext
 from node.memory.drafts import Draft
 from node.memory.remember import Turn
-from node.runtime.workspace import Workspace
+from node.process.periodic import every
+from node.process.workspace import Workspace
 from node.sessions.store import Sessions, session_key
-from node.workers.periodic import every
 from storage.durable_files import sync_folder
 from storage.errors import (
     InvalidInput,

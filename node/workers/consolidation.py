@@ -19,8 +19,8 @@ import numpy as np
 import trio
 
 from node.memory.clusters import Clusters
+from node.process.periodic import every
 from node.workers import cluster_plan
-from node.workers.periodic import every
 from storage.content import normalize
 from storage.errors import ScopeErased
 from storage.local_node import LocalNode

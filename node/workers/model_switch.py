@@ -28,10 +28,10 @@ from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder
 from node.index.cold_tier import PAGE_ROWS, START_PAGES
 from node.index.next_cold_index import NextColdIndex
-from node.runtime.workspace import Workspace
+from node.process.periodic import FIRST_RETRY_S, LAST_RETRY_S
+from node.process.workspace import Workspace
 from node.workers import embedding_migration
 from node.workers.embedding_migration import check_room, embed_missing
-from node.workers.periodic import FIRST_RETRY_S, LAST_RETRY_S
 from storage.errors import Conflict, InvalidInput, MnemeshError, StartRefused
 from storage.health import TaskKind
 from storage.local_node import LocalNode

@@ -19,8 +19,8 @@ import trio
 from node.config.load import Config
 from node.index.residency import Residency
 from node.memory.soft_delete import expire_rows
+from node.process.periodic import every
 from node.telemetry.metrics import RetentionMetrics
-from node.workers.periodic import every
 from node.workers.settings import RetentionSettings
 from storage.errors import KeyStoreError, MnemeshError
 from storage.foreground import slices

@@ -19,7 +19,7 @@ from node.cli.model_choice import choose_model
 from node.embed.calibration import calibrate
 from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.search.ranking.scoring import SIGNALS
 from ops.bench import context_quality, quality_tasks
 from ops.bench.bench_node import on_a_node

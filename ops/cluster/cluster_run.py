@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from typing import Final
 
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from ops.bench.million.notes import notes
 from ops.bench.users import bulk_load
 from ops.chaos.checker import NodeState, check

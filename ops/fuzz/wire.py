@@ -35,7 +35,7 @@ from storage.identity import clock, records, rotation
 from storage.identity.access_list import AclBody, AclNode, Project, build_access_list, open_acl
 from storage.identity.keyring import KeyStore, public_bytes
 from storage.identity.record_verification import open_card
-from storage.peer_keys import KeyProof
+from storage.signers.peer_keys import KeyProof
 
 _TESTS: Final = Path(__file__).parents[2] / "tests"
 FRAMES: Final = _TESTS / "wire" / "vectors" / "messages.json"

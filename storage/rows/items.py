@@ -1,4 +1,4 @@
-"""Rows of `memories` that are items of the key-value store; see `storage/item_values.py`.
+"""Rows of `memories` that are items of the key-value store; see `storage/items/values.py`.
 
 An item belongs to an agent in one project, and to one user or none; each has its own keys. Its
 namespace is a path of labels, stored as one text with dots between them.
@@ -17,8 +17,8 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from storage.item_conditions import split
-from storage.item_values import MAX_LABELS, MAX_NAMESPACE, namespace_text
+from storage.items.conditions import split
+from storage.items.values import MAX_LABELS, MAX_NAMESPACE, namespace_text
 from storage.model import AgentProfile, Hlc, Memory, MemoryId
 from storage.postgres.pool import Database, Record, Tx
 from storage.postgres.queries import load
@@ -72,7 +72,7 @@ async def search(
     limit: int,
     offset: int,
 ) -> list[FoundItem]:
-    """Items in a namespace and below that meet conditions of `storage/item_conditions.py`.
+    """Items in a namespace and below that meet conditions of `storage/items/conditions.py`.
 
     With a unit vector, best match first by exact search; otherwise most recently changed first.
     `words` has the forms of each word of the query, the exact one first.

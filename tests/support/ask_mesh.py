@@ -33,7 +33,7 @@ from gossip.cores.member_choice import ASKED, KnownDigests, MemberChoice
 from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.round_trip import RoundTrips
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
-from node.memory.correction_index import CorrectionIndex
+from node.memory.superseding.correction_index import CorrectionIndex
 from node.search.hits import RecallHit, Source
 from node.search.mesh.ranking import MeshRanking, rank, rank_checked
 from node.search.ranking.question import NO_QUESTION

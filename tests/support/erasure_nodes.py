@@ -18,7 +18,6 @@ from erasure.parts import Software
 from erasure.requests import EraseRequest
 from erasure.settings import ErasureSettings
 from erasure.tier_registry import OTHER_TIERS, ExternalTier, TierRegistry
-from storage import agent_cards
 from storage.content import normalize
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
@@ -34,6 +33,7 @@ from storage.rows.diffs import DiffRow
 from storage.rows.outbox import OutboxTopic
 from storage.rows.registry import LiveAccess
 from storage.rows.scopes import Epochs, Scopes
+from storage.signers import agent_cards
 
 MESH = "mesh-test"
 HANDLE_KEY = bytes(range(32))

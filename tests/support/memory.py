@@ -28,12 +28,12 @@ from node.memory.context import MemoryContext
 from node.memory.drafts import Draft
 from node.memory.remember import remember
 from node.memory.writer import RememberResult
+from node.process.workspace import Workspace
 from node.runtime import app
 from node.runtime.composition import compose
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
 from node.search.query import RecallQuery
 from node.search.recall import RecallResult, recall
+from node.services import Services
 from node.workers.retention import Retention
 from node.workers.settings import RetentionSettings
 from storage.hot.graph import HotGraph

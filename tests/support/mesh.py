@@ -37,7 +37,7 @@ from node.memory.drafts import Draft
 from node.memory.forget import forget
 from node.memory.remember import remember, remember_batch
 from node.memory.writer import RememberResult
-from node.runtime.services import Services
+from node.services import Services
 from storage.hot.settings import HotSettings
 from storage.identity import clock
 from storage.local_node import LocalNode

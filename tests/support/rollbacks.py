@@ -19,12 +19,12 @@ from node.admin.restore import finish_restore
 from node.config.load import load_config
 from node.config.reload import Reloader
 from node.http.application import Application
+from node.process.workspace import Workspace
 from node.readers.follower import Follower
 from node.readers.reader import open_reader
 from node.runtime import app, run
 from node.runtime.cluster_start import Candidate
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
+from node.services import Services
 from storage.errors import ungrouped
 from storage.hot.settings import HotSettings
 from storage.postgres import dump

@@ -20,7 +20,7 @@ from node.access.tokens import Claims, TokenScope, sign
 from node.embed.embedder import BundledEmbedder, load_bundled
 from node.http import server
 from node.http.application import Application
-from node.runtime.services import Services
+from node.services import Services
 from storage.model import Scope, ScopeKind
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.pool import Database

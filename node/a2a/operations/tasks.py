@@ -27,7 +27,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, Operation
-from node.api.validation import expected
+from node.validation import expected
 from storage.errors import Conflict, NotFound
 from storage.local_node import LocalNode
 from storage.model import AgentProfile, id_text

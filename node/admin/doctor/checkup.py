@@ -8,8 +8,8 @@ from typing import Any, Final
 from node.admin.doctor import database_checks, local_checks
 from node.admin.doctor.local_checks import CheckResult
 from node.admin.doctor.ram import check_ceiling, machine_bytes
-from node.runtime.workspace import Workspace
-from node.telemetry.node_problems import ASK_DOCTOR
+from node.monitoring.node_problems import ASK_DOCTOR
+from node.process.workspace import Workspace
 from storage.identity.keyring import KeyStore
 
 FAULTS: Final = frozenset(

@@ -19,9 +19,9 @@ from node.admin.doctor.local_checks import CheckResult
 from node.config.load import Config
 from node.embed.choose import for_stored
 from node.embed.embedder import Embedder
-from node.runtime.workspace import Workspace
+from node.monitoring.server_problems import setup_problems
+from node.process.workspace import Workspace
 from node.telemetry.log_lines import reason
-from node.telemetry.server_problems import setup_problems
 from storage.errors import MnemeshError, system_reason
 from storage.identity.access_list import AccessList, NodeEntry
 from storage.identity.keyring import NodeIdentity

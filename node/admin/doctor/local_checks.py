@@ -10,16 +10,16 @@ from typing import Literal, TypeAlias
 
 import trio
 
+from node.access import cluster_keys
 from node.config.load import Config, ConfigError, load_config
+from node.config.ports import listen_addresses, owner, try_listen
 from node.config.secret_store import with_secret
 from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder
 from node.embed.reranker import load_reranker
-from node.runtime import cluster_keys
-from node.runtime.ports import listen_addresses, owner, try_listen
-from node.runtime.workspace import Workspace
+from node.monitoring.node_problems import disk_problems
+from node.process.workspace import Workspace
 from node.telemetry.log_lines import reason
-from node.telemetry.node_problems import disk_problems
 from storage.errors import KeyStoreError, MnemeshError, StartRefused
 from storage.hot.snapshot import NAME, SnapshotRefused, check_file
 from storage.identity.keyring import KeyStore, NodeIdentity

@@ -31,11 +31,11 @@ from node.api.inputs import (
 from node.api.operation import Call, Operation, project_label
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
-from node.api.validation import field_error
 from node.config.load import ConfigError
+from node.monitoring.mesh_problems import quarantine_problems
 from node.privacy.operations.erasures import READERS
 from node.privacy.operations.holdings import RetentionPeriod
-from node.telemetry.mesh_problems import quarantine_problems
+from node.validation import field_error
 from node.workers.settings import retention_periods
 from storage.content import check_text
 from storage.errors import NotFound, ScopeErased

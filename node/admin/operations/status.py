@@ -20,11 +20,11 @@ from node.api.inputs import Input, Names, Nothing
 from node.api.operation import Call, Operation
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
-from node.runtime.roles import Role
-from node.telemetry.mesh_problems import key_warnings
-from node.telemetry.problem_checks import check_problems
+from node.monitoring.mesh_problems import key_warnings
+from node.monitoring.problem_checks import check_problems
+from node.monitoring.sharing_hints import sharing_warnings
+from node.process.roles import Role
 from node.telemetry.problem_list import NodeProblem
-from node.telemetry.sharing_hints import sharing_warnings
 from node.version import VERSION
 from storage.errors import InvalidInput, MnemeshError, NotActive, Unavailable
 from storage.model import iso_time

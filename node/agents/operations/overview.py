@@ -28,7 +28,7 @@ from node.api.inputs import (
 from node.api.operation import Call, Operation
 from node.api.results import CursorPage, Result, Time
 from node.api.route import Route
-from node.api.validation import expected
+from node.validation import expected
 from storage.model import iso_time
 from storage.rows import overview
 from storage.rows.overview import UserPlace

@@ -31,7 +31,7 @@ from node.knowledge.model.errors import (
 from node.knowledge.model.extraction import MAX_CHARACTERS, Passage, extract_passages, passage_of
 from node.knowledge.model.gateway import ACTOR, LanguageModel, SourceChanged
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, apply_each, by_rules, propose_facts
-from node.workers.periodic import every
+from node.process.periodic import every
 from storage.errors import MnemeshError, NotFound, Unavailable
 from storage.health import TaskKind
 from storage.model import AgentProfile, Memory

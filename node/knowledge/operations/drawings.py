@@ -10,11 +10,11 @@ from node.api.inputs import MAX_OFFSET, Id, Names, clamped, described
 from node.api.operation import Call
 from node.api.results import CamelResult, Time
 from node.api.route import Route
-from node.api.validation import not_allowed, one_of
 from node.knowledge.constellation import Constellation, SubgraphLimits, draw, read_network
 from node.knowledge.entity_names import ENTITY_TYPES, canonical
 from node.knowledge.operations.entities import GraphInput, read_operation
 from node.knowledge.operations.results import from_row
+from node.validation import not_allowed, one_of
 from storage.model import id_text, iso_time
 from storage.rows.knowledge.proposals import Proposal
 

@@ -1,4 +1,4 @@
-"""Put, read, search and delete items: JSON objects under a key; see `storage/item_values.py`.
+"""Put, read, search and delete items: JSON objects under a key; see `storage/items/values.py`.
 
 An item is a memory whose `source_id` is the key, so concurrent writers of a key produce one row.
 """
@@ -22,7 +22,7 @@ from node.search.query import embed_queries
 from storage.content import check_text
 from storage.errors import ContentTooLarge, InvalidInput, NotFound
 from storage.identity.records import MAX_LABEL_BYTES
-from storage.item_values import ITEM, MAX_NAMESPACE, item_options, namespace_text
+from storage.items.values import ITEM, MAX_NAMESPACE, item_options, namespace_text
 from storage.metadata import metadata_object
 from storage.model import AgentProfile, Memory, MemoryId, Visibility
 from storage.rows import items

@@ -26,14 +26,14 @@ from node.api.inputs import (
 from node.api.operation import Call, Operation
 from node.api.results import Count, JsonObject, Result, Time
 from node.api.route import Route
-from node.api.validation import field_error, not_allowed
 from node.memory.items import store
 from node.memory.items.store import MAX_KEYS, Key, NewItem
 from node.search.query import MAX_QUERY_CHARACTERS
+from node.validation import field_error, not_allowed
 from storage.errors import InvalidInput
-from storage.item_conditions import item_conditions
-from storage.item_paths import FIELD_PATH
-from storage.item_values import (
+from storage.items.conditions import item_conditions
+from storage.items.paths import FIELD_PATH
+from storage.items.values import (
     MAX_FIELDS,
     MAX_LABELS,
     MAX_NAMESPACE,

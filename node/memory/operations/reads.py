@@ -33,7 +33,6 @@ from node.api.inputs import (
 from node.api.operation import Call, Operation
 from node.api.results import CamelResult, CursorPage, Result, Time
 from node.api.route import Route
-from node.api.validation import expected
 from node.memory import reads
 from node.memory.operations.results import (
     HistoryEvent,
@@ -43,6 +42,7 @@ from node.memory.operations.results import (
     tagged_memory,
 )
 from node.memory.operations.search import HitFilters, resolve_filters
+from node.validation import expected
 from storage.errors import InvalidInput
 from storage.model import Memory, MemoryId, SortKey, id_text, iso_time
 from storage.postgres.pool import Tx

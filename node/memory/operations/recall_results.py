@@ -11,10 +11,10 @@ from gossip.cores.ask import ANSWERED
 from gossip.questions.ask_driver import MeshAnswer
 from node.api.results import CamelResult, Omittable, Result
 from node.memory.operations.results import HitInfo, Signal, hit_info
-from node.runtime.services import Services
 from node.search.hits import RecallHit
 from node.search.recall import RecallResult
 from node.search.searches import Stage
+from node.services import Services
 
 
 class StageInfo(CamelResult):

@@ -15,8 +15,8 @@ from node.api.operation import Call, project_label
 from node.api.results import JsonObject, Omittable, Result, Time
 from node.api.route import Reply
 from node.memory.writer import RememberResult
-from node.runtime.services import Services
 from node.search.hits import RecallHit
+from node.services import Services
 from storage.metadata import metadata_object
 from storage.model import NO_DETAILS, Memory, MemoryId, Resident, id_text, iso_time, version_text
 from storage.rows.history import Event

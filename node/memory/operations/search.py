@@ -36,7 +36,6 @@ from node.api.inputs import (
 )
 from node.api.operation import Call, Operation, count_call
 from node.api.route import Route
-from node.api.validation import not_allowed, one_of
 from node.memory.operations.recall_results import Recalled, recalled
 from node.memory.settings import RecallReach
 from node.search.hits import RecallHit
@@ -44,6 +43,7 @@ from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
 from node.search.recall import RecallResult, recall, with_neighbours
+from node.validation import not_allowed, one_of
 from storage.content import normal_label
 from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS, Filters

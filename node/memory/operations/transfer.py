@@ -32,10 +32,9 @@ from node.api.operation import Call, Operation
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import Omittable, Result, Time, encode
 from node.api.route import EVENTS, MAX_IMPORT, NDJSON, Reply, Route
-from node.api.validation import not_allowed
 from node.knowledge.remember_facts import check_hints, restore_hints
 from node.memory import reads
-from node.memory.delivery_feed import DeliveredMemory, Feed, follow
+from node.memory.delivery.feed import DeliveredMemory, Feed, follow
 from node.memory.drafts import Draft
 from node.memory.earlier_imports import Earlier, find_earlier
 from node.memory.exported_memory import ExportedMemory, find_copies
@@ -55,8 +54,9 @@ from node.memory.quotas import MAX_SCOPES, Usages
 from node.memory.remember import check_drafts, remember_batch
 from node.memory.writer import RememberResult
 from node.privacy.operations.ledger import PAGE
-from node.runtime.services import Services
+from node.services import Services
 from node.sessions.exported import ExportedSession, ImportedSession, restore, sessions_of
+from node.validation import not_allowed
 from storage.errors import (
     Conflict,
     ContentSuppressed,

@@ -44,7 +44,6 @@ from node.api.operation import Call, Operation, count_calls
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import Count, Result
 from node.api.route import Reply, Route
-from node.api.validation import field_error, validation_message
 from node.knowledge.remember_facts import WithFacts, remember_facts
 from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify, modify_matching
@@ -69,6 +68,7 @@ from node.memory.remember import (
     remember_each,
 )
 from node.memory.writer import RememberResult
+from node.validation import field_error, validation_message
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError
 from storage.model import AgentProfile, Memory, ProjectId, default_visibility, id_text
 

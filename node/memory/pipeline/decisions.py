@@ -12,7 +12,7 @@ import msgspec
 import trio
 
 from node.memory.context import MemoryContext
-from node.memory.replacement import replace_rows
+from node.memory.superseding.replacement import replace_rows
 from node.memory.writer import revise
 from storage.errors import Conflict, NotFound, StateConflict
 from storage.model import AgentId, AgentProfile, Memory, MemoryId

@@ -26,10 +26,10 @@ from node.memory.pipeline.judgement import (
     is_judged,
     judge,
 )
-from node.memory.replacement import replace_rows
+from node.memory.superseding.replacement import replace_rows
+from node.process.periodic import every
 from node.search.prepared_query import PreparedQuery
 from node.search.recall import search_only
-from node.workers.periodic import every
 from storage.errors import Conflict, MnemeshError, StateConflict, Unavailable
 from storage.filters import Filters
 from storage.health import TaskKind

@@ -13,7 +13,7 @@ import msgspec
 
 from node.knowledge.contradiction import contradiction_risk, is_likely_supersession
 from node.knowledge.corrections import corrects
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.metadata import metadata_object
 from storage.model import Memory, MemoryKind, Visibility
 

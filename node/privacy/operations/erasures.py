@@ -43,7 +43,6 @@ from node.api.inputs import (
 from node.api.operation import Call, Operation, R
 from node.api.results import CursorPage, Result, Time
 from node.api.route import DSSE, HTML, JSON, Reply, Route
-from node.api.validation import expected
 from node.privacy.certificate_page import verified_page
 from node.privacy.operations.results import (
     LedgerProof,
@@ -53,6 +52,7 @@ from node.privacy.operations.results import (
     erasure_view,
     signed_document,
 )
+from node.validation import expected
 from storage.errors import Conflict, NotFound, ScopeErased
 from storage.model import (
     OWNERS,

@@ -26,10 +26,10 @@ from node.api.inputs import (
 from node.api.operation import Call, Operation, project_label
 from node.api.results import CursorPage, Result, Time
 from node.api.route import Route
-from node.api.validation import not_allowed, one_of
 from node.memory.forget import MAX_IDS
 from node.privacy import restriction
 from node.privacy.operations.erasures import READERS, ScopeInput, find_scope
+from node.validation import not_allowed, one_of
 from storage.errors import InvalidInput
 from storage.model import ScopeKind, id_text, iso_time
 from storage.rows.privacy import holds, restrictions

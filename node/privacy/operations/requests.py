@@ -30,10 +30,10 @@ from node.api.inputs import (
 from node.api.operation import Call, Operation
 from node.api.results import CursorPage, Result, Time
 from node.api.route import TEXT, Reply, Route
-from node.api.validation import not_allowed, one_of
 from node.privacy.answer_letter import RequestFile, letter
 from node.privacy.operations.erasures import READERS, find_request
 from node.privacy.operations.holds import Label
+from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput
 from storage.identity.clock import is_future
 from storage.model import iso_time

@@ -21,7 +21,7 @@ from node.search.ranking.languages import word_set
 from node.search.ranking.question import Question
 from node.search.ranking.scoring import DAY_MS
 from storage.filters import REPOSITORY
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.metadata import metadata_object
 from storage.model import NO_DETAILS, Resident
 from storage.words.terms import bigrams, stem, text_cache

@@ -19,7 +19,7 @@ from gossip.wire.frames import HEADER_BYTES
 from gossip.wire.hello import FEATURES, PROTOCOL_VERSION
 from storage.identity import clock, records
 from storage.identity.keyring import KeyStore
-from storage.peer_keys import KeyProof
+from storage.signers.peer_keys import KeyProof
 
 SEGMENT: Final = 52
 """Bytes of the IPv4 and TCP headers, with timestamps."""

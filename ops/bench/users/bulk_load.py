@@ -25,7 +25,7 @@ import trio
 
 from node.embed.embedder import load_bundled
 from node.memory.drafts import as_stored
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from ops.bench.users import pgvector_users
 from ops.bench.users.population import User
 from storage.cold.entries import Entry, TextTotals

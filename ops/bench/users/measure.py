@@ -24,7 +24,7 @@ from mnemesh.client import Client
 from node.cli.privacy.erasures import stated_tiers
 from node.embed.embedder import BundledEmbedder, load_bundled
 from node.index.snapshot_schedule import MAX_RELOADED
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from ops.bench.bench_node import on_a_node, resident_mib
 from ops.bench.peer_postgres import baseline_server
 from ops.bench.port_clients import drive, in_flight

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import mnemesh
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from ops.mesh.nodes import await_exit, processes_below
 from tests.support import prepared_cluster
 from tests.support.mcp_calls import over_stdio

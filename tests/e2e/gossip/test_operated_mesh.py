@@ -19,7 +19,7 @@ import yaml
 
 from node.access.refusals import Unauthenticated
 from node.access.tokens import load_or_create_secret, verify
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from ops.mesh.evidence import rows_with
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT, Node

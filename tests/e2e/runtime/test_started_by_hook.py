@@ -12,7 +12,7 @@ import pytest
 from mnemesh import hook
 from mnemesh.assistants import autostart
 from mnemesh.lease import PROGRAM
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from tests.support import prepared_cluster
 from tests.support.mesh import until
 

@@ -26,7 +26,7 @@ from node.admin.restore import finish_restore
 from node.cli.main import cli
 from node.config.load import Config
 from node.config.secret_store import SecretStore
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.identity.clock import to_bytes
 from storage.rows import node_state
 from tests.support.memory import World

@@ -13,8 +13,8 @@ import trio
 
 from gossip import views
 from node.index.residency import Residency
+from node.process.periodic import every
 from node.telemetry.logs import LogSettings, open_logs
-from node.workers.periodic import every
 from storage.vectors.linked_index import IndexFault
 from tests.support.a2a_calls import rpc, task
 from tests.support.mcp_calls import HEADERS, tool

@@ -19,8 +19,8 @@ from gossip.cores.moment import Moment
 from gossip.cores.quarantine import QuarantineCause, Started
 from gossip.cores.skipped import SkippedRecords
 from node.config.reload import ReloadResult
-from node.runtime.services import Services
-from node.telemetry.mesh_problems import FIRST_CONTACT
+from node.monitoring.mesh_problems import FIRST_CONTACT
+from node.services import Services
 from storage.health import TaskKind
 from storage.hot.snapshot import SnapshotFailed
 from storage.identity.keyring import NodeIdentity

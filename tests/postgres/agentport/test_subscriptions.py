@@ -13,8 +13,8 @@ import trio
 from erasure import driver
 from mnemesh.client import Refused, Subscription, open_client
 from mnemesh.client.wire import messages
-from node.memory import delivery_feed
-from node.memory.delivery_feed import PAGE, Feed, follow
+from node.memory.delivery import feed as delivery_feed
+from node.memory.delivery.feed import PAGE, Feed, follow
 from storage.identity.keyring import fingerprint_of
 from tests.support.memory import world as world
 from tests.support.port import Port, Raw, port

@@ -27,7 +27,7 @@ from langgraph.store.memory import InMemoryStore
 
 from mnemesh.adapters.langgraph import MnemeshStore
 from mnemesh.client import Refused
-from storage.item_values import item_content, item_options
+from storage.items.values import item_content, item_options
 from storage.model import ReadPolicy
 from tests.support.port import Port, port
 from tests.support.services import edge

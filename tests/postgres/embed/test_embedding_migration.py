@@ -24,7 +24,7 @@ from node.cli.maintenance import _reembed
 from node.config.secret_store import SecretStore
 from node.embed.embedder import EmbeddingFailed
 from node.memory import forget as ending
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.workers.embedding_migration import DiskTooSmall, Estimate, Step, estimate, reembed
 from storage.model import AgentProfile, Memory, Visibility, id_text
 from storage.postgres.pool import Database

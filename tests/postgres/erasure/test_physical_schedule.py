@@ -19,7 +19,7 @@ from erasure.physical_schedule import PhysicalSchedule
 from erasure.settings import ErasureSettings
 from node.cli.daemon import create_workspace
 from node.config.load import load_config
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.errors import InvalidInput
 from storage.model import Scope, ScopeKind, Visibility, iso_time
 from storage.user_scope import UserScope

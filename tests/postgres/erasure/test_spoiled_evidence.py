@@ -17,11 +17,11 @@ from erasure.offline.schema import AddendumKind, RecipientStatus
 from erasure.offline.signed_json import Envelope, Signature, keyid, public_bytes, seal
 from erasure.parts import Recipient
 from node.privacy.certificate_page import verified_page
-from storage import peer_keys
 from storage.identity import records
 from storage.identity.keyring import KeyStore
 from storage.identity.records import InvalidRecord
 from storage.rows import erasures, peers, tombstones
+from storage.signers import peer_keys
 from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import ErasureNode, agent, carry, join, project, request
 

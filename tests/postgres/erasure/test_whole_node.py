@@ -29,8 +29,8 @@ from node.agents import interests
 from node.memory.drafts import Draft
 from node.memory.forget import forget
 from node.memory.remember import remember_batch
+from node.process.signals import Signals, receive_signals
 from node.runtime.app import apply_config
-from node.runtime.signals import Signals, receive_signals
 from storage.errors import NotFound, ScopeErased, Unavailable
 from storage.model import MemoryId, id_text, selection_of
 from storage.postgres.pool import Database, Tx

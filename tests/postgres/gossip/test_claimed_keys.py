@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from gossip.drivers import card_exchange
 from gossip.wire.messages import Cards
-from storage import peer_keys
 from storage.identity import records
 from storage.identity.records import InvalidRecord, NodeCard
-from storage.peer_keys import KeyProof
+from storage.signers import peer_keys
+from storage.signers.peer_keys import KeyProof
 from tests.support.mesh import Town, until
 
 

@@ -46,7 +46,7 @@ from gossip.wire.messages import (
 from storage.identity import clock, records
 from storage.identity.access_list import AclBody
 from storage.identity.keyring import public_bytes
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.model import AgentProfile, MemoryId, MemoryKind, NodeId, ProjectId, Scope, ScopeKind
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until

@@ -15,7 +15,7 @@ from erasure.requests import EraseRequest
 from gossip.drivers.links import LinkRefused
 from gossip.wire.hello import FEATURES, ROSTER
 from node.agents.key_changes import OutdatedMembers, add_holder, rotate_node_key, rotate_project_key
-from node.telemetry.mesh_problems import key_warnings
+from node.monitoring.mesh_problems import key_warnings
 from storage.errors import Conflict, Forbidden
 from storage.identity.access_list import ProjectAccess
 from storage.model import Memory, ProjectId, Scope, ScopeKind, selection_of

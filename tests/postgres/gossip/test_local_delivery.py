@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from node.memory.delivery_feed import Feed
+from node.memory.delivery.feed import Feed
 from storage.model import ReadPolicy
 from tests.support.mesh import Town, until
 

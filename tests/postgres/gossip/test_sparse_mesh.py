@@ -18,10 +18,10 @@ from gossip.drivers.links import PeerUnreachable
 from gossip.settings import MembershipSettings, RepairSettings
 from gossip.wire.messages import Presence, Presences
 from node.api.results import as_json
+from node.monitoring.mesh_problems import link_problems
 from node.privacy.operations.results import erasure_info
 from node.search.mesh.recall import recall_mesh
 from node.search.query import RecallQuery
-from node.telemetry.mesh_problems import link_problems
 from storage.model import ProjectId, ReadPolicy, Scope, ScopeKind
 from tests.support.mesh import FAST, MeshNode, Town, until
 

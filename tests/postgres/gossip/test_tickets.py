@@ -13,7 +13,7 @@ from gossip.drivers.first_contact import NoContact
 from gossip.drivers.ticket_calls import TicketRefused, check_ticket
 from gossip.wire.first_contact import parse_ticket
 from node.agents.tickets import NotListening
-from node.telemetry.problem_checks import check_problems
+from node.monitoring.problem_checks import check_problems
 from storage.errors import Conflict, Forbidden, InvalidInput
 from tests.support.mesh import FAST, MeshNode, Town, until
 

@@ -13,7 +13,7 @@ from gossip import views
 from gossip.drivers import card_exchange
 from gossip.settings import HlcSettings
 from node.memory import forget as ending
-from node.telemetry import mesh_problems
+from node.monitoring import mesh_problems
 from storage.identity import clock
 from storage.model import Memory, ReadPolicy
 from tests.support.erasure_nodes import agent, request

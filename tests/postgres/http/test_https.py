@@ -18,7 +18,7 @@ from cryptography.x509.oid import NameOID
 from node.cli.main import cli
 from node.config.sections import TlsSection
 from node.http import connections, server, tls_acceptor
-from node.memory.delivery_feed import Feed
+from node.memory.delivery.feed import Feed
 from storage.errors import StartRefused
 from tests.support.services import Edge, asking, edge
 

@@ -18,7 +18,7 @@ from node.memory.items.store import NewItem, put
 from node.memory.modify import Changes, modify, modify_matching
 from storage.errors import NotFound
 from storage.filters import Filters
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.model import AgentProfile, ReadPolicy, Visibility, id_text
 from tests.postgres.knowledge.test_ontology_changes import asked, change
 from tests.support.memory import World

@@ -21,7 +21,7 @@ from mnemesh.client import BlockingClient, Refused
 from mnemesh.client.wire import messages
 from node.cli.main import cli
 from node.memory import forget as ending
-from node.memory.delivery_feed import DeliveredMemory, Feed, follow
+from node.memory.delivery.feed import DeliveredMemory, Feed, follow
 from storage.errors import NotFound
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.pool import Tx

@@ -10,9 +10,9 @@ import pytest
 
 from erasure import driver
 from erasure.requests import ErasureStatus
+from node.monitoring.gauges import measure
 from node.privacy.answer_letter import RequestFile, letter
 from node.privacy.operations.erasures import find_request
-from node.workers.gauges import measure
 from storage.model import id_text
 from tests.postgres.admin.test_status_problems import problems
 from tests.support.erasure_nodes import predicate

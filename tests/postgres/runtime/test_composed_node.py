@@ -25,13 +25,13 @@ from node.config.load import Config, ConfigError, load_config, parse_config
 from node.config.reload import Reloader, flatten, is_hot
 from node.memory.drafts import Draft
 from node.memory.remember import remember
+from node.monitoring.gauges import measure
+from node.process.workspace import Workspace
 from node.runtime.app import open_node, sync_roster
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
 from node.search.query import RecallQuery
 from node.search.recall import recall
+from node.services import Services
 from node.telemetry.log_lines import describe
-from node.workers.gauges import measure
 from storage.errors import InvalidInput, StartRefused, first_error
 from storage.postgres.database_errors import CommitUnknown
 from storage.rows.node_state import DatabaseTaken

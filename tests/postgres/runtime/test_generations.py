@@ -9,10 +9,10 @@ from erasure import requests
 from node.admin.doctor.graph_audit import audit_graph
 from node.memory import forget
 from node.memory.modify import Changes, modify
+from node.monitoring.problem_checks import check_problems
 from node.readers import active
 from node.runtime.failover import StartAgain
-from node.runtime.services import Services
-from node.telemetry.problem_checks import check_problems
+from node.services import Services
 from storage.errors import Unavailable
 from storage.model import AgentProfile, ReadPolicy, Visibility
 from storage.rows import followers, generations

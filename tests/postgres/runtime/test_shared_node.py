@@ -14,18 +14,18 @@ import trio
 import yaml
 
 from erasure import requests
+from node.access.cluster_keys import KEY, KEY_FILE, cluster_key, take_new_token_secret
 from node.access.tokens import load_or_create_secret
 from node.config.load import load_config
 from node.config.reload import Reloader
 from node.config.secret_store import SecretStore
+from node.process.roles import Role
+from node.process.workspace import Workspace
 from node.runtime import standby
 from node.runtime.app import open_node
-from node.runtime.cluster_keys import KEY, KEY_FILE, cluster_key, take_new_token_secret
 from node.runtime.cluster_start import WAS_ACTIVE, Candidate
 from node.runtime.failover import StartAgain
-from node.runtime.roles import Role
-from node.runtime.services import Services
-from node.runtime.workspace import Workspace
+from node.services import Services
 from storage.errors import NotActive, StartRefused, ungrouped
 from storage.identity.keyring import KeyStore
 from storage.model import Scope, ScopeKind

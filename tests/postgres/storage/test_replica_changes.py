@@ -7,7 +7,7 @@ from datetime import timedelta
 import asyncpg
 import pytest
 
-from node.telemetry.server_problems import setup_problems
+from node.monitoring.server_problems import setup_problems
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.pool import Tx, open_database
 from storage.rows import cold_rows, followers, generations, server_setup

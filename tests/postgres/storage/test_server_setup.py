@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.telemetry.server_problems import setup_problems
+from node.monitoring.server_problems import setup_problems
 from storage.errors import StartRefused
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.migrate import migrate

@@ -16,7 +16,7 @@ from node.memory.remember import remember_batch
 from node.memory.writer import RememberResult
 from node.workers import consolidation as consolidating
 from node.workers.consolidation import Consolidation
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.model import AgentProfile, Memory, MemoryId, ProjectId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows import cluster_rows

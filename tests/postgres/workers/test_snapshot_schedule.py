@@ -393,7 +393,7 @@ async def test_the_clock_stays_monotonic_after_a_stop_that_cannot_raise_its_rese
     await world.services.extend_clock_reserve()
     last = world.node.clock.now()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("node.runtime.services.extend_reserve", Mock(side_effect=error))
+        patch.setattr("node.services.extend_reserve", Mock(side_effect=error))
         await _save_clock_reserve(world.services)
     await world.restart()
     assert world.node.clock.now() > last

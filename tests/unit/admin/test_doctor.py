@@ -14,9 +14,9 @@ import pytest
 from click.testing import CliRunner
 
 from node.cli.main import cli
+from node.config.ports import owner
 from node.config.secret_store import SecretStore
-from node.runtime.ports import owner
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 
 def run(workspace: Workspace) -> tuple[int, dict[str, dict[str, str]]]:

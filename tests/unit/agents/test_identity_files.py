@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from node.agents.identity_files import TEMPLATES, make_identity_files, read_identity
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 
 def test_files_are_made_once_and_read_without_their_comments(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from click.testing import CliRunner, Result
 from node.admin.backup import Manifest
 from node.cli.main import cli
 from node.cli.terminal import age, safe
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from ops.reference import commands
 
 FIXTURES = Path(__file__).resolve().parents[1] / "erasure"

@@ -9,7 +9,7 @@ import pytest
 
 from node.cli import node_api
 from node.cli.command_group import Failure
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 PUBLISHED = "http://127.0.0.1:3999"
 

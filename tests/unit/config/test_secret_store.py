@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from node.cli.secret import secrets
 from node.config.secret_store import SecretsLocked, SecretStore, with_secret
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.errors import InvalidInput, NotFound
 
 VALUE = b"sk-canary-4711"

@@ -25,7 +25,7 @@ from node.embed.choose import open_embedder
 from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
 from node.embed.onnx_model import external_data
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.errors import StartRefused
 from tests.support.model_hub import REVISION, open_hub
 from tests.support.onnx_models import write_encoder

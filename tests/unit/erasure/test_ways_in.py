@@ -31,7 +31,7 @@ CHECKED = {
     "node.sessions.spool:_apply": "node.sessions.spool:_apply node.sessions.store:append "
     "node.sessions.store:_count_erased",
     "node.sessions.store:_open": "node.sessions.store:_open",
-    "node.telemetry.recall_log:_insert": "node.telemetry.recall_log:_insert",
+    "node.search.recall_log:_insert": "node.search.recall_log:_insert",
 }
 """The ways for rows that were made earlier, each with the calls that lead to the check."""
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.workers import heap_trim
+from node.process import heap_trim
 
 
 async def test_the_heap_is_trimmed_twice_after_it_grew(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from node.memory.pipeline.judgement import is_earlier, judge
 from storage.content import normalize
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.model import Memory, MemoryKind
 
 NOW = datetime(2026, 8, 1, tzinfo=UTC)

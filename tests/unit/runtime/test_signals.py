@@ -7,7 +7,7 @@ import signal
 
 import trio
 
-from node.runtime.signals import Signals, receive_signals
+from node.process.signals import Signals, receive_signals
 
 
 async def test_sigterm_asks_for_the_stop_and_a_second_for_a_quick_one() -> None:

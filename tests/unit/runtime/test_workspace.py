@@ -16,12 +16,12 @@ from click.testing import CliRunner
 from mnemesh.client.address import LOCATION_FILE, resolve_address
 from mnemesh.client.exceptions import InvalidArgument
 from node.cli.main import cli
-from node.runtime.workspace import Workspace, WorkspaceInUse, resolve_workspace
+from node.process.workspace import Workspace, WorkspaceInUse, resolve_workspace
 from storage.errors import StartRefused
 
 REPO = Path(__file__).parents[3]
 HOLD = (
-    "import sys, pathlib; from node.runtime.workspace import Workspace;"
+    "import sys, pathlib; from node.process.workspace import Workspace;"
     "workspace = Workspace(pathlib.Path(sys.argv[1]));"
     "lock = workspace.lock(); lock.__enter__(); workspace.write_pid();"
     "print('held', flush=True); sys.stdin.read()"

@@ -15,7 +15,7 @@ from click.testing import CliRunner, Result
 from mnemesh import hook
 from node.cli.hook_checks import check_hooks
 from node.cli.main import cli
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 
 
 @pytest.fixture(autouse=True)

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from storage.errors import ContentTooLarge, InvalidInput
-from storage.item_values import item_content, item_options, namespace_text, value_text
+from storage.items.values import item_content, item_options, namespace_text, value_text
 
 VALUES = st.recursive(
     st.none()

@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from node.workers.periodic import every
+from node.process.periodic import every
 from storage.errors import Unavailable
 from storage.health import Health, TaskKind
 from storage.postgres.database_errors import ServerStopped

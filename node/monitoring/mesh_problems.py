@@ -18,8 +18,8 @@ from gossip.gossip_context import GossipContext
 from gossip.settings import parse_address
 from gossip.views import MemberView, members
 from node.embed.catalog import how_to_match, label_of
-from node.runtime.services import Services
-from node.telemetry.node_problems import MAX_LISTED
+from node.monitoring.node_problems import MAX_LISTED
+from node.services import Services
 from node.telemetry.problem_list import NodeProblem
 from storage.identity import clock
 from storage.identity.access_list import ProjectAccess

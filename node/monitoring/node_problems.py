@@ -17,7 +17,7 @@ from cryptography import x509
 
 from erasure.offline.signed_json import keyid
 from erasure.settings import MANUAL
-from node.runtime.services import Services
+from node.services import Services
 from node.telemetry.log_lines import reason
 from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Final
 
-from node.runtime.services import Services
+from node.services import Services
 from node.telemetry.problem_list import NodeProblem
 from storage.postgres.connector import servers
 from storage.postgres.pool import Database

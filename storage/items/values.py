@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from storage.content import MAX_BYTES, NormalContent, check_text, normalize
 from storage.errors import ContentTooLarge, InvalidInput
-from storage.item_paths import FIELD_PATH, select
+from storage.items.paths import FIELD_PATH, select
 from storage.metadata import metadata_object, metadata_text
 from storage.model import Resident
 

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from node.access.tokens import SECRET_BYTES, SHARED_SECRET, load_or_create_secret
 from node.config.load import load_config
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.durable_files import sync_folder, write_file
 from storage.errors import ungrouped
 from storage.identity.keyring import MOVED, KeyStore

@@ -17,7 +17,7 @@ from node.memory.soft_delete import supersede_rows
 from storage.errors import InvalidInput, MnemeshError, NotFound, StateConflict
 from storage.filters import visible
 from storage.identity.records import MAX_CORRECTED
-from storage.item_values import ITEM
+from storage.items.values import ITEM
 from storage.model import Memory, MemoryId, MemoryKind, ReadPolicy, Resident, id_text, to_ms
 from storage.postgres.pool import Tx
 from storage.rows import memories

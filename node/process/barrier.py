@@ -17,7 +17,7 @@ from typing import Final
 
 import trio
 
-from node.readers.shared_call import SharedCall
+from node.process.shared_call import SharedCall
 from storage.postgres.pool import Database
 from storage.rows import followers
 from storage.rows.followers import FollowerRow, Replica

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from node.runtime.roles import Role
-from node.runtime.services import Services
-from node.telemetry import embedder_health, mesh_problems, node_problems, server_problems
+from node.embed import embedder_health
+from node.monitoring import mesh_problems, node_problems, server_problems
+from node.process.roles import Role
+from node.services import Services
 from node.telemetry.metrics import set_counts
 from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 
-from node.runtime.services import Services
+from node.services import Services
 from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError
 from storage.rows import earlier_memories

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.runtime.services import Services
+from node.services import Services
 
 
 def record_durations(services: Services) -> None:

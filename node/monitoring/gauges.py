@@ -8,9 +8,9 @@ from typing import Final
 from prometheus_client import Counter as Total
 
 from gossip import views
-from node.runtime.services import Services
+from node.monitoring.problem_checks import check_problems
+from node.services import Services
 from node.telemetry.metrics import set_counts
-from node.telemetry.problem_checks import check_problems
 from storage.rows import deliveries, erasures, ledger, node_state, outbox, tombstones
 from storage.rows.privacy import holds, subject_requests
 

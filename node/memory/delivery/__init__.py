@@ -1,0 +1,1 @@
+"""Delivery of new memories to the agents of this node, and the feeds that they read."""

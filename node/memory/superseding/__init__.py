@@ -1,0 +1,1 @@
+"""Memories that take the place of others: corrections and replacements."""

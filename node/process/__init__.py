@@ -1,0 +1,1 @@
+"""What any process of a node needs: its workspace, its role, signals and periodic work."""

@@ -1,0 +1,1 @@
+"""The stored identities of agents and peers; `storage.identity` has the cryptography."""

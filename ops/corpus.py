@@ -17,6 +17,7 @@ import sys
 import warnings
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from types import ModuleType
 from typing import Final
@@ -60,15 +61,20 @@ def load_default(seed: int = 0) -> list[Document]:
     Modules that the platform does not have are left out. Raises CorpusError without docstrings, as
     under `python -OO`.
     """
-    seen: set[str] = set()
     documents: list[Document] = []
-    for subject in SUBJECTS:
-        found = [*_from_topics(subject, seen), *_from_modules(subject, seen)]
+    for subject, found in zip(SUBJECTS, map(list, _documents_of_subjects()), strict=True):
         random.Random(f"{seed}/{subject.name}").shuffle(found)
         documents += found
     if len(documents) < 1000:
         raise CorpusError("this Python carries no docstrings; run it without -OO")
     return documents
+
+
+@cache
+def _documents_of_subjects() -> list[tuple[Document, ...]]:
+    """The documents of each of `SUBJECTS`; reading them takes seconds."""
+    seen: set[str] = set()
+    return [(*_from_topics(each, seen), *_from_modules(each, seen)) for each in SUBJECTS]
 
 
 def _from_topics(subject: Subject, seen: set[str]) -> Iterator[Document]:

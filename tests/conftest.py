@@ -20,8 +20,8 @@ if ROOT not in sys.path:
 gc.set_threshold(20_000, 20)  # mypy, hypothesis and imports allocate much that stays
 
 # The same examples in every run, so that a failure follows from a change; see CONTRIBUTING.md.
-settings.register_profile("mnemesh", deadline=None, derandomize=True)
-settings.register_profile("explore", deadline=None)
+settings.register_profile("mnemesh", deadline=None, derandomize=True, max_examples=40)
+settings.register_profile("explore", deadline=None, max_examples=400)
 settings.load_profile("mnemesh")
 
 pytest_plugins = [

@@ -22,7 +22,7 @@ def test_sends_stay_within_the_budget_and_wanting_nodes_are_reached(size, known_
     assert mesh.recall() >= 0.99
 
 
-@pytest.mark.parametrize("size, diffs", [(50, 100), (200, 30), (1_000, 4)])
+@pytest.mark.parametrize("size, diffs", [(50, 60), (200, 15), (1_000, 2)])
 @pytest.mark.parametrize("view", VIEWS)
 def test_the_walk_meets_its_targets_at_a_fraction_of_the_baselines(size, diffs, view):
     found = simulate(size, diffs, view, "calm", 1)

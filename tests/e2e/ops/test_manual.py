@@ -26,6 +26,7 @@ from typing import Final
 import pytest
 
 from ops.mesh.nodes import await_exit, free_port
+from tests.support.warm_program import shell_command
 
 pytestmark = pytest.mark.e2e
 
@@ -55,6 +56,15 @@ def blocks(page: Path) -> list[str]:
     ]
 
 
+def warm_command(home: Path) -> Path:
+    """A folder with a `mnemesh` that need not import anything."""
+    program = home / ".local" / "bin" / "mnemesh"
+    program.parent.mkdir(parents=True)
+    program.write_text(f'#!/bin/sh\nexec {shell_command()} "$@"\n', encoding="utf-8")
+    program.chmod(0o755)
+    return program.parent
+
+
 class Terminal:
     """A shell in a pseudo terminal; what is pasted is not echoed."""
 
@@ -63,7 +73,7 @@ class Terminal:
         fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
         kept = {name: value for name, value in os.environ.items() if name[:8] != "MNEMESH_"}
         own = {"HOME": str(home), "TERM": "xterm", "OMP_NUM_THREADS": "1", "COLUMNS": ""}
-        path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        path = f"{warm_command(home)}:{Path(sys.executable).parent}:{os.environ['PATH']}"
         self._shell = subprocess.Popen(
             ["bash", "--norc", "--noprofile", "--noediting", "-i"],
             stdin=slave,

@@ -22,7 +22,7 @@ from gossip.wire.codec import WireError
 from gossip.wire.messages import Message, Ping
 from storage.errors import MnemeshError
 from storage.model import NodeId, ProjectId
-from storage.postgres.database_errors import DatabaseUnavailable
+from storage.postgres.database_errors import DatabaseUnavailable, ServerStopped
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
 
@@ -225,7 +225,7 @@ async def test_a_jump_of_the_clock_starts_a_quarantine_that_ends_again(town: Tow
     await until(lambda: _free(a), "a is free")
 
 
-@pytest.mark.parametrize("fault", [DatabaseUnavailable(), RuntimeError("a bug")])
+@pytest.mark.parametrize("fault", [ServerStopped(), RuntimeError("a bug")])
 async def test_a_fault_in_a_session_ends_that_link_alone(
     town: Town,
     monkeypatch: pytest.MonkeyPatch,

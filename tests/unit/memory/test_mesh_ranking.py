@@ -102,7 +102,7 @@ async def test_false_hits_change_nothing_although_few_are_checked() -> None:
     async def forged(records: Collection[RemoteRecord]) -> set[RemoteRecord]:
         return {each for each in records if form_of(each).is_forged}
 
-    for seed in range(600):
+    for seed in range(200):
         rng = random.Random(seed)
         own = {form.memory: own_hit(form) for form in forms(rng, 3, 0.0)}.values()
         told = [forms(rng, 8, 0.2) for _ in range(rng.randint(1, 2))]

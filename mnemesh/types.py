@@ -1317,6 +1317,8 @@ class ImportLine(TypedDict, total=False):
     to_user: str
     adopt: bool
     previous_source_ids: Sequence[str]
+    file_tags: Sequence[str]
+    restore: bool
 
 
 class ImportReport(Record, frozen=True, kw_only=True):

@@ -38,6 +38,11 @@ from node.text_files import open_text
 PIPE: Final = Path("-")
 """The SOURCE argument for standard input."""
 _STARTS: Final = {r"\{|\[\s*\{": "jsonl", r"<!doctype html|<html": "html", r"%pdf-": "pdf"}
+_DECISIONS: Final = {
+    "hidden": "not shared: it resembles a memory that was made private or archived",
+    "withheld": "left out: it resembles a restricted or forgotten memory; see --restore",
+}
+"""The note for each count of places in a `Summary`."""
 
 
 def _keep_input(pipe: Path) -> Path:
@@ -78,7 +83,7 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
     nargs=-1,
     required=True,
     metavar="SOURCE...",
-    type=click.Path(exists=True, allow_dash=True, path_type=Path),
+    type=click.Path(allow_dash=True, path_type=Path),
 )
 @agent_option
 @click.option("--project", metavar="NAME", help="Fail unless the agent is in this project.")
@@ -128,6 +133,7 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
     "--sync", is_flag=True, help="Also delete the memories of removed files and sections."
 )
 @click.option("--yes", is_flag=True, help="With --sync, delete without asking.")
+@click.option("--restore", is_flag=True, help="Also store texts whose memories were forgotten.")
 @click.option("--dry-run", is_flag=True, help="Show what would happen, but change nothing.")
 @click.option(
     "--restart", is_flag=True, help="Start from the beginning after an interrupted import."
@@ -148,6 +154,7 @@ def import_files(
     share: bool,
     sync: bool,
     yes: bool,
+    restore: bool,
     dry_run: bool,
     restart: bool,
     as_json: bool,
@@ -175,7 +182,8 @@ def import_files(
     and line, and the others are stored.
 
     Running the command again resumes an interrupted import, updates changed sections and stores
-    nothing twice. Only --sync deletes; `mnemesh recover` undoes that.
+    nothing twice. Only --sync deletes; `mnemesh recover` undoes that. A text that was made
+    private, archived, restricted or forgotten stays so when its file is edited, moved or renamed.
 
     \b
     Examples:
@@ -191,6 +199,9 @@ def import_files(
         raise click.UsageError("--agent and --as cannot be combined")
     if yes and not sync:
         raise click.UsageError("--yes requires --sync")
+    missing = [each for each in sources if each != PIPE and not os.access(each, os.F_OK)]
+    if missing and not sync:
+        raise click.BadParameter(_does_not_exist(missing), param_hint="'SOURCE...'")
     pipes = [each for each in dict.fromkeys(sources) if each == PIPE or each.is_fifo()]
     if sync and pipes:
         raise click.UsageError("--sync requires files or folders, not a pipe")
@@ -209,13 +220,14 @@ def import_files(
             if piped := copies.get(source):
                 chosen = replace(options, format=format_ or _format_of(piped))
                 yield from read_items(piped, extras, chosen, found, Origin.of_pipe(piped))
-            else:
+            elif source not in missing:
                 yield from read_items(source, extras, options, found)
 
     # `adopt`: store the exported memories of other agents as this agent's own
-    target = {"to_agent": adopter, "adopt": True} if adopter else {"to_agent": agent}
+    target: dict[str, Any] = {"to_agent": adopter or agent} | ({"adopt": True} if adopter else {})
     user = {"user_id": user_fields()["user_id"]} if "user_id" in user_fields() else {}
     target |= {"to_user": user["user_id"]} if user else {}
+    target |= {"restore": True} if restore else {}
     if dry_run or node is None:
         summary = check_import(items, target, node, confirmed)
         text = _would_import(summary, node is not None)
@@ -234,6 +246,7 @@ def import_files(
                 places,
                 *user.values(),
                 *[True] * share,
+                *["restore"] * restore,
             ]
         )
         if restart or sync:  # a sync needs the node's result for every item
@@ -244,31 +257,47 @@ def import_files(
             f"{summary.stored} stored, {updated}{summary.deduped} known already, "
             f"{summary.refused} refused, {summary.failed} failed"
         )
+    report = asdict(summary)
     notes = [
+        {"place": place, "note": note, "count": count}
+        for name, note in _DECISIONS.items()
+        for place, count in report.pop(name).items()
+    ]
+    notes += [
         {"place": place, "note": note, "count": count}
         for note, (place, count) in findings.notes.items()
     ]
-    report = asdict(summary) | {"notes": notes} | ({"dry_run": True} if dry_run else {})
+    report |= {"notes": notes} | ({"dry_run": True} if dry_run else {})
     if not as_json:
-        _print_report(text, summary, notes)
+        _print_report(text, summary, notes, has_sources=len(missing) < len(sources))
     try:
         if node is not None and confirmed is not None:
             named = {"agent_id": target["to_agent"], "user_id": target.get("to_user")}
             owner = {name: value for name, value in named.items() if value is not None}
-            stale = Sync(sources, findings.complete - confirmed.failed).stale(
-                node, owner, confirmed.ids
-            )
+            on_disk = Sync(sources, missing, findings.complete - confirmed.failed)
+            stale = on_disk.stale(node, owner, confirmed.ids)
             report |= {"stale": len(stale), "deleted": 0}
             if _may_delete(stale, dry_run=dry_run, yes=yes):
                 delete(node, owner, [each["id"] for each in stale])
                 report["deleted"] = len(stale)
             if not as_json:
                 click.echo(f"would delete {len(stale)}" if dry_run else f"{len(stale)} deleted")
+            if on_disk.kept:
+                raise Failure(
+                    f"{_does_not_exist(missing)} Its memories without another copy are kept: "
+                    f"{on_disk.kept}. To delete them, sync an empty folder or file of that name."
+                )
+            if missing and not stale:
+                raise click.BadParameter(_does_not_exist(missing), param_hint="'SOURCE...'")
     finally:
         if as_json:
             print_json(report)
     if summary.failed or summary.refused:
         click.get_current_context().exit(1)
+
+
+def _does_not_exist(missing: Sequence[Path]) -> str:
+    return f"Path {click.format_filename(missing[0])!r} does not exist."
 
 
 def _projects(node: Node | None) -> frozenset[str]:
@@ -320,9 +349,11 @@ def _would_import(summary: Summary, has_node: bool) -> str:
     )
 
 
-def _print_report(text: str, summary: Summary, notes: Sequence[dict[str, Any]]) -> None:
+def _print_report(
+    text: str, summary: Summary, notes: Sequence[dict[str, Any]], *, has_sources: bool
+) -> None:
     click.echo(text)
-    if not summary.read:
+    if has_sources and not summary.read:
         click.echo(f"nothing to import; the supported files are {', '.join(BY_SUFFIX)}", err=True)
     failures = [(each["place"], each["error"]) for each in summary.failures]
     _list(failures, summary.failed + summary.refused)

@@ -7,8 +7,9 @@ the memories of a folder whose files are gone, without keeping any state:
     sequence   notes/harbour.md@FILE
     source_id  notes/harbour.md#Gate > Hours@HOME NOTES FILE   (without the spaces)
 
-Earlier releases used the path itself. Those ids are sent as `previous_source_ids`, and the node
-renames the memories that have them.
+The hashes include the machine, since `~/notes` on two machines are two sources. Earlier releases
+used hashes without it, or the path itself. Those ids are sent as `previous_source_ids`, and the
+node renames the memories that have them.
 """
 
 from __future__ import annotations
@@ -17,7 +18,9 @@ import hashlib
 import os
 import re
 from base64 import b32encode
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path, PurePosixPath
 from typing import Final
 from unicodedata import normalize
@@ -37,6 +40,7 @@ class Origin:
     name: str
     trail: str  # the hashes of its path; empty for piped input
     path: str  # what earlier releases called it
+    earlier_trail: str = ""  # without the machine
 
     @classmethod
     def of(cls, file: Path) -> Origin:
@@ -46,8 +50,16 @@ class Origin:
             readable(str("~" / resolved.relative_to(home) if inside else resolved))
         )
         levels = [*reversed(path.parents)][1:][: MAX_LEVELS - 1] + [path]
-        trail = "".join(_level(str(each)) for each in levels)
-        return cls("/".join(path.parts[-2:]).lstrip("~/") or path.name, trail, str(path))
+        machine = os.environ.get("MNEMESH_MACHINE") or f"{_machine()}{home if inside else ''}"
+        trail, earlier = (
+            "".join(_level(f"{salt}{each}") for each in levels) for salt in (readable(machine), "")
+        )
+        return cls("/".join(path.parts[-2:]).lstrip("~/") or path.name, trail, str(path), earlier)
+
+    @property
+    def earlier(self) -> Origin:
+        """The origin as release 0.3 named it."""
+        return replace(self, trail=self.earlier_trail)
 
     @classmethod
     def of_pipe(cls, copy: Path) -> Origin:
@@ -69,6 +81,20 @@ def trail_of(source_id: str) -> str | None:
     """The trail in a source id; None if `Origin.source_id` did not make it."""
     found = _TRAIL.search(source_id)
     return found[1] if found and "#" in source_id else None
+
+
+@cache
+def _machine() -> str:
+    """What tells this machine from others; empty in a container, which is new at each start.
+
+    A host name would change with the network. macOS has no machine id in a file, but records when
+    the home folder was made.
+    """
+    with suppress(OSError):
+        return Path("/etc/machine-id").read_text("ascii", "replace").strip()
+    with suppress(OSError):
+        return str(getattr(Path.home().stat(), "st_birthtime", ""))
+    return ""
 
 
 def _level(path: str) -> str:

@@ -28,6 +28,8 @@ SHOWN: Final = 20
 """Maximum number of failures, and of skipped files, that are listed."""
 GONE: Final = 410
 """HTTP status of an item that was erased or forgotten on the node."""
+WITHHELD: Final = "withheld"
+"""The error code of a text that was forgotten or restricted, which is no fault of its file."""
 
 Items = Callable[[], Iterator[Entry]]
 """Reads the sources from the start."""
@@ -43,7 +45,8 @@ class Confirmed:
 
     def add(self, item: ImportItem, result: Mapping[str, Any]) -> None:
         if "error" in result:
-            self.failed.add(item.trail)
+            if result.get("code") != WITHHELD:
+                self.failed.add(item.trail)
         elif "id" in result:
             self.ids.add(result["id"])
 
@@ -58,6 +61,8 @@ class Summary:
     deduped: int = 0  # items that were already stored
     refused: int = 0  # items that were erased or forgotten on the node
     failed: int = 0  # items that cannot be stored
+    hidden: dict[str, int] = field(default_factory=dict)  # items that inherited a visibility
+    withheld: dict[str, int] = field(default_factory=dict)  # forgotten or restricted texts
     resumed: int = 0  # items that an interrupted run had sent before
     skipped: int = 0  # files without memories
     failures: list[dict[str, Any]] = field(default_factory=list)  # `place` and `error`, up to 20
@@ -85,7 +90,11 @@ class Summary:
 
     def add(self, item: ImportItem, result: Mapping[str, Any]) -> None:
         """Count the node's result for an item."""
-        if "error" in result:
+        if "visibility" in result.get("merged", ()):
+            _count_place(self.hidden, item.place)
+        if result.get("code") == WITHHELD:
+            _count_place(self.withheld, item.place)
+        elif "error" in result:
             self.fail(item.place, result["error"], refused=result["status"] == GONE)
         elif not result["deduped"]:
             self.stored += 1
@@ -93,6 +102,12 @@ class Summary:
             self.updated += 1
         else:
             self.deduped += 1
+
+
+def _count_place(counts: dict[str, int], place: str) -> None:
+    """The first 20 places are named, and the last of them stands for all further ones."""
+    named = place if len(counts) < SHOWN else next(reversed(counts))
+    counts[named] = counts.get(named, 0) + 1
 
 
 class _Request(Thread):

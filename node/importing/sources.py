@@ -12,7 +12,7 @@ import os
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import groupby
 from pathlib import Path
@@ -32,6 +32,9 @@ CLOSED: Final = "cannot be read: Permission denied"
 LINK_OUT: Final = "is a link that leads out of the folder"
 EMPTY: Final = "has no text"
 MAX_NOTES: Final = 1_000
+MAX_PREVIOUS: Final = 8
+"""The most `previous_source_ids` that the node takes."""
+REPEATED_ID: Final = "kept as metadata: a source_id that an earlier record with another text has"
 _CONVERSIONS: Final = {
     **dict.fromkeys((".doc", ".odt", ".rtf", ".pages"), ".docx"),
     **dict.fromkeys((".xls", ".ods", ".xlsm", ".numbers"), ".xlsx"),
@@ -90,6 +93,8 @@ class Findings:
     """The first place and the count of each guess or omission."""
     complete: set[str] = field(default_factory=set)
     """The trails of the files that were read without an error."""
+    identities: dict[int, int] = field(default_factory=dict)
+    """Hashes of the source ids that records gave themselves, and of their texts."""
 
     def note(self, text: str, place: str, count: int = 1) -> None:
         if text not in self.notes and len(self.notes) >= MAX_NOTES:
@@ -186,8 +191,13 @@ class _Reading:
             is_empty = False
             found = (_fault(each, file) or each) if isinstance(each, Piece) else each
             if isinstance(found, Piece):
+                if self._would_overwrite(found):
+                    file.note(REPEATED_ID, found.at)
+                    found = _without_own_id(found)
                 body = _body(found, title, self.extras)
                 body |= sources.fields(found, body)
+                if "previous_source_ids" in body and (tags := found.fields.get("tags")):
+                    body["file_tags"] = tags
                 yield ImportItem(f"{name}{found.at}", body, origin.trail)
                 continue
             is_complete = False
@@ -201,6 +211,20 @@ class _Reading:
             self.findings.complete.add(origin.trail)
         if is_empty:
             yield SkippedFile(name, EMPTY)
+
+    def _would_overwrite(self, piece: Piece) -> bool:
+        """Whether another record has its source id. Only exports have versions of one memory."""
+        fields, text = piece.fields, hash(piece.text)
+        if "source_id" not in fields or "id" in fields or fields.get("source_type") == "mem0":
+            return False
+        identity = hash(tuple(fields.get(name) for name in ("source_id", "source_type", "user_id")))
+        return self.findings.identities.setdefault(identity, text) != text
+
+
+def _without_own_id(piece: Piece) -> Piece:
+    fields = dict(piece.fields)
+    fields["metadata"] = {**fields.get("metadata", {}), "source_id": fields.pop("source_id")}
+    return replace(piece, fields=fields)
 
 
 def _why_not_followed(link: Path, root: Path) -> str:
@@ -255,10 +279,10 @@ class _Sources:
             return {"previous_source_ids": earlier} if "source_id" in body else {}
         fields: dict[str, Any] = {"source_type": body.get("source_type", "file")}
         if is_in_file and origin.trail:
-            fields["source_id"] = origin.source_id(self._names.take(f"{part}#{key}"))
-            redated = other_keys[1 : 1 + len(piece.other_times)]
-            earlier += [origin.source_id(self._names.take(f"{part}#{each}")) for each in redated]
-            earlier.insert(0, fields["source_id"])
+            keys = (key, *other_keys[1 : 1 + len(piece.other_times)])
+            names = [self._names.take(f"{part}#{each}") for each in keys]
+            fields["source_id"] = origin.source_id(names[0])
+            earlier[:0] = [each.source_id(x) for each in (origin, origin.earlier) for x in names]
         else:
             fields["source_id"] = earlier[0]
         if not is_in_file:  # earlier releases read transcripts as plain records of the file
@@ -269,7 +293,7 @@ class _Sources:
         elif piece.raw or not (piece.titles or piece.key):  # as in the first release
             digest = _digest(piece.raw) if piece.raw and not is_damaged(piece.raw) else key
             earlier.append(label(f"{self._name[-200:]}#{digest}"))
-        fields["previous_source_ids"] = earlier
+        fields["previous_source_ids"] = earlier[:MAX_PREVIOUS]
         if "sequence" not in body and "position" not in body:
             fields["sequence"] = origin.sequence(part) if is_in_file else label(part)
             fields["position"] = self._positions[part]

@@ -2,14 +2,15 @@
 
 A memory is stale if it came from one of the sources, the import did not find it again, and its file
 either no longer exists or was read without an error. So a file that is unreadable, skipped or in
-the wrong encoding never costs its memories.
+the wrong encoding never costs its memories. Neither does a disk that is not mounted: of a source
+that does not exist, only those memories are stale whose text was imported from elsewhere too.
 """
 
 from __future__ import annotations
 
 import json
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 from unicodedata import normalize
@@ -24,14 +25,23 @@ BATCH: Final = 500
 class Sync:
     """The state of the sources on disk after an import."""
 
-    def __init__(self, sources: Sequence[Path], complete: Collection[str]) -> None:
+    def __init__(
+        self, sources: Sequence[Path], missing: Collection[Path], complete: Collection[str]
+    ) -> None:
         """`complete` has the trails of the files whose every item reached the node."""
-        self._roots = [Origin.of(source) for source in sources]
+        self._roots = _origins(sources)
+        self._missing = _origins(missing)
+        self.kept = 0
+        """Memories of missing sources that have no other copy; counted by `stale`."""
         closed: list[Path] = []
-        files = [file for source in sources for file in _files(source, closed)]
-        self._closed = [*map(Origin.of, closed)]
+        files = [
+            file for source in sources if source not in missing for file in _files(source, closed)
+        ]
+        self._closed = _origins(closed)
         unread = [each for each in map(Origin.of, files) if each.trail not in complete]
-        self._unread_trails = {each.trail for each in unread}
+        self._unread_trails = {
+            trail for each in unread for trail in (each.trail, each.earlier_trail)
+        }
         self._unread_paths = {normalize("NFC", each.path) for each in unread}
 
     def stale(
@@ -41,31 +51,55 @@ class Sync:
 
         `owner` names the agent and user. The export has no memories of any other user.
         """
+        stale, missing, elsewhere = [], [], set()
         with node.stream_lines("/api/memory/export", **owner, all_users=False) as lines:
-            return [
-                {"id": memory["id"], "source_id": memory["source_id"]}
-                for memory in map(json.loads, filter(None, lines))
-                if memory["id"] not in found
-                and memory.get("user_id") == owner.get("user_id")
-                and self._is_removable(memory.get("source_id") or "", memory.get("sequence") or "")
-            ]
+            for memory in map(json.loads, filter(None, lines)):
+                source_id = memory.get("source_id")
+                if not source_id or memory.get("user_id") != owner.get("user_id"):
+                    continue
+                named = {"id": memory["id"], "source_id": source_id}
+                if _is_from(memory, self._missing):
+                    missing.append((named, _text_hash(memory)))
+                elif memory["id"] not in found and self._is_removable(memory):
+                    stale.append(named)
+                elif self._missing:
+                    elsewhere.add(_text_hash(memory))
+        moved = [named for named, text in missing if text in elsewhere]
+        self.kept = len(missing) - len(moved)
+        return stale + moved
 
-    def _is_removable(self, source_id: str, sequence: str) -> bool:
-        if trail := trail_of(source_id):
-            return (
-                any(trail.startswith(root.trail) for root in self._roots)
-                and not any(trail.startswith(folder.trail) for folder in self._closed)
-                and trail not in self._unread_trails
-            )
-        # Earlier releases: the sequence is the path, followed by `#:LINE` for JSON Lines.
-        path = sequence.partition("#:")[0]
-        return (
-            source_id.startswith(f"{sequence}#"[:60])
-            and "…" not in path  # shortened, so it cannot be compared with the files
-            and any(_is_within(path, root) for root in self._roots)
-            and not any(_is_within(path, folder) for folder in self._closed)
-            and path not in self._unread_paths
-        )
+    def _is_removable(self, memory: Mapping[str, Any]) -> bool:
+        if not _is_from(memory, self._roots) or _is_from(memory, self._closed):
+            return False
+        if trail := trail_of(memory["source_id"]):
+            return trail not in self._unread_trails
+        return _earlier_path(memory) not in self._unread_paths
+
+
+def _origins(paths: Iterable[Path]) -> list[Origin]:
+    return [each for origin in map(Origin.of, paths) for each in (origin, origin.earlier)]
+
+
+def _is_from(memory: Mapping[str, Any], origins: Sequence[Origin]) -> bool:
+    if trail := trail_of(memory["source_id"]):
+        return any(trail.startswith(origin.trail) for origin in origins)
+    path = _earlier_path(memory)
+    return path is not None and any(_is_within(path, origin) for origin in origins)
+
+
+def _earlier_path(memory: Mapping[str, Any]) -> str | None:
+    """Release 0.2 used the path as the sequence, followed by `#:LINE` for JSON Lines."""
+    sequence = memory.get("sequence") or ""
+    path = sequence.partition("#:")[0]
+    is_shortened = "…" in path  # so it cannot be compared with the files
+    is_path = memory["source_id"].startswith(f"{sequence}#"[:60]) and not is_shortened
+    return path if is_path else None
+
+
+def _text_hash(memory: Mapping[str, Any]) -> int:
+    """Without the headings, which may begin with the name of the file."""
+    section = (memory.get("metadata") or {}).get("section")
+    return hash(memory["content"].removeprefix(f"{section}\n\n"))
 
 
 def _is_within(path: str, root: Origin) -> bool:

@@ -35,7 +35,7 @@ from storage.model import (
     make_memory_id,
     name_key,
 )
-from storage.rows.new_memories import CHUNK
+from storage.rows.new_memories import CHUNK, SourceState
 from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import Epochs, ScopeKey
 from storage.users import UserId, check_user_id
@@ -63,6 +63,8 @@ _LABELS: Final = {
 _DRAFT_FIELDS: Final = ("type", "tags", "importance", "pinned", "metadata")
 SOURCE_FIELDS: Final = ("content", *_DRAFT_FIELDS)
 """Fields that a draft with a stored `source_id` updates only if they changed in that source."""
+FILE_FIELDS: Final = ("file_tags", "expires_at")
+"""Further fields of a draft from a file, which can also take back what it gave."""
 FIELD_DIGEST: Final = 8
 """Bytes of each field in `source_digest`."""
 
@@ -105,6 +107,12 @@ class Draft:
     """Set for a line of an export; only `remember_batch` accepts it."""
     previous_source_ids: tuple[str, ...] = ()
     """Source ids under which an earlier import may have stored it; see `earlier_imports`."""
+    file_tags: tuple[str, ...] = ()
+    """Those of `tags` that its file gives; the others are from the command line."""
+    restores: bool = False
+    """Whether an import stores it although its text was forgotten."""
+    source_visibility: Visibility | None = None
+    """What its file gives, if `visibility` is inherited from a hidden memory; see `decisions`."""
     user_id: UserId | None = None
     captured_at: datetime | None = None
     """When it was collected, if it has waited since; an erasure after that refuses it."""
@@ -161,7 +169,7 @@ class PreparedDraft:
 
     @property
     def source_digest(self) -> bytes | None:
-        """8 bytes of SHA-256 for each of SOURCE_FIELDS.
+        """8 bytes of SHA-256 for each of SOURCE_FIELDS, and of FILE_FIELDS if it is from a file.
 
         None without a `source_id`, for chunks of a split text, and for key-value items.
         """
@@ -169,7 +177,18 @@ class PreparedDraft:
         if draft.source_id is None or draft.source_type in (CHUNK, ITEM):
             return None
         texts = (self.content.given, *(json.dumps(getattr(draft, name)) for name in _DRAFT_FIELDS))
-        return b"".join(sha256(text.encode()).digest()[:FIELD_DIGEST] for text in texts)
+        if draft.previous_source_ids:
+            expiry = draft.expires_at and draft.expires_at.timestamp()
+            texts += (json.dumps(draft.file_tags), json.dumps([expiry, str(draft.ttl)]))
+        return b"".join(map(field_digest, texts))
+
+    @property
+    def source_state(self) -> SourceState | None:
+        """What to record of the source of a new row, if that is not the draft as it stands."""
+        draft, digest = self.draft, self.source_digest
+        if draft.source_visibility is not None and digest is not None:
+            return SourceState(digest, draft.source_visibility)
+        return None if draft.exported is None else draft.exported.source
 
     @property
     def stored_digest(self) -> bytes | None:
@@ -180,14 +199,16 @@ class PreparedDraft:
         return self.source_digest
 
 
-def fields_of_source(last: bytes | None, now: bytes) -> set[str]:
-    """The SOURCE_FIELDS that differ between two source digests; all if `last` is None."""
-    parts = range(0, len(now), FIELD_DIGEST)
-    return {
-        name
-        for name, at in zip(SOURCE_FIELDS, parts, strict=True)
-        if last is None or last[at : at + FIELD_DIGEST] != now[at : at + FIELD_DIGEST]
-    }
+def field_digest(text: str) -> bytes:
+    """The part of a source digest for one field."""
+    return sha256(text.encode()).digest()[:FIELD_DIGEST]
+
+
+def digest_parts(digest: bytes | None) -> dict[str, bytes]:
+    """The parts of a source digest by the names of their fields."""
+    whole = digest or b""
+    parts = (whole[at : at + FIELD_DIGEST] for at in range(0, len(whole), FIELD_DIGEST))
+    return dict(zip((*SOURCE_FIELDS, *FILE_FIELDS), parts, strict=False))
 
 
 async def prepare(
@@ -344,13 +365,13 @@ def _check(context: MemoryContext, draft: Draft) -> Draft:
         raise InvalidInput("expires_at is in the past")
     if draft.created_at is not None and draft.created_at > now + MAX_AHEAD:
         raise InvalidInput("created_at is more than 24 hours in the future")
-    if draft.visibility is Visibility.ARCHIVED and draft.exported is None:
+    if (draft.source_visibility or draft.visibility) is Visibility.ARCHIVED and not draft.exported:
         raise not_allowed("visibility", "global or private", draft.visibility.value)
     if draft.position is not None and not 0 <= draft.position <= LAST_POSITION:
         raise InvalidInput(f"position must be between 0 and {LAST_POSITION}")
     if draft.project_id is not None and draft.project_id not in context.access.current.projects:
         raise InvalidInput("project is not one of this node's projects")
-    normal = labels | {"type": kind, "tags": tags}
+    normal = labels | {"type": kind, "tags": tags, "file_tags": normal_tags(draft.file_tags)}
     changed = {name: value for name, value in normal.items() if value != getattr(draft, name)}
     return replace(draft, **changed) if changed else draft
 

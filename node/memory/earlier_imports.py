@@ -2,19 +2,20 @@
 
 All of these are part of a memory's identity. Without this step, marking a note as private would
 store a private copy and leave the shared one, and an upgrade would store every file a second time.
+Slides, pages and equal headings are numbered, so a memory also follows its text to another number.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
 
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft, check_all
-from storage.model import AgentId, compose
+from node.memory.drafts import Draft, check_all, digest_parts, field_digest
+from storage.model import AgentId, Visibility, compose
 from storage.rows import imported
 from storage.rows.imported import Imported, SourceKey
 
@@ -24,6 +25,7 @@ class Earlier(msgspec.Struct, frozen=True):
 
     draft: Draft
     memory: Imported
+    hidden: Visibility | None = None  # what it must become before it gets the draft's text
 
     @property
     def changes_user(self) -> bool:
@@ -47,8 +49,37 @@ def _normal(label: str) -> str:
     return compose(label).strip()
 
 
-async def find_earlier(context: MemoryContext, drafts: Sequence[Draft]) -> dict[int, Earlier]:
-    """By position, the drafts that are stored only under one of their `previous_source_ids`."""
+def is_unchanged(draft: Draft, row: Imported | None) -> bool:
+    """Whether the last import of a memory had the draft's text."""
+    return row is not None and _text_of(row) == _digest(draft)
+
+
+def _text_of(row: Imported) -> bytes | None:
+    return digest_parts(row.source_digest).get("content")
+
+
+def _digest(draft: Draft) -> bytes:
+    return field_digest(draft.content.encode(errors="replace").decode())
+
+
+def to_rename(
+    context: MemoryContext,
+    drafts: Sequence[Draft],
+    rows: Mapping[int, Imported],
+    hidden: Mapping[int, Visibility],
+) -> dict[int, Earlier]:
+    """By position, the memories that need their draft's identity, or a `hidden` visibility."""
+    found = {}
+    for at, row in rows.items():
+        if at in hidden or (row.key, row.user_id) != (key_of(drafts[at]), drafts[at].user_id):
+            checked, _, _, refused = check_all(context, [drafts[at]])
+            if not refused:
+                found[at] = Earlier(checked[0], row, hidden.get(at))
+    return found
+
+
+async def find_earlier(context: MemoryContext, drafts: Sequence[Draft]) -> dict[int, Imported]:
+    """By position, the memories that earlier imports made of the drafts that come from files."""
     wanted: dict[AgentId, set[str]] = defaultdict(set)
     for draft in drafts:
         if draft.previous_source_ids and draft.source_id and draft.exported is None:
@@ -71,18 +102,42 @@ async def find_earlier(context: MemoryContext, drafts: Sequence[Draft]) -> dict[
             )
         ]
 
-    current = {
-        at: row.id
+    found = {
+        at: row
         for at, draft in enumerate(drafts)
         for row in rows_of(draft, [draft.source_id or ""])
         if (row.key, row.user_id) == (key_of(draft), draft.user_id)
     }
-    taken, found = set(current.values()), dict[int, Earlier]()
+    taken = {row.id for row in found.values()}
     for at, draft in enumerate(drafts):
         free = [row for row in rows_of(draft, draft.previous_source_ids) if row.id not in taken]
-        if free and at not in current:
-            checked, _, _, refused = check_all(context, [draft])
-            if not refused:
-                found[at] = Earlier(checked[0], free[0])
-                taken.add(free[0].id)
+        if free and at not in found:
+            found[at] = free[0]
+            taken.add(free[0].id)
+    _follow_texts(drafts, found)
     return found
+
+
+def _follow_texts(drafts: Sequence[Draft], found: dict[int, Imported]) -> None:
+    """Exchange the memories of a file's changed drafts, so that each stays with its text."""
+    files: dict[object, list[int]] = defaultdict(list)
+    for at, draft in enumerate(drafts):
+        row = found.get(at)
+        is_owned = row is None or row.user_id == draft.user_id
+        if (
+            draft.previous_source_ids
+            and draft.sequence
+            and is_owned
+            and not is_unchanged(draft, row)
+        ):
+            whose = (draft.agent_id, draft.project_id, draft.user_id, draft.who)
+            files[*whose, draft.sequence].append(at)
+    for changed in files.values():
+        holders = {_text_of(found[at]): at for at in changed if at in found}
+        for at in changed:
+            if (other := holders.pop(_digest(drafts[at]), at)) != at:
+                displaced, found[at] = found.get(at), found.pop(other)
+                if displaced is not None:
+                    found[other] = displaced
+                    if holders.get(_text_of(displaced)) == at:
+                        holders[_text_of(displaced)] = other

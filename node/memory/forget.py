@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from erasure import tombstone
 from erasure.tombstone import ForgetResult
 from node.memory.context import MemoryContext
+from node.memory.decisions import marks_to_keep
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.superseding import corrections
 from node.memory.writer import revise
@@ -23,7 +24,7 @@ from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
 from storage.model import AgentId, AgentProfile, Memory, MemoryId, make_memory_id
 from storage.postgres.pool import Tx
-from storage.rows import history, memories, memory_lists, repair, tombstones
+from storage.rows import history, imported, memories, memory_lists, repair, tombstones
 from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.privacy import restrictions
 from storage.users import EVERYONE
@@ -225,9 +226,12 @@ async def _forget_ids(
         await _check_forgotten(tx, context, agent, absent)
         shared = [row.id for row in rows if row.announced_at is not None and row.project_id]
         whereabouts.update(await repair.whereabouts(tx, shared, context.embedder.model_id))
+        marks = await marks_to_keep(tx, context, rows)
         done = await tombstone.forget(
             tx, context.node, context.access.current, rows, actor=actor, reason=reason
         )
+        for memory_id, its_marks in marks.items():
+            await imported.set_marks(tx, memory_id, its_marks)
         if has_graph:
             await derived_memories.erase(tx, candidates)
         return replace(done, already=tuple(sorted({*done.already, *absent})))

@@ -6,7 +6,8 @@ no longer shared. A draft is a memory submitted for storing; its source is its e
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+import json
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -22,10 +23,12 @@ from node.knowledge.labels import with_source_tags
 from node.memory.context import MemoryContext
 from node.memory.drafts import (
     SOURCE_FIELDS,
+    Draft,
     PreparedDraft,
     as_stored,
     check_type_and_tags,
-    fields_of_source,
+    digest_parts,
+    field_digest,
     normal_content,
     pop_suppressed,
 )
@@ -300,13 +303,17 @@ async def rename_sources(context: MemoryContext, found: Sequence[Earlier]) -> No
 
     async def work(tx: Tx) -> list[Changed]:
         changed = []
-        for old in await memories.lock_live(tx, [*group]):
+        rows = await memories.lock_live(tx, [*group])
+        wanted = {key_of(each.draft).source_id: each.memory.id for each in group.values()}
+        in_the_way = [old.id for old in rows if wanted.get(old.source_id, old.id) != old.id]
+        await imported.release_source_ids(tx, in_the_way)
+        for old in rows:
             draft, before = group[old.id].draft, group[old.id].memory.key
             is_kept = before.visibility is draft.visibility or old.visibility is Visibility.ARCHIVED
             changes = Changes(
                 source=key_of(draft),
                 sequence=draft.sequence,
-                visibility=None if is_kept else draft.visibility,
+                visibility=group[old.id].hidden or (None if is_kept else draft.visibility),
                 expires_at=old.expires_at or draft.expires_at,
             )
             with suppress(StateConflict):  # raised before anything is written
@@ -373,9 +380,35 @@ def changes_from(
     )
     if digest is None:
         return changes
-    same = set(SOURCE_FIELDS) - fields_of_source(last_digest, digest)
-    kept: dict[str, Any] = dict.fromkeys(same)
+    last, now = digest_parts(last_digest), digest_parts(digest)
+    if last and given.previous_source_ids:
+        changes = _following_file(old, given, changes, last)
+        if (
+            expires_at != old.expires_at
+            and last.get("expires_at", now["expires_at"]) != now["expires_at"]
+        ):
+            changes = replace(changes, expires_at=expires_at or NEVER)
+        elif given.ttl is None and (expires_at is None or "expires_at" in last):
+            changes = replace(changes, expires_at=None)  # a person may have set it
+    kept: dict[str, Any] = {name: None for name in SOURCE_FIELDS if last.get(name) == now[name]}
     return replace(changes, **kept)
+
+
+def _following_file(
+    old: Memory, given: Draft, changes: Changes, last: Mapping[str, bytes]
+) -> Changes:
+    """A file also takes back a tag, a pin or metadata. Tags that it never gave stay."""
+    starts = (old.tags[:count] for count in range(len(old.tags) + 1))
+    before = next((x for x in starts if field_digest(json.dumps(x)) == last.get("file_tags")), ())
+    tags = tuple(dict.fromkeys((*given.tags, *old.tags[len(before) :])))
+    return replace(
+        changes,
+        type=given.type if given.type not in (old.type, DEFAULT_TYPE) else None,
+        tags=tags if tags != old.tags else None,
+        importance=given.importance if real(given.importance) != old.importance else None,
+        pinned=given.pinned if given.pinned != old.pinned else None,
+        metadata=(given.metadata or "") if given.metadata != old.metadata else None,
+    )
 
 
 def _replacement(old: Memory, draft: PreparedDraft, expires_at: datetime | None) -> Changes:

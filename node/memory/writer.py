@@ -237,11 +237,10 @@ async def store_batch(
     await new_memories.set_source_states(
         tx,
         {
-            new[position].memory.id: exported.source
+            new[position].memory.id: state
             for position in ordered
             if new[position].memory.id in added
-            and (exported := batch[position].draft.exported) is not None
-            and exported.source is not None
+            and (state := batch[position].source_state) is not None
         },
     )
     written = CommittedBatch([])

@@ -1,8 +1,10 @@
-"""Finds imported memories by their source ids."""
+"""Finds imported memories by their source ids, and those that were hidden or forgotten since."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from typing import Final
 
 import msgspec
 
@@ -11,6 +13,7 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 
 SQL = load("imported")
+PAGE: Final = 1_000
 
 
 class SourceKey(msgspec.Struct, frozen=True):
@@ -31,6 +34,23 @@ class Imported(msgspec.Struct, frozen=True):
     user_id: str | None
     named_user: str | None
     key: SourceKey
+    visibility: Visibility
+    content: str
+    source_digest: bytes | None
+
+
+class Hidden(msgspec.Struct, frozen=True):
+    """An imported memory that was made private, archived or restricted."""
+
+    id: MemoryId
+    source_id: str
+    sequence: str | None
+    type: str
+    who: str | None
+    said_at: datetime | None
+    metadata: str | None
+    visibility: Visibility | None  # None if it is restricted
+    texts: list[str]  # the present one, then earlier ones
 
 
 async def by_source_ids(tx: Tx, agent_id: AgentId, source_ids: Collection[str]) -> list[Imported]:
@@ -47,8 +67,11 @@ async def by_source_ids(tx: Tx, agent_id: AgentId, source_ids: Collection[str]) 
                 row["source_type"],
                 row["who"],
                 row["scope_label"],
-                Visibility(row["visibility"]),
+                Visibility(row["source_visibility"]),
             ),
+            Visibility(row["visibility"]),
+            row["content"],
+            row["source_digest"],
         )
         for row in rows
     ]
@@ -57,3 +80,27 @@ async def by_source_ids(tx: Tx, agent_id: AgentId, source_ids: Collection[str]) 
 async def set_source_visibility(tx: Tx, memory_id: MemoryId, visibility: Visibility) -> None:
     """Record the visibility that a memory's source now gives it."""
     await tx.execute(SQL.set_source_visibility, id=memory_id, visibility=visibility.value)
+
+
+async def release_source_ids(tx: Tx, ids: Sequence[MemoryId]) -> None:
+    """Free the source ids of memories that get other ones in this transaction."""
+    await tx.execute(SQL.release_source_ids, ids=list(ids))
+
+
+async def hidden(tx: Tx, agent_id: AgentId, user_id: str | None, after: bytes) -> list[Hidden]:
+    """Up to PAGE hidden memories of an owner, deleted ones too, in the order of their ids."""
+    rows = await tx.fetch(SQL.hidden, agent_id=agent_id, user_id=user_id, after=after, limit=PAGE)
+    return [msgspec.convert(dict(row), Hidden) for row in rows]
+
+
+async def set_marks(tx: Tx, memory_id: MemoryId, marks: Sequence[bytes]) -> None:
+    """Keep the keyed hashes of a memory that this transaction has forgotten."""
+    await tx.execute(SQL.set_marks, id=memory_id, marks=list(marks))
+
+
+async def marks(
+    tx: Tx, agent_id: AgentId, user_id: str | None, after: int
+) -> dict[int, list[bytes]]:
+    """The keyed hashes of up to PAGE forgotten memories of an owner, by ascending event."""
+    rows = await tx.fetch(SQL.marks, agent_id=agent_id, user_id=user_id, after=after, limit=PAGE)
+    return {row["id"]: row["marks"] for row in rows}

@@ -375,10 +375,10 @@ def extract(
     for path in (source, source.removeprefix("artifact:"), source.removeprefix("source:")):
         if Path(path).is_file():
             origin = Origin.of(Path(path))
-            earlier = node.get(
-                "/api/memories", agent_id=agent, sequence=label(origin.path), limit=1
-            )
-            source = label(origin.path) if earlier["memories"] else origin.sequence()
+            for name in (label(origin.path), origin.earlier.sequence(), origin.sequence()):
+                source = name  # releases have named a file's memories in three ways
+                if node.get("/api/memories", agent_id=agent, sequence=name, limit=1)["memories"]:
+                    break
             break
     body = {"source": source, "propose": propose or None, "limit": limit, "agent_id": agent}
     answer = _ask(node, "extract", body, use_model)

@@ -34,9 +34,9 @@ from node.api.results import Omittable, Result, Time, encode
 from node.api.route import EVENTS, MAX_IMPORT, NDJSON, Reply, Route
 from node.knowledge.remember_facts import check_hints, restore_hints
 from node.memory import reads
+from node.memory.decisions import ImportPlan, plan_import
 from node.memory.delivery.feed import DeliveredMemory, Feed, follow
 from node.memory.drafts import Draft
-from node.memory.earlier_imports import Earlier, find_earlier
 from node.memory.exported_memory import ExportedMemory, find_copies
 from node.memory.forget import soft_delete
 from node.memory.modify import rename_sources
@@ -138,6 +138,9 @@ class ImportLine(MemoryInput):
     adopt: bool = False
     # A memory with one of these source ids is updated, whatever its speaker, scope and visibility.
     previous_source_ids: Annotated[list[Label], Field(max_length=8)] | None = None
+    # The next two apply to a line with `previous_source_ids`, which comes from a file.
+    file_tags: list[Label] | None = None  # the first of `tags`; removed when the file drops them
+    restore: bool = False  # store it although its text was forgotten
 
 
 def _without_read_only(value: object) -> object:
@@ -363,10 +366,10 @@ async def import_lines(call: Call, given: ImportInput) -> ImportReport:
 
 async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
     context = call.services.memory
-    found = await _earlier(call, drafts)
-    await rename_sources(context, [each for each in found.values() if not each.changes_user])
-    outcomes = await remember_batch(context, drafts)
-    for at, each in found.items():
+    plan = await _plan(call, drafts)
+    await rename_sources(context, [one for one in plan.earlier.values() if not one.changes_user])
+    outcomes = await plan.outcomes(partial(remember_batch, context))
+    for at, each in plan.earlier.items():
         if each.changes_user and isinstance(outcomes[at], RememberResult):
             general = call.agent(id_text(each.draft.agent_id)).for_user(None)
             await soft_delete(context, general, [each.memory.id], actor=each.draft.actor)
@@ -374,17 +377,16 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
 
 
 async def _check(call: Call, usages: Usages, drafts: list[Draft]) -> list[Outcome]:
-    found = await _earlier(call, drafts)
-    planned = [found[at].as_stored() if at in found else each for at, each in enumerate(drafts)]
-    return await check_drafts(call.services.memory, planned, usages)
+    plan = await _plan(call, drafts)
+    plan.drafts.update({at: each.as_stored() for at, each in plan.earlier.items()})
+    return await plan.outcomes(partial(check_drafts, call.services.memory, usages=usages))
 
 
-async def _earlier(call: Call, drafts: list[Draft]) -> dict[int, Earlier]:
+async def _plan(call: Call, drafts: list[Draft]) -> ImportPlan:
     """Moving a general memory to a user deletes it, which not every credential may do."""
     credential = call.credential
     may_move = credential.user_id is None and Permission.FORGET in credential.permissions
-    found = await find_earlier(call.services.memory, drafts)
-    return {at: each for at, each in found.items() if may_move or not each.changes_user}
+    return await plan_import(call.services.memory, drafts, may_move=may_move)
 
 
 def _report(outcomes: Mapping[int, Outcome]) -> ImportReport:
@@ -512,7 +514,12 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     target = replace(line, agent_id=agent_id, project=line.to_project or project)
     draft = make_draft(call, target)
     if line.id is None:
-        return replace(draft, previous_source_ids=tuple(line.previous_source_ids or ()))
+        return replace(
+            draft,
+            previous_source_ids=tuple(line.previous_source_ids or ()),
+            file_tags=tuple(line.file_tags or ()),
+            restores=line.restore,
+        )
     return replace(draft, idempotency_key=None, exported=_exported(line))
 
 

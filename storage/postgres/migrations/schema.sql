@@ -1711,6 +1711,7 @@ CREATE TABLE public.memory_history (
     metadata jsonb DEFAULT '{}'::jsonb NOT NULL,
     created_at timestamp with time zone NOT NULL,
     user_id text,
+    marks bytea[],
     CONSTRAINT memory_history_event_check CHECK ((event = ANY (ARRAY['created'::text, 'updated'::text, 'deleted'::text, 'recovered'::text, 'merged'::text, 'none'::text, 'split'::text]))),
     CONSTRAINT memory_history_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
@@ -1720,6 +1721,7 @@ ALTER TABLE ONLY public.memory_history ALTER COLUMN changed_by SET STATISTICS 0;
 ALTER TABLE ONLY public.memory_history ALTER COLUMN reason SET STATISTICS 0;
 ALTER TABLE ONLY public.memory_history ALTER COLUMN metadata SET STATISTICS 0;
 ALTER TABLE ONLY public.memory_history ALTER COLUMN user_id SET STATISTICS 0;
+ALTER TABLE ONLY public.memory_history ALTER COLUMN marks SET STATISTICS 0;
 
 ALTER TABLE public.memory_history ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME public.memory_history_id_seq
@@ -2455,6 +2457,8 @@ CREATE INDEX memories_corrections ON public.memories USING btree (id) WHERE (cor
 
 CREATE INDEX memories_corrects ON public.memories USING gin (corrects) WITH (fastupdate=off) WHERE (corrects IS NOT NULL);
 
+CREATE INDEX memories_decided ON public.memories USING btree (agent_id, id) WHERE ((source_id IS NOT NULL) AND ((restricted_at IS NOT NULL) OR (visibility <> source_visibility)));
+
 CREATE INDEX memories_deleted ON public.memories USING btree (deleted_at, id) WHERE (deleted_at IS NOT NULL);
 
 CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE ((expires_at IS NOT NULL) AND (deleted_at IS NULL));
@@ -2527,6 +2531,8 @@ CREATE INDEX memory_hints_terms ON public.memory_hints USING gin (terms) WITH (f
 CREATE INDEX memory_history_age ON public.memory_history USING btree (created_at);
 
 CREATE INDEX memory_history_agent ON public.memory_history USING btree (agent_id);
+
+CREATE INDEX memory_history_marked ON public.memory_history USING btree (agent_id, id) WHERE (marks IS NOT NULL);
 
 CREATE INDEX memory_history_memory ON public.memory_history USING btree (memory_id, id);
 

@@ -1,10 +1,11 @@
--- Memories that came from files, found by their source ids.
+-- Memories that came from files, and what people decided about them.
 
 -- name: by_source_ids
 -- The live rows of an agent that have one of the source ids, oldest first.
 SELECT m.id, m.project_id, m.user_id, m.source_id, m.source_type, m.who, m.scope_label,
-       coalesce(m.source_visibility, m.visibility) AS visibility,
-       m.metadata::jsonb ->> 'user_id' AS named_user
+       coalesce(m.source_visibility, m.visibility) AS source_visibility, m.visibility,
+       m.metadata::jsonb ->> 'user_id' AS named_user, m.source_digest,
+       coalesce(m.original, m.content) AS content
 FROM memories m
 WHERE m.source_id = ANY (:source_ids::text[]) AND m.agent_id = :agent_id AND m.deleted_at IS NULL
   AND coalesce(m.source_visibility, m.visibility) <> 'archived'
@@ -15,3 +16,34 @@ ORDER BY m.first_hlc;
 -- name: set_source_visibility
 -- Record the visibility that a memory's source now gives it.
 UPDATE memories SET source_visibility = :visibility WHERE id = :id;
+
+-- name: release_source_ids
+-- Free the source ids of rows that exchange them in this transaction.
+UPDATE memories SET source_id = '~' || source_id WHERE id = ANY (:ids::bytea[]);
+
+-- name: hidden
+-- Rows with a source that were restricted or hidden since, deleted ones too, after an id. `texts`
+-- are the present text and the latest earlier ones.
+SELECT m.id, m.source_id, m.sequence, m.type, m.who, CASE WHEN m.dated THEN m.created_at END AS said_at,
+       m.metadata::text AS metadata, CASE WHEN m.restricted_at IS NULL THEN m.visibility END AS visibility,
+       coalesce(m.original, m.content) || ARRAY(
+           SELECT h.old_content FROM memory_history h
+           WHERE h.memory_id = m.id AND h.event = 'updated' AND h.old_content IS NOT NULL
+           ORDER BY h.id DESC LIMIT 3) AS texts
+FROM memories m
+WHERE m.agent_id = :agent_id AND m.id::bytea > :after::bytea AND m.source_id IS NOT NULL
+  AND (m.restricted_at IS NOT NULL OR m.visibility <> m.source_visibility)
+  AND (m.restricted_at IS NOT NULL OR m.visibility <> 'global')
+  AND m.source_digest IS NOT NULL AND m.user_id IS NOT DISTINCT FROM :user_id::text
+ORDER BY m.id LIMIT :limit;
+
+-- name: set_marks
+-- Store the marks of a forgotten memory with its last event.
+UPDATE memory_history SET marks = :marks::bytea[]
+WHERE id = (SELECT max(h.id) FROM memory_history h WHERE h.memory_id = :id);
+
+-- name: marks
+-- The marks of an owner's forgotten memories, after an event.
+SELECT id, marks FROM memory_history
+WHERE agent_id = :agent_id AND marks IS NOT NULL AND id > :after AND user_id IS NOT DISTINCT FROM :user_id::text
+ORDER BY id LIMIT :limit;

@@ -55,10 +55,11 @@ DELETE FROM deliveries d WHERE d.memory_id = ANY (:ids::bytea[])
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id);
 
 -- name: delete_history
--- Delete old events that are not exempt, whether their memory exists or not.
+-- Delete old events that are not exempt, whether their memory exists or not. Events with marks
+-- stay, since they keep a forgotten text out of imports.
 WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions), due AS MATERIALIZED (
     SELECT m.id FROM memory_history m
-    WHERE m.created_at < :before
+    WHERE m.created_at < :before AND m.marks IS NULL
       AND NOT EXISTS (SELECT FROM exempt k WHERE k.memory_id = m.memory_id
                       OR k.ext_id = CASE k.kind WHEN 'agent' THEN m.agent_id ELSE m.project_id END)
     ORDER BY m.created_at, m.id LIMIT :limit FOR UPDATE OF m SKIP LOCKED
@@ -297,7 +298,7 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     UNION ALL
     SELECT 'history', EXISTS (SELECT FROM exempt k WHERE k.memory_id = h.memory_id
                               OR k.ext_id = CASE k.kind WHEN 'agent' THEN h.agent_id ELSE h.project_id END)
-    FROM memory_history h WHERE h.created_at < :history
+    FROM memory_history h WHERE h.created_at < :history AND h.marks IS NULL
     UNION ALL
     SELECT 'graph_history', EXISTS (SELECT FROM exempt k
                                     WHERE k.ext_id = CASE k.kind WHEN 'agent' THEN g.agent_id ELSE g.project_id END)

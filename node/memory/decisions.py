@@ -1,0 +1,188 @@
+"""Keeps an import from undoing what a person decided about a memory.
+
+The text of a hidden memory gets a new source id when its file is edited, moved or renamed. So each
+new or changed text from a file is compared with the owner's hidden memories. It inherits `private`
+or `archived`, and is withheld if it was restricted or forgotten. A wrong match hides too much,
+which the import reports; a missed one would share a secret.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final
+
+import trio
+from msgspec import structs
+
+from node.memory.context import MemoryContext
+from node.memory.drafts import Draft, digest_parts
+from node.memory.earlier_imports import Earlier, find_earlier, is_unchanged, to_rename
+from node.memory.resemblance import Batch, Marks, Passage, marks_of
+from node.memory.writer import Outcome, RememberResult
+from storage.errors import Tombstoned
+from storage.model import AgentId, Memory, MemoryId, Visibility
+from storage.postgres.pool import Tx
+from storage.rows import imported, new_memories
+from storage.rows.imported import Hidden, Imported
+
+KEY_LABEL: Final = b"mnemesh/import/forgotten/v1"
+_STRICTNESS: Final = (Visibility.GLOBAL, Visibility.PRIVATE, Visibility.ARCHIVED, None)
+"""None stands for a text that is not stored at all."""
+
+
+class Withheld(Tombstoned):
+    """An import left out a text, since its memory was forgotten or is restricted."""
+
+    code = "withheld"
+
+
+@dataclass(frozen=True, slots=True)
+class ImportPlan:
+    """What to do with a batch; all keys are positions in it."""
+
+    drafts: dict[int, Draft]  # to store
+    earlier: Mapping[int, Earlier]  # to rename or hide before that
+    decided: Mapping[int, Visibility | None]
+
+    async def outcomes(
+        self, store: Callable[[list[Draft]], Awaitable[list[Outcome]]]
+    ) -> list[Outcome]:
+        """The outcome of each draft. `merged` names `visibility` if that was inherited."""
+        stored = await store([*self.drafts.values()]) if self.drafts else []
+        found = dict(zip(self.drafts, stored, strict=True))
+        for at, visibility in self.decided.items():
+            if visibility is None:
+                found[at] = Withheld("its memory was forgotten or is restricted")
+            elif isinstance(done := found[at], RememberResult):
+                found[at] = structs.replace(done, merged=(*done.merged, "visibility"))
+        return [found[at] for at in range(len(found))]
+
+
+async def plan_import(
+    context: MemoryContext, drafts: Sequence[Draft], *, may_move: bool
+) -> ImportPlan:
+    """Match drafts with earlier imports. `may_move`: general memories may be given to a user."""
+    found = await find_earlier(context, drafts)
+    rows = {at: row for at, row in found.items() if may_move or row.user_id == drafts[at].user_id}
+    owners: dict[tuple[AgentId, str | None], dict[int, Draft]] = defaultdict(dict)
+    for at, draft in enumerate(drafts):
+        if draft.previous_source_ids and draft.source_id and draft.exported is None:
+            owners[draft.agent_id, draft.user_id][at] = draft
+    decided: dict[int, Visibility | None] = {}
+    for owner, own in owners.items():
+        if changed := [at for at in own if not is_unchanged(own[at], rows.get(at))]:
+            decided |= await _Comparison(context, owner, own, rows, changed).decisions()
+    hidden = {at: each for at, each in decided.items() if each is not None}
+    planned = {at: each for at, each in enumerate(drafts) if decided.get(at, True) is not None}
+    for at in hidden.keys() - rows.keys():
+        given = drafts[at]
+        planned[at] = replace(given, visibility=hidden[at], source_visibility=given.visibility)
+    return ImportPlan(planned, to_rename(context, drafts, rows, hidden), decided)
+
+
+@dataclass(frozen=True, slots=True)
+class _Comparison:
+    """Compares an owner's drafts with its hidden and forgotten memories, a page at a time."""
+
+    context: MemoryContext
+    owner: tuple[AgentId, str | None]
+    drafts: Mapping[int, Draft]
+    rows: Mapping[int, Imported]
+    changed: Sequence[int]
+
+    async def decisions(self) -> dict[int, Visibility | None]:
+        """The decisions that are stricter than what a draft would otherwise get."""
+        found: dict[int, Visibility | None] = {}
+        for at, decision in (*await self._hidden(), *await self._forgotten()):
+            draft, row = self.drafts[at], self.rows.get(at)
+            is_kept = row is not None and row.key.visibility is draft.visibility
+            otherwise = found.get(at, row.visibility if row and is_kept else draft.visibility)
+            if _STRICTNESS.index(decision) > _STRICTNESS.index(otherwise):
+                found[at] = decision
+        return found
+
+    async def _hidden(self) -> list[tuple[int, Visibility | None]]:
+        found: list[tuple[int, Visibility | None]] = []
+        batch: Batch | None = None
+        after = b""
+        while page := await self.context.db.read(imported.hidden, *self.owner, after):
+            if batch is None:
+                batch = await trio.to_thread.run_sync(lambda: Batch(*self._passages()))
+            found += await trio.to_thread.run_sync(list, self._matches(batch, page))
+            after = page[-1].id
+        return found
+
+    def _matches(
+        self, batch: Batch, page: Sequence[Hidden]
+    ) -> Iterator[tuple[int, Visibility | None]]:
+        for row in page:
+            for text in row.texts:
+                for at in batch.like(_passage(text, row, row.said_at, [row.source_id])):
+                    if at not in self.rows or self.rows[at].id != row.id:
+                        yield at, row.visibility
+
+    async def _forgotten(self) -> list[tuple[int, None]]:
+        found, key = set[int](), _key(self.context, self.owner[0])
+        marks: Marks | None = None
+        after = 0
+        while page := await self.context.db.read(imported.marks, *self.owner, after):
+            if marks is None:
+                marks = await trio.to_thread.run_sync(lambda: Marks(key, *self._passages()))
+            found.update(*await trio.to_thread.run_sync(list, map(marks.like, page.values())))
+            after = max(page)
+        return [(at, None) for at in found if not self.drafts[at].restores]
+
+    def _passages(self) -> tuple[dict[int, Passage], dict[int, Passage | None]]:
+        """The texts of the drafts, and those that the memories of the changed ones have now."""
+
+        def passage(text: str, draft: Draft) -> Passage:
+            ids = {draft.source_id or "", *draft.previous_source_ids}
+            return _passage(text, draft, draft.created_at, ids)
+
+        drafts, rows = self.drafts, self.rows
+        return {at: passage(draft.content, draft) for at, draft in drafts.items()}, {
+            at: passage(rows[at].content, drafts[at]) if at in rows else None for at in self.changed
+        }
+
+
+def _passage(
+    text: str, of: Draft | Memory | Hidden, said_at: datetime | None, source_ids: Collection[str]
+) -> Passage:
+    speech = (of.who, said_at) if of.type == "turn" else None
+    return Passage.of(text, of.metadata, of.sequence, source_ids, speech)
+
+
+async def marks_to_keep(
+    tx: Tx, context: MemoryContext, rows: Sequence[Memory]
+) -> dict[MemoryId, list[bytes]]:
+    """The marks of those memories that came from files, before they are forgotten."""
+    ids = [row.id for row in rows if row.source_id is not None]
+    if not ids:
+        return {}
+    digests = await new_memories.source_digests(tx, ids)
+
+    def marks(row: Memory) -> list[bytes]:
+        said_at = row.created_at if row.dated else None
+        text = _passage(row.content, row, said_at, [row.source_id or ""])
+        return marks_of(_key(context, row.agent_id), text)
+
+    from_files = [
+        row
+        for row in rows
+        if row.source_type == "file" or "file_tags" in digest_parts(digests.get(row.id))
+    ]
+    if not from_files:
+        return {}
+    # A transaction runs in the asyncio thread of the database.
+    return await asyncio.to_thread(lambda: {row.id: marks(row) for row in from_files})
+
+
+def _key(context: MemoryContext, agent_id: AgentId) -> bytes:
+    """Derived from the node's key, which is not in the database."""
+    secret = context.node.identity.private_key.private_bytes_raw()
+    return hmac.digest(secret, KEY_LABEL + agent_id, "sha256")

@@ -338,10 +338,10 @@ def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str,
         and file_title.casefold() not in map(str.casefold, titles[:1])
     ):
         titles = (file_title, *titles)
-    body["content"] = piece.text
+    body["content"] = piece.whole or piece.text
     if titles:
         section = " > ".join(titles)
-        body["content"] = f"{section}\n\n{piece.text}"
+        body["content"] = f"{section}\n\n{body['content']}"
         body["metadata"] = {"section": section} | body.get("metadata", {})
     if "id" not in body:
         body["content"] = _with_joined_accents(body["content"])

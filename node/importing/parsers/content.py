@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
@@ -13,6 +14,20 @@ _PART_TEXT: Final = ("text", "parts", "body", "content")
 _HIDDEN_PARTS: Final = frozenset(
     {"thinking", "reasoning", "thoughts", "tool_use", "tool_result", "tool_call", "image_url"}
 )
+_CITATION: Final = re.compile(
+    r'\ue200(?:entity|product_entity)\ue202\["[^"]*+", ?"([^"]*+)"[^\ue200\ue201]*+\ue201'
+    r"|\ue200(?:link_title|url|video|navlist)\ue202([^\ue200-\ue202]*+)[^\ue200\ue201]*+\ue201"
+    r"| ?(?:\ue200[^\ue200\ue201]*+\ue201|【\d[\d:]*+†[^【】]*+】"
+    r"|:?contentReference\[oaicite:\d+\]\{index=\d+\}|\[(?:citation|cite): ?[\d, -]++\]"
+    r"|<grok:render [^<>]*+>(?:\s*+<argument [^<>]*+>[^<>]*+</argument>)*+\s*+</grok:render>)"
+    r"|\[cite_start\]|[\ue203-\ue206]"
+)
+"""The marks of ChatGPT, DeepSeek, Gemini and Grok; a group is the text that a mark shows."""
+
+
+def without_citations(text: str) -> str:
+    """An assistant's answer without the marks that its application shows as links to sources."""
+    return _CITATION.sub(r"\1\2", text)
 
 
 def first_of(message: Mapping[str, Any], names: Iterable[str]) -> Any:

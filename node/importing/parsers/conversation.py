@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from node.importing.parsers.content import first_of
+from node.importing.parsers.content import first_of, without_citations
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
     RESTRICTING,
@@ -38,7 +38,8 @@ def turn(message: Mapping[str, Any], at: str, file: SourceFile) -> Piece | Fault
     found = read_record(message, at, file, Shape.MESSAGE)
     if isinstance(found, Fault):
         return found
-    return replace(found, fields={**found.fields, "type": "turn"})
+    whole = without_citations(found.text) if found.fields.get("who") == "assistant" else None
+    return replace(found, fields={**found.fields, "type": "turn"}, whole=whole)
 
 
 def turns(

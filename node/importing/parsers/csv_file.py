@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final
 
@@ -24,6 +24,7 @@ _NAMED_SEPARATOR: Final = re.compile(r'"?sep=([^"\n])"?[,;\t]*')
 """Excel's optional first line."""
 _END: Final = "\ud800"
 """Follows the last line, and so shows whether a quoted cell is still open there."""
+_JOINED: Final = "guessed: several lines are one row; is a quote there a stray one?"
 _MAX_RETRIES: Final = 20
 """Unclosed cells before a file is given up; each makes the parser read far ahead."""
 
@@ -37,7 +38,7 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         separator, lines[0] = named[1], ""
     else:
         separator = _separator(lines, file)
-    yield from table.read_rows(_rows(lines, separator), file)
+    yield from table.read_rows(_rows(lines, separator, file.note), file)
 
 
 def _blank_code_fence(lines: list[str]) -> None:
@@ -80,25 +81,58 @@ def _separator(lines: Sequence[str], file: SourceFile) -> str:
     return best
 
 
-def _rows(lines: Sequence[str], separator: str) -> Iterator[table.Row | Fault]:
-    """The non-blank rows. After a cell that never ends, parsing resumes on the next line."""
-    start = 0
-    for _ in range(_MAX_RETRIES):
-        rest = (f"{line}\n" for line in chain(islice(lines, start, None), [_END]))
-        rows = csv.reader(rest, delimiter=separator, skipinitialspace=separator != " ")
-        done = 0
+def _rows(
+    lines: Sequence[str], separator: str, note: Callable[[str, str], None] = lambda *_: None
+) -> Iterator[table.Row | Fault]:
+    """The non-blank rows. After a stray or unclosed quote, parsing resumes on the next line."""
+    mark = re.escape(separator)
+    proper = rf' *+"(?:[^"]++|"")*+" *(?={mark}|\Z)|(?! *+")[^{mark}\n]*+'
+    is_proper = re.compile(rf"(?:{proper})(?:{mark}(?:{proper}))*+").fullmatch
+    start = retries = width = 0
+    while retries < _MAX_RETRIES:
+        rest = chain((lines[at] for at in range(start, len(lines))), [_END])
+        rows = csv.reader(
+            (f"{line}\n" for line in rest), delimiter=separator, skipinitialspace=separator != " "
+        )
+        first = start
         try:
             for row in rows:
                 if row == [_END]:
                     return
+                at, own = f":{start + 1}", lines[start : first + rows.line_num]
                 if row and row[-1].endswith(f"{_END}\n"):
-                    yield Fault(f":{start + done + 1}", "a quoted cell has no closing quote")
+                    yield Fault(at, "a quoted cell has no closing quote")
+                    retries += 1
                     break
+                text = "\n".join(own)
+                # Two stray quotes can look like one cell, which then has the lines of whole rows.
+                has_rows = len(own) > 1 < width and {x.count(separator) + 1 for x in own} == {width}
+                if '"' in text and (not is_proper(text) or (has_rows and separator == "\t")):
+                    note("guessed: a quote that does not enclose a cell is part of the text", at)
+                    cells = _with_stray_quotes(own[0], mark)
+                    # A first line that lacks cells, such as `visibility`, is not a row of its own.
+                    if len(own) == 1 or len(cells) >= width:
+                        yield at, cells
+                        retries += len(own) > 100
+                        break
+                    note(_JOINED, at)
+                elif has_rows:
+                    note(_JOINED, at)
                 if any(cell.strip() for cell in row):
-                    yield f":{start + done + 1}", row
-                done = rows.line_num
+                    width = max(width, len(row))
+                    yield at, row
+                start += len(own)
         except csv.Error:
             limit = f"the limit of {MAX_CELL:,} characters"
-            yield Fault(f":{start + done + 1}", f"a cell exceeds {limit}, or has no closing quote")
-        start += done + 1
+            yield Fault(f":{start + 1}", f"a cell exceeds {limit}, or has no closing quote")
+            retries += 1
+        start += 1
     yield Fault(f":{start + 1}", "the rest of the file was not read, after too many broken cells")
+
+
+def _with_stray_quotes(line: str, mark: str) -> list[str]:
+    """The cells of one line; only a cell that both starts and ends with a quote loses them."""
+    # Within a cell, quotes come in pairs, the first after a space: `"Say "hi", Bob"`.
+    quoted = rf'"((?:[^"]++|""|(?<= )"[^"{mark}]*+"){{0,100}}+)"'
+    cells = re.findall(rf"(?: *+{quoted} *|([^{mark}]*+)){mark}", f"{line}{mark[-1]}")
+    return [inner.replace('""', '"') or bare for inner, bare in cells]

@@ -20,8 +20,18 @@ _FRONT: Final = re.compile(
 )
 _KEY: Final = re.compile(r"^[ \t]*+[\"']?([\w-]++(?: [\w-]++){0,3})[\"']?[ \t]*+[:=](?:\s|$)", re.M)
 _PLAIN: Final = re.compile(r"^([\w-]+):[ \t]+(\S(?:.*[^ \t\n])?)[ \t]*$", re.MULTILINE)
-_HASH: Final = re.compile(r"^([\w-]++:[ \t]++|[ \t]*+- ++)(?![\"'\[{])(?=(?:.* )?#\w)(.*)", re.M)
-"""A value such as `Issue #4` or `#todo`, most of which YAML would take for a comment."""
+_LITERAL: Final = re.compile(
+    r"^([ \t]*+(?:[\w-]++(?: [\w-]++){0,3}:[ \t]++|- ++))"
+    r"(?=\{[{%]|<%|\[\[[^\[\]\n]*+\]\](?!\])|\[.*?(?:\{\{|<%)|(?![\"'\[{])(?:.* )?#\w)(.*)",
+    re.MULTILINE,
+)
+"""A value that YAML would misread: `Issue #4`, `#todo`, `[[Link]]` or a placeholder."""
+_PLACEHOLDER: Final = re.compile(r"\{[{%]|<%")
+_FOR_PROGRAMS: Final = re.compile(
+    r"layout|template|slug|permalink|draft|publish(?:ed)?|weight|toc|comments|lang|u?u?id|image"
+    r"|cover|banner|icon|css_?class(?:es)?|(?:sidebar|nav|hide|redirect)_\w+|updated|modified|lastmod"
+)
+"""Properties that say nothing about the subject of a note."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +45,25 @@ class FrontMatter:
     fields: Mapping[str, Any] = field(default_factory=dict)  # as in Piece
     error: str | None = None
     is_refused: bool = False  # the text must not be stored without its properties
+
+    @property
+    def searchable(self) -> str:
+        """The properties that set no field, a line each, as far as they are short."""
+        lines = (
+            f"{name.removeprefix('front_matter.')}: {text}"
+            for name, value in self.fields.get("metadata", {}).items()
+            if not _FOR_PROGRAMS.fullmatch(field_name(name)) and (text := _as_text(value))
+        )
+        return "\n".join(line for line in lines if len(line) <= 1_000)
+
+
+def _as_text(value: Any) -> str:
+    if isinstance(value, dict):
+        value = [f"{name}: {text}" for name, each in value.items() if (text := _as_text(each))]
+    if isinstance(value, list):
+        return ", ".join(filter(None, map(_as_text, value)))
+    text = str(value).lower() if isinstance(value, bool) else str(value)
+    return "" if value is None or _PLACEHOLDER.search(text) else text
 
 
 def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
@@ -65,7 +94,10 @@ def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
             and not isinstance(value, list | dict | None)
             and len(str(value)) <= MAX_TITLE
         ):
-            title = str(values.pop(key)).strip()
+            title = None if _PLACEHOLDER.match(str(value)) else str(values.pop(key)).strip()
+        elif name == "tags" and _PLACEHOLDER.search(str(value)):
+            values[key] = re.split("[,;|]", value.strip("[]")) if isinstance(value, str) else value
+            values[key] = [tag for tag in values[key] if not _PLACEHOLDER.search(str(tag))]
         elif name == "tags" and isinstance(value, str) and not re.search("[,;|]", value):
             values[key] = value.split()  # as in Jekyll
         elif key == "section":  # imports use this metadata key for the headings
@@ -85,7 +117,7 @@ def _parse_yaml(source: str) -> dict[str, Any]:
 
     Raises YamlProblem for other errors.
     """
-    source = _HASH.sub(
+    source = _LITERAL.sub(
         lambda line: line[1] + json.dumps(line[2].strip(), ensure_ascii=False), source
     )
     try:

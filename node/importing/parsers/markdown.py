@@ -62,13 +62,15 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     parts = [*parts_of(file.without_embedded(front.text), front.lines)]
     titles = (front.title,) if front.title else ()
     is_untitled = not titles and not has_title(parts)
+    properties = front.searchable if parts else ""
     if not parts and front.source:  # a note with properties only
         parts = [block_of(2, front.source.split("\n"))]
     sections = _raw_sections(text, parts)
     starts = [*sections]
     for piece in split(parts, titles):
         raw = sections.pop(starts[bisect_right(starts, int(piece.at[1:])) - 1], None)
-        yield replace(piece, fields=front.fields, is_untitled=is_untitled, raw=raw)
+        whole, properties = f"{piece.text}\n\n{properties}" if properties else None, ""
+        yield replace(piece, fields=front.fields, is_untitled=is_untitled, whole=whole, raw=raw)
 
 
 def _raw_sections(text: str, parts: Sequence[Heading | Block]) -> dict[int, str]:

@@ -40,6 +40,7 @@ class Piece:
     is_untitled: bool = False  # the file name serves as its title
     is_message: bool = False  # its type defaults to `turn`
     other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
+    whole: str | None = None  # stored instead of `text`, which still identifies it
     raw: str | None = None  # the text that the first release stored for it, if that differs
 
 

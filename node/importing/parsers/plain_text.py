@@ -23,6 +23,8 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         file.note("guessed: this is a WhatsApp chat; --format text reads it as plain text")
         yield from whatsapp.read_messages(text, file)
         return
+    if not file.is_format_given and whatsapp.starts_like_a_chat(text):
+        file.note("guessed: this is plain text; if it is a WhatsApp chat, use --format whatsapp")
     for piece in split(blocks_of(file.without_embedded(text).split("\n")), enough=MIN_CHARS):
         yield replace(piece, is_untitled=True, raw=piece.text.partition("\n\n")[0].strip())
 

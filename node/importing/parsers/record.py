@@ -38,6 +38,7 @@ TIME: Final = (
     *("date_time", "datetime", "created_on", "sent_at", "published_at", "pub_date"),
 )
 """In each of these tuples, the first field with a usable value wins."""
+TITLE: Final = ("title", "subject", "heading", "headline", "topic", "question")
 IDENTIFYING: Final = ("source_type", "source_id", "idempotency_key", "sequence", "position")
 """Fields that identify a single memory, so a document's sections cannot share them."""
 RESTRICTING: Final = ("visibility", "expires_at", "ttl_seconds", "user_id")
@@ -153,6 +154,7 @@ class _Record:
                 with suppress(ValueError):
                     self._move(each, _speaker, "who")
         self._take_time()
+        key = self._row_key() if self._shape is Shape.ROW else None
         for each in self._keys.keys() & _READERS.keys():
             if is_single or each not in (*IDENTIFYING, "vector", "replaces"):
                 self._take(each, _READERS[each])
@@ -160,7 +162,20 @@ class _Record:
         self._take("project", self._project)
         self._take_metadata()
         fields = dict(sorted(self._fields.items()))
-        return Piece(self._at, text, fields=fields, is_message=is_message)
+        whole = self._with_title(text) if self._shape is not Shape.MESSAGE else None
+        return Piece(self._at, text, fields=fields, key=key, is_message=is_message, whole=whole)
+
+    def _row_key(self) -> str | None:
+        """Two tables may both have a `Source ID` of 7, so it names a row only within its file."""
+        if self._keys.get("source_id", "source_id") == "source_id":
+            return None
+        return f"row {self._rest[self._keys.pop('source_id')]}"
+
+    def _with_title(self, text: str) -> str | None:
+        title = next(filter(None, map(self._value, TITLE)), None)
+        if not text.strip() or not isinstance(title, str) or len(title) > 1_000:
+            return None
+        return None if text.startswith(title.strip()) else f"{title.strip()}\n\n{text}"
 
     def _note(self, text: str) -> None:
         self._file.note(text, self._at)

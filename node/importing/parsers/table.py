@@ -10,9 +10,12 @@ from typing import Final, TypeAlias
 
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
+    EXPORTED,
     RESTRICTING,
     SPEAKER,
     TIME,
+    TITLE,
+    WRITER,
     Shape,
     field_name,
     read_record,
@@ -29,6 +32,11 @@ _KNOWN: Final = frozenset({*SPEAKER, *TIME, *RESTRICTING, "id", "tags", "type", 
 _VALUE: Final = re.compile(r"[-+$€£(]?\d[\d\s.,:/T%+Z)-]*|\S+@\S+\.\w+|https?://\S+")
 _YEAR: Final = re.compile(r"(?:19|20)\d\d")
 _TOTAL: Final = re.compile(r"(?:grand |sub)?totals?:?", re.IGNORECASE)
+_EFFECTS: Final = {
+    "user_id": "gives each row to that user, so that only `recall --user` finds the row",
+    "expires_at": "says when the memory of each row is deleted",
+    "ttl_seconds": "says when the memory of each row is deleted",
+}
 _OVERRIDE: Final = "--header-row overrides this"
 
 
@@ -50,7 +58,10 @@ def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadRes
         shown = title if len(title) <= 200 else f"{title[:200]}…"
         file.note(f"left out: the rows above the header, {shown!r}", top[0][0], index or 0)
     names = _columns([" ".join(name.split()) for name in header])
-    has_text = text_field({field_name(name) for name in names}) is not None
+    has_text = _has_text_column(names, [cells for at, cells in top if at not in above])
+    for name in names:
+        if (effect := _EFFECTS.get(field_name(name))) and name != field_name(name):
+            file.note(f"guessed: the column {name!r} {effect}; rename the column to prevent this")
     count = 0
     for row in chain(first, rows):
         if isinstance(row, Fault):
@@ -63,6 +74,20 @@ def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadRes
             yield _piece(row, names, file, has_text=has_text)
     if not count:
         file.note(f"left out: the header, which has no rows below it; {_OVERRIDE}", top[0][0])
+
+
+def _has_text_column(names: Sequence[str], rows: Sequence[Sequence[str]]) -> bool:
+    """Whether a column is the text of its row, unlike the optional `Message` of an order."""
+    fields = [*map(field_name, names)]
+    text = text_field({*fields})
+    own = {*fields} - {text, *EXPORTED, *_KNOWN, *TITLE}
+    if text is None or not own:
+        return text is not None
+    at = fields.index(text)
+    is_filled = sum(any(map(str.strip, row[at : at + 1])) for row in rows) >= len(rows) * 3 / 4
+    is_written = not {*WRITER, "role"}.isdisjoint(fields)
+    is_named = text in ("content", "text", "memory") or not {*TITLE}.isdisjoint(fields)
+    return is_written or (is_filled and (is_named or len(own) < 2))
 
 
 def _is_total(cells: Sequence[str]) -> bool:

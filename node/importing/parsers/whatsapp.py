@@ -36,13 +36,29 @@ _MARKS: Final = f"{_MARK}\u200f\u202a\u202b\u202c\ufeff"
 _HEAD: Final = re.compile(
     r"(?:\[(?=.{6,40}\]\s)|(?=.{6,40}(?:\s[-–]|,)\s))"
     r"(?P<date>(\d{1,4})[./年년-]\s?(\d{1,2})[./月월-]\s?(\d{1,4}))[.日일]?[,،]?\s++"
-    r"(?P<before>[^\W\d_]{1,4}\.?)?\s*"  # `um`, `à`, `kl.`, or AM/PM
-    r"(?P<hour>\d{1,2})[:.](?P<minute>\d{2})(?:[:.](?P<second>\d{2}))?"
-    r"(?:\s*(?:(?P<half>[AaPp])(?:\.?\s?[Mm]\.?)?|(?P<after>[صم])|Uhr|h))?"
+    r"(?P<before>[^\d\s:\]-][^\d:\]-]{0,15}+)?"  # `um`, `à`, `kl.`, or a part of the day
+    r"(?P<hour>\d{1,2})[:.h](?P<minute>\d{2})(?:[:.](?P<second>\d{2}))?"
+    r"(?P<after>[^\d:,\]–-]{0,20}?)"
     r"(?:\]|\s[-–]|(?(before),|(?!)))\s(?P<text>.*)"  # the comma in Korean
 )
-_AFTERNOON: Final = frozenset({"下午", "晚上", "中午", "午後", "오후", "م"})
-_MORNING: Final = frozenset({"上午", "早上", "凌晨", "清晨", "午前", "오전", "ص"})
+_TIME_FIRST: Final = re.compile(r"^\[(\d\d?:\d\d[^\d,\]]{0,20}), ([\d./-]{6,10})\]")
+"""How WhatsApp Web copies messages."""
+_FIRST_HOURS: Final = {
+    word: hour
+    for hour, words in {
+        0: "a am vorm morgens vormittags fm ap dop de sa pg öö πμ дп ص قظ पूर्वाह्न सुबह pagi "
+        "inthemorning delamañana delamadrugada damanhã damadrugada dumatin",
+        11: "mittags noon delmediodía meiodia siang दोपहर 中午",
+        12: "p pm nachm nachmittags abends em ip odp du ch ptg ös μμ пп م بظ अपराह्न शाम sore "
+        "intheafternoon intheevening delatarde datarde dusoir 下午 傍晚 午後 오후",
+        18: "nachts atnight delanoche danoite malam रात 晚上 半夜",
+    }.items()
+    for word in words.split()
+} | dict.fromkeys(("上午", "早上", "凌晨", "清晨", "午前", "오전"), 0)
+"""For each part of the day, without dots and spaces, the first of the 12 hours that it names."""
+_FILLERS: Final = frozenset({"", "uhr", "h", "ч", "น", "uur"})
+_YEAR_FIRST: Final = re.compile("[\u4e00-\u9fff\uac00-\ud7af]")
+_NAME: Final = re.compile(r"\+\d[\d ()-]+|[^\W\d]\S* [^\W\d].*")
 _SPEAKER: Final = re.compile(r"([^:]{1,100}):(?:\s+(.*))?")
 _OMITTED: Final = re.compile(
     r"<[^<>\n]{3,40}>|\S+ \(file attached\)|null"
@@ -60,7 +76,7 @@ _Head = tuple[int, "re.Match[str]", list[str]]
 
 def fits(text: str, name: str) -> bool:
     """Whether the whole of a file looks like a chat, and not like a diary with times in it."""
-    if not _heads([text.lstrip().partition("\n")[0]]):
+    if not starts_like_a_chat(text):
         return False
     heads = _heads(text.split("\n"))
     speakers = [found[1] for _, head, _ in heads if (found := _SPEAKER.fullmatch(head["text"]))]
@@ -69,14 +85,22 @@ def fits(text: str, name: str) -> bool:
     return (
         _DIARY.match(heads[0][1][0]) is None
         and len(speakers) >= max(2, len(heads) * 3 / 4)
-        and len(set(speakers)) <= max(2, len(speakers) // 2)
+        and (
+            len(set(speakers)) <= max(2, len(speakers) // 2)
+            or all(_NAME.fullmatch(name) and name == name.title() for name in speakers)
+        )
     )
+
+
+def starts_like_a_chat(text: str) -> bool:
+    """Whether the first line has a date and a time as WhatsApp writes them."""
+    return bool(_heads([text.lstrip().partition("\n")[0]]))
 
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The messages of a file."""
     text = file.read(MAX_BYTES)
-    if not _heads([text.lstrip().partition("\n")[0]]):
+    if not starts_like_a_chat(text):
         yield Fault(":1", "is not a WhatsApp chat: it does not start with a date and time")
     else:
         yield from read_messages(text, file)
@@ -117,7 +141,8 @@ def _heads(lines: Sequence[str]) -> list[_Head]:
     found: list[_Head] = []
     for number, line in enumerate(lines, 1):
         start, mark, rest = line.lstrip(_MARKS).partition(": ")
-        head = _HEAD.fullmatch(start.replace("\u200f", "") + mark + rest)
+        start = _TIME_FIRST.sub(r"[\2, \1]", start.replace("\u200f", ""))
+        head = _HEAD.fullmatch(start + mark + rest)
         if head is not None:
             found.append((number, head, []))
         elif found:
@@ -127,7 +152,9 @@ def _heads(lines: Sequence[str]) -> list[_Head]:
 
 def _times(heads: Sequence[re.Match[str]], file: SourceFile) -> tuple[_Times, _Times]:
     """The messages' times, and what they would be with day and month swapped."""
-    is_east_asian = bool(heads) and heads[0]["before"] in _MORNING | _AFTERNOON
+    for word in {_word(head["after"]) for head in heads} - _FIRST_HOURS.keys() - _FILLERS:
+        file.note(f"guessed: times with {word!r} are on a 24-hour clock")
+    is_east_asian = bool(heads) and _YEAR_FIRST.match(heads[0]["before"] or "")
     if not heads or len(heads[0][2]) == 4 or (is_east_asian and len(heads[0][4]) != 4):
         times = [_time(head, 0, 1, 2) for head in heads]
         return times, times
@@ -154,15 +181,18 @@ def _contradictions(times: Sequence[datetime | None]) -> int:
     return len(times) - len(known) + sum(after < before for before, after in pairwise(known))
 
 
+def _word(part_of_day: str | None) -> str:
+    return re.sub(r"[\s.]", "", part_of_day or "").lower()
+
+
 def _time(head: re.Match[str], year: int, month: int, day: int) -> datetime | None:
     date = [int(part) for part in head.group(2, 3, 4)]
     hour = int(head["hour"])
-    half = head["half"] or head["after"] or head["before"] or ""  # AM/PM marker
-    if half in _AFTERNOON or half in ("p", "P"):
-        hour = hour % 12 + 12
-    elif half in _MORNING or half in ("a", "A"):
-        hour %= 12
+    first = _FIRST_HOURS.get(_word(head["after"]), _FIRST_HOURS.get(_word(head["before"])))
+    if first is not None and hour <= 12:
+        hour = (first + (hour - first) % 12) % 24
     whole = date[year] + (2000 if date[year] < 100 else 0)
+    whole -= 543 if 2550 < whole < 2650 else 0  # the Buddhist calendar of Thai phones
     if not 1971 <= whole < 3000:
         return None
     try:

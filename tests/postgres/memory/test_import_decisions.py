@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 
 import pytest
-from node.cli.imports.origins import Origin
 
+from node.importing.origins import Origin
 from tests.postgres.cli.test_cli_node import done, run
 from tests.postgres.memory.test_import_sync import stored, write
 from tests.support.services import Edge, edge, served

@@ -33,6 +33,7 @@ from node.memory.pipeline.judge_jobs import Pipeline
 from node.privacy.finder import SubjectFinder
 from node.process import service_manager
 from node.process.barrier import Barrier
+from node.process.clock_reserve import ClockReserveKeeper
 from node.process.failover_state import Failover
 from node.process.roles import Role
 from node.process.workspace import Workspace
@@ -47,13 +48,12 @@ from node.workers.consolidation import Consolidation
 from node.workers.memory_summary import MemorySummary
 from node.workers.model_switch import ModelSwitch
 from node.workers.retention import Retention
-from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database
 from storage.rows.node_files import SealedFiles
-from storage.rows.node_state import ClockReserve, ClockStart, extend_reserve, lower_reserve
+from storage.rows.node_state import ClockStart
 from storage.rows.registry import LiveAccess
 
 log = logging.getLogger(__name__)
@@ -98,8 +98,7 @@ class Services:
     clock_start: ClockStart
     """The first timestamp of this run, and when the node last ran."""
     started_at: datetime
-    clock_reserve: ClockReserve = field(default=ClockReserve(0, 0))
-    """The last persisted upper bound of the clock's timestamps."""
+    clock_reserve: ClockReserveKeeper = field(init=False)
     roster_due: trio.Event = field(default_factory=trio.Event)
     """Set when `agents.roster`, the configured list of agents, may have changed."""
     restart_due: trio.Event = field(default_factory=trio.Event)
@@ -127,6 +126,7 @@ class Services:
     """Why a reader answers nothing itself."""
 
     def __post_init__(self) -> None:
+        self.clock_reserve = ClockReserveKeeper(self.db, self.local, self.workspace.ledger)
         self.set_role(self.role)
 
     def set_role(self, role: Role) -> None:
@@ -174,27 +174,6 @@ class Services:
     async def sweep(self) -> dict[str, object]:
         """Run all steps of retention now."""
         return await self.retention.sweep()
-
-    async def keep_clock_reserve(self) -> None:
-        """`extend_clock_reserve` when it is due; called each second.
-
-        The write also probes whether the database accepts writes again after a failure.
-        """
-        node = self.local
-        if self.db.fault or self.clock_reserve.is_due(node.clock.last, wall_ms(node.wall)):
-            await self.extend_clock_reserve()
-
-    async def extend_clock_reserve(self) -> None:
-        """Persist an upper bound for the clock's timestamps, 4 s ahead."""
-        node = self.local
-        self.clock_reserve = await extend_reserve(
-            self.db, node.clock, self.workspace.ledger, node.wall
-        )
-
-    async def lower_clock_reserve(self) -> None:
-        """Lower the persisted upper bound after the clock was set back at startup."""
-        now_ms = wall_ms(self.local.wall)
-        await lower_reserve(self.db, self.local.clock, self.workspace.ledger, now_ms)
 
     async def update_recipients(self) -> None:
         """Update which local agents are sent new memories that match their interests."""

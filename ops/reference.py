@@ -28,7 +28,7 @@ import node
 import storage
 from erasure.offline.__main__ import EXIT_CODES
 from mnemesh.client.exceptions import ClientError
-from mnemesh.client.operations import Api
+from mnemesh.generated.operations import Api
 from node.api.problems import status_of
 from node.cli.main import cli
 from node.config.load import Config
@@ -219,7 +219,7 @@ def _python_api() -> str:
             *(_entry(*each) for each in methods.items()),
             "## All operations\n\n`client.api` has a typed method for every operation of the HTTP "
             "API; its docstring has the arguments.\nThe result types are in "
-            "[`mnemesh.types`](../../mnemesh/types.py).\n",
+            "[`mnemesh.types`](../../mnemesh/generated/types.py).\n",
             _table(("method", "what it does", "returns"), _api_methods()),
             "## Types\n",
             _table(("type", "meaning", "fields"), types),

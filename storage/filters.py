@@ -20,9 +20,9 @@ from storage.model import (
     AgentId,
     MemoryKind,
     ProjectId,
-    Reader,
     ReadPolicy,
     Resident,
+    Viewer,
     Visibility,
     to_ms,
 )
@@ -198,7 +198,7 @@ def _from_ms(milliseconds: int) -> datetime:
     return EPOCH + timedelta(milliseconds=milliseconds)
 
 
-def visible(memory: Resident, reader: Reader, now_ms: int, *, superseded: bool = False) -> bool:
+def visible(memory: Resident, reader: Viewer, now_ms: int, *, superseded: bool = False) -> bool:
     """Whether `reader` may see a memory at `now_ms`, milliseconds since 1970.
 
     Checks user, expiry, supersession, visibility, project and read policy (whose memories the
@@ -225,7 +225,7 @@ def visible(memory: Resident, reader: Reader, now_ms: int, *, superseded: bool =
     return reader.policy is ReadPolicy.GROUP and memory.agent_id in reader.group
 
 
-def readable_agents(reader: Reader, wanted: frozenset[AgentId]) -> frozenset[AgentId] | None:
+def readable_agents(reader: Viewer, wanted: frozenset[AgentId]) -> frozenset[AgentId] | None:
     """The agents whose memories `reader` may see, narrowed to `wanted` unless that is empty.
 
     None for all agents.

@@ -314,7 +314,7 @@ class Resident(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Reader:
+class Viewer:
     """The agent on whose behalf a query runs, with the rights that `visible` checks.
 
     `projects` are the node's projects, in which the agent may read its own memories; `group` are

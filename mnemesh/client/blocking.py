@@ -13,8 +13,6 @@ from typing import Any, Never, Self, TypeVar
 import trio
 
 from mnemesh.client.address import Addresses
-from mnemesh.client.blocking_calls import BlockingCalls
-from mnemesh.client.blocking_operations import BlockingApi
 from mnemesh.client.client import CONNECT_TIMEOUT_S, Client, Subscription, open_client
 from mnemesh.client.exceptions import Closed
 from mnemesh.client.invocation import invoke
@@ -22,6 +20,8 @@ from mnemesh.client.results import (
     Delivery,
 )
 from mnemesh.client.wire import messages
+from mnemesh.generated.blocking_calls import BlockingCalls
+from mnemesh.generated.blocking_operations import BlockingApi
 
 T = TypeVar("T")
 

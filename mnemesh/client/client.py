@@ -58,7 +58,6 @@ from mnemesh.client.connection import Connection, SubscriptionState, UserConnect
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.invocation import invoke
 from mnemesh.client.item_calls import ItemCalls
-from mnemesh.client.operations import Api
 from mnemesh.client.results import (
     Answer,
     Deleted,
@@ -80,6 +79,7 @@ from mnemesh.client.wire.values import (
     Outcome,
     RecallFilters,
 )
+from mnemesh.generated.operations import Api
 
 CONNECT_TIMEOUT_S: Final = 30.0
 

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 import msgspec
 
 from mnemesh.client.arguments import Moment, as_tuple, chat_messages, local_time, milliseconds
-from mnemesh.client.operations import Api
 from mnemesh.client.wire.values import RecallFilters
+from mnemesh.generated.operations import Api
 
 if TYPE_CHECKING:
     from mnemesh import types

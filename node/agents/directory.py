@@ -16,10 +16,10 @@ from storage.model import (
     AgentId,
     AgentProfile,
     Handle,
-    Reader,
     ReadPolicy,
     Scope,
     ScopeKind,
+    Viewer,
     find_id,
     id_text,
     name_key,
@@ -258,7 +258,7 @@ class AgentDirectory:
         name, node = self.display_name(agent_id) or id_text(agent_id)[:8], self.node_name(agent_id)
         return name if node is None else f"{name} on {node}"
 
-    def reader(self, agent: AgentProfile) -> Reader:
+    def reader(self, agent: AgentProfile) -> Viewer:
         """The read permissions of an agent."""
         group: frozenset[AgentId] = frozenset()
         if agent.read_policy is ReadPolicy.GROUP:
@@ -267,7 +267,7 @@ class AgentDirectory:
                 for other in list(self._by_id.values())
                 if other.policy_group == agent.policy_group and other.policy_group is not None
             )
-        return Reader(
+        return Viewer(
             agent.id,
             agent.read_policy,
             group,

@@ -11,7 +11,7 @@ from dataclasses import replace
 from difflib import get_close_matches
 from itertools import islice
 from types import MappingProxyType
-from typing import Any, Final, Generic, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, Generic, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 import trio
@@ -58,10 +58,11 @@ MAX_COMPARED: Final = 1_000
 """Maximum names compared for "did you mean" suggestions."""
 PRIORITY: Final = "recall"
 """The operation for which background work pauses."""
-_ONLY_ADD: Final = frozenset(
-    {"remember", "remember_batch", "start_session", "append_turns", "check_import", "reload"}
-)
 NO_HEADERS: Final[Mapping[str, str]] = MappingProxyType({})
+
+Placement = Literal["reader", "active", "by_reach", "by_refresh"]
+"""Who answers a request that arrives at a reader. With `by_reach` the reader does unless other
+nodes are asked, and with `by_refresh` unless the call restarts the lifetimes of items."""
 
 
 class Operation(msgspec.Struct, Generic[I, R], frozen=True):
@@ -97,6 +98,22 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     """The summary, if it is not the handler's."""
     same_for_all_users: bool = False
     """Whether it touches no user's data, and a token that is bound to a user may call it."""
+    reads_only: bool = False
+    """Whether it changes nothing, so that clients may send it again; every GET counts as such."""
+    idempotent: bool = False
+    """Whether a second run succeeds and leaves the same data, so that clients may send it again."""
+    idempotent_with: str | None = None
+    """A field of the input that must be given for `idempotent` to hold."""
+    idempotent_without: str | None = None
+    """A field of the input that must be absent for `idempotent` to hold."""
+    removes_nothing: bool = False
+    """Whether it never takes away a text or a right, so that its reply need not await readers."""
+    about_process: bool = False
+    """Whether it concerns the process that is called, so that standbys and readers run it too."""
+    place: Placement | None = None
+    """None means a reader for a GET that needs only `recall`, and otherwise the active node."""
+    reads_spool: bool = False
+    """Whether it first stores what hooks have left in the spool."""
 
     def alias(self, name: str, route: Route, about: str) -> Operation[I, R]:
         """The same operation at a second route."""
@@ -114,14 +131,23 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     @property
     def runs_on_reader(self) -> bool:
         """False for what a reader must never run itself, however the request has got there."""
-        return self.need in _ON_READER or self.name == "reload"
+        return self.need in _ON_READER or self.about_process
 
     @property
     def may_remove(self) -> bool:
         """Whether it may take away a text or a right; assumed unless it only reads or adds."""
         is_read = self.need in (OPEN, AUTHENTICATED, Permission.RECALL)
-        is_get = self.route is not None and self.route.method == "GET"
-        return not (is_read or is_get or self.name in _ONLY_ADD)
+        return not (is_read or self.is_get or self.removes_nothing)
+
+    @property
+    def is_get(self) -> bool:
+        return self.route is not None and self.route.method == "GET"
+
+    @property
+    def placement(self) -> Placement:
+        """`place`, or its default."""
+        is_plain_read = self.is_get and self.need is Permission.RECALL
+        return self.place or ("reader" if is_plain_read else "active")
 
     @property
     def result_type(self) -> Any:
@@ -131,7 +157,6 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
 
 
 _ON_READER: Final = (OPEN, AUTHENTICATED, Permission.RECALL, Permission.DIAGNOSTICS)
-_ON_STANDBY: Final = ("status", "metrics", "reload")
 _WITHOUT_DATABASE: Final = (OPEN, Permission.DIAGNOSTICS)
 
 
@@ -213,7 +238,7 @@ class Call(msgspec.Struct, frozen=True):
         if self.operation.need != OPEN and self.services.not_ready is not None:
             if self.services.role is not Role.STANDBY:
                 raise Unavailable(self.services.not_ready)
-            if self.operation.name not in _ON_STANDBY:
+            if not self.operation.about_process:
                 raise NotActive("this process is a standby; send the request to the active node")
         self.check_lease()
         authorize(self.credential, self.operation)

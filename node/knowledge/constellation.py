@@ -16,7 +16,7 @@ import msgspec
 
 from node.memory.context import MemoryContext
 from storage.errors import NotFound
-from storage.model import AgentId, AgentProfile, Reader, ReadPolicy
+from storage.model import AgentId, AgentProfile, ReadPolicy, Viewer
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import drawn_rows, graph_summaries, graphs, outlines, proposals
 from storage.rows.knowledge.drawn_rows import (
@@ -74,7 +74,7 @@ class Constellation(msgspec.Struct, frozen=True):
 class GraphViewer(msgspec.Struct, frozen=True):
     """A viewing agent, and the agents whose graphs are shared with it."""
 
-    reader: Reader
+    reader: Viewer
     shared: Sequence[AgentId]
 
     @classmethod
@@ -164,5 +164,5 @@ async def read_network(
     return await context.db.read(snapshot)
 
 
-def _reads(reader: Reader, other: AgentProfile) -> bool:
+def _reads(reader: Viewer, other: AgentProfile) -> bool:
     return reader.policy is ReadPolicy.SHARED or other.id in reader.group

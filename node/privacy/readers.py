@@ -8,7 +8,7 @@ from typing import Any
 
 from node.agents.directory import AgentDirectory
 from storage.filters import visible
-from storage.model import MemoryKind, Reader, Resident, Visibility
+from storage.model import MemoryKind, Resident, Viewer, Visibility
 from storage.rows.holdings import MemoryCount
 
 
@@ -22,7 +22,7 @@ def find_readers(
     """
     # CELL: a memory as an agent stored it, not a summary.
     live = [each for each in memories if each.state == "live" and each.kind == MemoryKind.CELL]
-    rights: dict[tuple[Any, ...], Reader] = {}
+    rights: dict[tuple[Any, ...], Viewer] = {}
     found = []
     for agent in agents.all():
         key = (agent.read_policy, agent.policy_group, agent.project_id)

@@ -8,7 +8,6 @@ from typing import Any, Final
 
 import msgspec
 
-from node.access.tokens import Permission
 from node.api.table import OPERATIONS
 from node.process.workspace import Workspace
 from node.search.mesh.default_reach import may_ask_by_default
@@ -24,21 +23,6 @@ class Place(Enum):
     """By the active node, or without one by the reader, which cannot ask other nodes."""
 
 
-SEARCHES: Final = frozenset({"recall", "search", "context"})
-ITEM_READS: Final = frozenset({"get_items", "search_items"})
-"""These restart lifetimes unless they are told not to."""
-_AFTER_HOOKS: Final = frozenset({"context", "profile", "list_sessions", "get_session"})
-"""These first store what hooks have left in the spool."""
-_NEED_ACTIVE: Final = frozenset({"watch", "map_memories", "last_walk", "agent_identity"})
-READS: Final = frozenset(
-    {"get_many", "list_namespaces", "expand_entity", "expand_sessions", "whoami"}
-    | {
-        name
-        for name, each in OPERATIONS.items()
-        if each.need is Permission.RECALL and each.route and each.route.method == "GET"
-    }
-    - _NEED_ACTIVE
-)
 TOOLS: Final = {
     "recall": "recall",
     "context": "context",
@@ -81,17 +65,21 @@ def read_options(body: bytes) -> Options:
         return Options()
 
 
-def place_of(services: Services, operation: str, options: Options) -> Place:
-    """The place of an operation."""
-    if operation in _AFTER_HOOKS and _has_spooled_events(services):
+def place_of(services: Services, name: str, options: Options) -> Place:
+    """The place of the operation with this name."""
+    operation = OPERATIONS.get(name)
+    if operation is None:
+        return Place.ACTIVE
+    if operation.reads_spool and _has_spooled_events(services):
         return Place.EITHER
-    if operation in SEARCHES:
+    placement = operation.placement
+    if placement == "by_reach":
         may_ask = options.fast is not True and may_ask_by_default(services.memory)
         usual = "mesh" if may_ask else "local"
         return Place.READER if (options.reach or usual) == "local" else Place.EITHER
-    if operation in ITEM_READS:
+    if placement == "by_refresh":
         return Place.READER if options.refresh_ttl is False else Place.ACTIVE
-    return Place.READER if operation in READS else Place.ACTIVE
+    return Place.READER if placement == "reader" else Place.ACTIVE
 
 
 def _has_spooled_events(services: Services) -> bool:

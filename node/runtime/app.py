@@ -241,7 +241,7 @@ async def settle_state(services: Services) -> None:
     # Stops hosting agents whose card (signed record of their host node) shows that they have moved.
     await follow_cards(services.memory)
     if await replace_future_stamps(services.memory):  # timestamps of a clock that ran ahead
-        await services.lower_clock_reserve()
+        await services.clock_reserve.lower()
     if not await sync_roster(services):  # such as a name whose interrupted erasure resumes first
         services.roster_due.set()
     await services.update_recipients()  # the local agents to which new memories are delivered

@@ -362,7 +362,7 @@ async def _serve(
 
 async def _resume(services: Services) -> int:
     """Go on with the deletions that the last run began; returns how long no node ran, in ms."""
-    await services.extend_clock_reserve()  # the stored upper bound of issued timestamps
+    await services.clock_reserve.extend()  # the stored upper bound of issued timestamps
     await driver.resume(services.erasure)
     # A notice asks a peer to erase its copies.
     # Lost erasures are in the audit log but missing from a restored database.
@@ -437,7 +437,7 @@ def _become_ready(services: Services, signals: Signals, announce: Announce) -> N
 def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) -> None:
     repeat = partial(every, health=services.local.health)
     nursery.start_soon(
-        partial(repeat, lambda: 1.0, services.keep_clock_reserve, name="clock reserve")
+        partial(repeat, lambda: 1.0, services.clock_reserve.keep, name="clock reserve")
     )
     own_server = None if services.reloader.current.database.dsn else services.workspace.pg
     space = partial(check_free_space, services.db, own_server)
@@ -559,6 +559,6 @@ async def _save_clock_reserve(services: Services) -> None:
     """Raise the reserve at a stop; if that fails, the next start is as after a crash."""
     try:
         with trio.move_on_after(1.0, shield=True):
-            await services.extend_clock_reserve()
+            await services.clock_reserve.extend()
     except (MnemeshError, OSError) as error:
         log.warning("the clock reserve was not raised at the stop: %s", error)

@@ -15,16 +15,16 @@ from node.search.ranking.question import NO_QUESTION, Question
 from storage.filters import NO_FILTERS, Filters, passes, visible
 from storage.hot.access_mask import AccessMask, UserMask
 from storage.hot.residents import SOME_USER
-from storage.model import AgentId, MemoryKind, Reader, Resident
+from storage.model import AgentId, MemoryKind, Resident, Viewer
 from storage.users import UserView
 
 MAX_MASKS = 256
 """Maximum cached access masks; the cache is cleared when it is full."""
 
 
-Rights: TypeAlias = tuple[Reader, bool, frozenset[AgentId]]
+Rights: TypeAlias = tuple[Viewer, bool, frozenset[AgentId]]
 """What an access mask depends on."""
-_BESIDES_USERS = attrgetter(*(each.name for each in fields(Reader) if each.name != "users"))
+_BESIDES_USERS = attrgetter(*(each.name for each in fields(Viewer) if each.name != "users"))
 
 
 class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
@@ -32,7 +32,7 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
 
     vector: NDArray[np.float32]
     wanted: int
-    reader: Reader
+    reader: Viewer
     filters: Filters
     superseded: bool
     question: Question = NO_QUESTION
@@ -111,7 +111,7 @@ class AccessMasks:
             pair = self._pairs[key] = self._of(search, general), self._of(search, personal)
         return UserMask(*pair, reader.user_id)
 
-    def _of(self, search: PreparedQuery, reader: Reader) -> AccessMask:
+    def _of(self, search: PreparedQuery, reader: Viewer) -> AccessMask:
         rights = reader, search.superseded, search.filters.agents
         mask = self._masks.get(rights)
         if mask is None:

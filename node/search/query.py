@@ -26,7 +26,7 @@ from storage.errors import InvalidInput, MnemeshError
 from storage.filters import NO_FILTERS, Filters, readable_agents
 from storage.hot.reports import HotHit
 from storage.hot.searcher import VectorQuery
-from storage.model import AgentId, AgentProfile, Reader
+from storage.model import AgentId, AgentProfile, Viewer
 from storage.users import GENERAL, UserView
 
 MAX_LIMIT = 50
@@ -96,7 +96,7 @@ async def prepare_queries(
     what the embedder raises.
     """
     searches: list[PreparedQuery | MnemeshError] = []
-    readers: dict[tuple[AgentId, UserView], Reader] = {}
+    readers: dict[tuple[AgentId, UserView], Viewer] = {}
     texts: dict[int, str] = {}
     backgrounds: dict[int, str] = {}
     for query in queries:
@@ -174,7 +174,7 @@ async def embed_queries(context: MemoryContext, texts: Sequence[str]) -> NDArray
 
 
 def prepare_query(
-    context: MemoryContext, query: RecallQuery, vector: NDArray[np.float32] | None, reader: Reader
+    context: MemoryContext, query: RecallQuery, vector: NDArray[np.float32] | None, reader: Viewer
 ) -> PreparedQuery:
     """A checked query with its vector, if it has one. Raises InvalidInput for an unusable one."""
     unit = _NO_VECTOR if vector is None else client_vector(context.embedder, vector)

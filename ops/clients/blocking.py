@@ -49,7 +49,7 @@ class BlockingCalls(ABC):
 
 
 def blocking_calls() -> str:
-    """The source of `mnemesh/client/blocking_calls.py`."""
+    """The source of `mnemesh/generated/blocking_calls.py`."""
     imports = ["from mnemesh.client.client import Client"]
     imports.append("from mnemesh.client.item_calls import Labels")
     methods: list[str] = []

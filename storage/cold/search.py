@@ -26,7 +26,7 @@ from storage.cold.entries import (
 )
 from storage.cold.segment import Keys, Rows, Segment, key_of_id
 from storage.filters import Filters, readable_agents
-from storage.model import MemoryId, ProjectId, Reader, Visibility, to_ms
+from storage.model import MemoryId, ProjectId, Viewer, Visibility, to_ms
 from storage.vectors import signs
 from storage.words.best import Lists, bar, best_documents, descending, summed
 from storage.words.segment import SCALE
@@ -53,7 +53,7 @@ EXACT_ROWS: Final = 2_048
 class Selection:
     """The conditions of one query on the rows of any segment."""
 
-    def __init__(self, reader: Reader, filters: Filters, superseded: bool, now_ms: int) -> None:
+    def __init__(self, reader: Viewer, filters: Filters, superseded: bool, now_ms: int) -> None:
         self._reader, self._filters = reader, filters
         self._superseded, self._now_ms = superseded, now_ms
         agents, users = readable_agents(reader, filters.agents), reader.users

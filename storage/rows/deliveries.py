@@ -7,7 +7,7 @@ from datetime import datetime
 
 import msgspec
 
-from storage.model import AgentId, Hlc, Holder, Memory, MemoryId, NodeId, ProjectId, Reader
+from storage.model import AgentId, Hlc, Holder, Memory, MemoryId, NodeId, ProjectId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories
@@ -107,7 +107,7 @@ async def last_number(tx: Tx, agent_id: AgentId) -> int:
 
 
 async def delivered(
-    tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, *, after: int, limit: int, room: int
+    tx: Tx, agent_id: AgentId, reader: Viewer, now: datetime, *, after: int, limit: int, room: int
 ) -> list[tuple[int, Memory | None]]:
     """Deliveries to an agent after number `after`; None for a memory that it may not see now.
 

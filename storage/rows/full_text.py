@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.filters import NO_FILTERS, Filters, arguments
-from storage.model import MemoryId, Reader
+from storage.model import MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories, node_state
@@ -48,7 +48,7 @@ async def search(
     terms: Mapping[str, float],
     vector: NDArray[np.float32],
     model: str,
-    reader: Reader,
+    reader: Viewer,
     now: datetime,
     *,
     limit: int,

@@ -26,9 +26,9 @@ from storage.model import (
     MemoryKind,
     NodeId,
     ProjectId,
-    Reader,
     Scope,
     ScopeKind,
+    Viewer,
     Visibility,
 )
 from storage.postgres.pool import Record, Tx
@@ -333,7 +333,7 @@ async def search_vectors(
     tx: Tx,
     vector: NDArray[np.float32],
     model: str,
-    reader: Reader,
+    reader: Viewer,
     now: datetime,
     *,
     limit: int,
@@ -353,7 +353,7 @@ async def search_vectors(
     return [FoundRow(from_row(row), _cosine(row["score"])) for row in rows]
 
 
-async def count_for_user(tx: Tx, reader: Reader, now: datetime) -> int:
+async def count_for_user(tx: Tx, reader: Viewer, now: datetime) -> int:
     """The number of rows that the reader of a user sees, at most MAX_COUNTED."""
     await tx.execute(SQL.plan_for_values)
     seen = reader_arguments(reader, now, superseded=False)
@@ -534,7 +534,7 @@ async def stored_model(tx: Tx) -> str | None:
     return str(model) if model is not None else None
 
 
-def reader_arguments(reader: Reader, now: datetime, superseded: bool) -> dict[str, Any]:
+def reader_arguments(reader: Viewer, now: datetime, superseded: bool) -> dict[str, Any]:
     """The parameters of `memory_visible`."""
     return {
         "reader": reader.agent_id,

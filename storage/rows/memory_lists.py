@@ -17,10 +17,10 @@ from storage.model import (
     Memory,
     MemoryId,
     ProjectId,
-    Reader,
     ReadPolicy,
     Resident,
     SortKey,
+    Viewer,
     position_at,
 )
 from storage.postgres.pool import Tx
@@ -58,7 +58,7 @@ class MapLabel(msgspec.Struct, frozen=True):
 
 
 async def visible_by_ids(
-    tx: Tx, ids: Sequence[MemoryId], reader: Reader, now: datetime, *, superseded: bool = False
+    tx: Tx, ids: Sequence[MemoryId], reader: Viewer, now: datetime, *, superseded: bool = False
 ) -> list[Memory]:
     """Those of `ids` that the reader may see, in no particular order."""
     rows = await tx.fetch(
@@ -71,7 +71,7 @@ async def around(
     tx: Tx,
     found: Sequence[Resident],
     distance: int,
-    reader: Reader,
+    reader: Viewer,
     now: datetime,
     metadata: str | None = None,
 ) -> list[list[Memory]]:
@@ -103,7 +103,7 @@ async def around(
 
 async def page(
     tx: Tx,
-    reader: Reader,
+    reader: Viewer,
     now: datetime,
     *,
     limit: int,
@@ -140,7 +140,7 @@ async def page(
 
 
 async def export_page(
-    tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, *, after: SortKey | None, limit: int
+    tx: Tx, agent_id: AgentId, reader: Viewer, now: datetime, *, after: SortKey | None, limit: int
 ) -> list[Memory]:
     """Visible memories of one agent after `after`, oldest first."""
     await tx.execute(memories.SQL.plan_for_values if reader.user_id else SQL.plan_in_index_order)
@@ -196,7 +196,7 @@ async def ids_of_agent(
 
 
 async def map_ids(
-    tx: Tx, agent_id: AgentId | None, reader: Reader, now: datetime, model: str, limit: int
+    tx: Tx, agent_id: AgentId | None, reader: Viewer, now: datetime, model: str, limit: int
 ) -> tuple[int, list[MemoryId]]:
     """The number of memories that a map can show, and the newest ids; agent None means all."""
     await tx.execute(memories.SQL.plan_for_values)
@@ -213,7 +213,7 @@ async def map_ids(
 async def map_matches(
     tx: Tx,
     ids: Sequence[MemoryId],
-    reader: Reader,
+    reader: Viewer,
     now: datetime,
     filters: Filters,
     text: str,
@@ -241,7 +241,7 @@ async def vectors_of(
 
 
 async def map_labels(
-    tx: Tx, ids: Sequence[MemoryId], reader: Reader, now: datetime
+    tx: Tx, ids: Sequence[MemoryId], reader: Viewer, now: datetime
 ) -> dict[MemoryId, MapLabel]:
     """The map labels of those of `ids` that the reader may see."""
     rows = await tx.fetch(
@@ -251,7 +251,7 @@ async def map_labels(
 
 
 async def for_summary(
-    tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, limit: int
+    tx: Tx, agent_id: AgentId, reader: Viewer, now: datetime, limit: int
 ) -> list[MapLabel]:
     """An agent's pinned memories, then the important ones among its newest 5,000.
 

@@ -8,7 +8,7 @@ from datetime import datetime
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.model import NO_DETAILS, MemoryId, Reader, Resident
+from storage.model import NO_DETAILS, MemoryId, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.memories import FoundRow, from_row, reader_arguments
@@ -22,7 +22,7 @@ async def around(
     reach: int,
     vector: NDArray[np.float32],
     model: str,
-    reader: Reader,
+    reader: Viewer,
     now: datetime,
     *,
     superseded: bool,

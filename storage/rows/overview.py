@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from storage.model import Reader
+from storage.model import Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories
@@ -39,7 +39,7 @@ class UserRow(NamedTuple):
     place: UserPlace
 
 
-async def totals(tx: Tx, reader: Reader, now: datetime) -> Counts:
+async def totals(tx: Tx, reader: Viewer, now: datetime) -> Counts:
     """Count the memories that the reader may see, and its sessions."""
     await tx.execute(memories.SQL.plan_for_values)
     (row,) = await tx.fetch(SQL.totals, **reader_arguments(reader, now, superseded=False))
@@ -47,7 +47,7 @@ async def totals(tx: Tx, reader: Reader, now: datetime) -> Counts:
 
 
 async def users(
-    tx: Tx, reader: Reader, now: datetime, contains: str, after: UserPlace | None, limit: int
+    tx: Tx, reader: Viewer, now: datetime, contains: str, after: UserPlace | None, limit: int
 ) -> tuple[list[UserRow], int]:
     """A page of the users whose id contains a text, and how many of them there are in all."""
     await use_indexes(tx)

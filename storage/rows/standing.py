@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from storage.model import Hlc, Memory, MemoryId, Reader
+from storage.model import Hlc, Memory, MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import graphs
@@ -47,14 +47,14 @@ class Text(msgspec.Struct, frozen=True):
     content: str
 
 
-async def pinned(tx: Tx, reader: Reader, now: datetime, as_of: datetime | None) -> list[Memory]:
+async def pinned(tx: Tx, reader: Viewer, now: datetime, as_of: datetime | None) -> list[Memory]:
     """The reader's pinned memories and its team's pinned constraints, the most important first."""
     arguments = reader_arguments(reader, now, as_of is not None)
     return [from_row(row) for row in await tx.fetch(SQL.pinned, limit=MOST, **arguments)]
 
 
 async def claims(
-    tx: Tx, reader: Reader, names: Sequence[str], as_of: datetime | None
+    tx: Tx, reader: Viewer, names: Sequence[str], as_of: datetime | None
 ) -> list[Claim]:
     """Current claims: about the entities with these canonical `names`, pinned ones, the user's."""
     arguments = graphs.reader_arguments(reader) | {"names": names, "limit": MOST, "as_of": as_of}
@@ -70,7 +70,7 @@ async def claims(
 
 
 async def with_statements(
-    tx: Tx, reader: Reader, now: datetime, as_of: datetime | None, repository: str | None
+    tx: Tx, reader: Viewer, now: datetime, as_of: datetime | None, repository: str | None
 ) -> list[Memory]:
     """The agent's memories with standing statements of the reader's user, or without a user."""
     rows = await tx.fetch(

@@ -18,9 +18,9 @@ from storage.model import (
     LAST_POSITION,
     Details,
     MemoryKind,
-    Reader,
     ReadPolicy,
     Resident,
+    Viewer,
     Visibility,
     id_text,
 )
@@ -67,7 +67,7 @@ residents = st.builds(
 
 
 readers = st.builds(
-    Reader,
+    Viewer,
     agent_id=st.sampled_from([AGENT, bytes(16)]),
     policy=st.sampled_from(ReadPolicy),
     group=st.sampled_from([frozenset(), frozenset([AGENT, bytes(16)])]),
@@ -122,7 +122,7 @@ def services(graph: HotGraph, alpha: float = 0.7, degraded: str | None = None) -
     )
 
 
-def search(seed: int, wanted: int, reader: Reader, *, superseded: bool = False) -> PreparedQuery:
+def search(seed: int, wanted: int, reader: Viewer, *, superseded: bool = False) -> PreparedQuery:
     """A search for a random vector."""
     vector = np.random.default_rng(seed).normal(size=DIM).astype(np.float32)
     return PreparedQuery(vector / np.linalg.norm(vector), wanted, reader, NO_FILTERS, superseded)

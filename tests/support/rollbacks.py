@@ -113,7 +113,7 @@ class Site:
                 yield Edge(
                     as_world(services), services.authority, application, services.asyncio_thread
                 )
-                await services.extend_clock_reserve()
+                await services.clock_reserve.extend()
 
     @asynccontextmanager
     async def reader(self, name: str = "reader") -> AsyncIterator[Follower]:

@@ -415,7 +415,14 @@ MEMBERS: Final = Operation(
     "members", Permission.DIAGNOSTICS, Nothing, list_members, route=Route("GET", "/api/members")
 )
 RELOAD: Final = Operation(
-    "reload", Permission.ADMIN, Nothing, reload, rate="admin", route=Route("POST", "/api/reload")
+    "reload",
+    Permission.ADMIN,
+    Nothing,
+    reload,
+    rate="admin",
+    route=Route("POST", "/api/reload"),
+    removes_nothing=True,
+    about_process=True,
 )
 ISSUE_TOKEN: Final = Operation(
     "issue_token",

@@ -312,7 +312,13 @@ READY: Final = Operation(
     "ready", OPEN, ReadyInput, ready, route=Route("GET", "/ready"), view=_readiness
 )
 WHOAMI: Final = Operation(
-    "whoami", OPEN, Nothing, whoami, immediate=True, route=Route("GET", "/api/auth/whoami")
+    "whoami",
+    OPEN,
+    Nothing,
+    whoami,
+    immediate=True,
+    route=Route("GET", "/api/auth/whoami"),
+    place="reader",
 )
 METRICS: Final = Operation(
     "metrics",
@@ -320,7 +326,13 @@ METRICS: Final = Operation(
     MetricsInput,
     metrics,
     route=Route("GET", "/metrics", answers=(CONTENT_TYPE_LATEST,)),
+    about_process=True,
 )
 STATUS: Final = Operation(
-    "status", Permission.DIAGNOSTICS, Nothing, status, route=Route("GET", "/api/status")
+    "status",
+    Permission.DIAGNOSTICS,
+    Nothing,
+    status,
+    route=Route("GET", "/api/status"),
+    about_process=True,
 )

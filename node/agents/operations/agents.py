@@ -331,6 +331,7 @@ PUT_AGENT: Final = Operation(
     put_agent,
     rate="admin",
     route=Route("POST", "/api/agents", (200, 201)),
+    idempotent=True,
 )
 REMOVE_AGENT: Final = Operation(
     "remove_agent",
@@ -363,4 +364,5 @@ AGENT_IDENTITY: Final = Operation(
     reach="within",
     same_for_all_users=True,
     route=Route("GET", "/api/identity"),
+    place="active",
 )

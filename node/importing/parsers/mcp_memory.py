@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from node.importing.parsers.piece import ExportReader, Fault, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, Fault, ReadResult, SourceFile
 from node.importing.parsers.record import read_record
 
 _ENTITY: Final = frozenset({"name", "entityType"})
@@ -53,4 +53,4 @@ def _read_graph(items: list[Any], file: SourceFile) -> Iterator[ReadResult]:
             yield Fault(f"[{number}]", "is neither an entity nor a relation")
 
 
-READER: Final = ExportReader(_graphs, _read_graph)
+READER: Final = ExportParser(_graphs, _read_graph)

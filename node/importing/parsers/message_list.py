@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from node.importing.parsers.content import text_of
 from node.importing.parsers.conversation import list_if_any, turns
-from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 from node.importing.parsers.record import is_record, read_record, text_in
 
 _NOTICES: Final = (
@@ -86,5 +86,5 @@ def _read_records(found: tuple[list[Any], list[Any]], file: SourceFile) -> Itera
     file.note("left out: the graph relations that mem0 derived", count=len(relations))
 
 
-READER: Final = ExportReader(conversations, read)
-RECORD_READER: Final = ExportReader(_records, _read_records)
+READER: Final = ExportParser(conversations, read)
+RECORD_READER: Final = ExportParser(_records, _read_records)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from node.importing.parsers.conversation import list_if_any, turns
-from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 
 def _conversations(value: Any) -> list[Any]:
@@ -40,4 +40,4 @@ def _repaired(text: Any) -> Any:
         return text
 
 
-READER: Final = ExportReader(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read)

@@ -130,7 +130,7 @@ class SourceFile:
 
 
 @dataclass(frozen=True, slots=True)
-class ExportReader:
+class ExportParser:
     """Reads one application's JSON export."""
 
     conversations: Callable[[Any], list[Any]]

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from node.importing.parsers.content import speaker_of
 from node.importing.parsers.conversation import list_if_any, turns
-from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 from node.text_files import MIB, parse_json
 
 _NOTICES: Final = ("channel_", "group_", "bot_add", "bot_remove", "pinned_item", "tombstone")
@@ -90,4 +90,4 @@ def _readable(text: str, names: Mapping[str, str]) -> str:
     return html.unescape(_MARKUP.sub(shown, text))
 
 
-READER: Final = ExportReader(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read)

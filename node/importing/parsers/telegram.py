@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from node.importing.parsers.content import text_of
 from node.importing.parsers.conversation import list_if_any, turns
-from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 
 def _conversations(value: Any) -> list[Any]:
@@ -52,4 +52,4 @@ def _text(message: dict[str, Any]) -> str:
     return "\n- ".join([str(poll.get("question")), *map(text_of, poll.get("answers") or ())])
 
 
-READER: Final = ExportReader(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read)

@@ -25,7 +25,7 @@ from node.api.inputs import (
     clamped,
     described,
 )
-from node.api.operation import Call, I, Operation, R
+from node.api.operation import Call, I, Operation, Placement, R
 from node.api.results import CamelResult, JsonObject, Time
 from node.api.route import Route
 from node.knowledge import navigation
@@ -551,10 +551,20 @@ def read_operation(
     handler: Callable[[Call, I], Awaitable[R]],
     route: Route,
     view: Callable[[Call, I, R], object] | None = None,
+    place: Placement = "reader",
 ) -> Operation[I, R]:
     """An operation that reads the knowledge graph."""
     return Operation(
-        name, Permission.RECALL, input_type, handler, route, view, rate="recall", reach="within"
+        name,
+        Permission.RECALL,
+        input_type,
+        handler,
+        route,
+        view,
+        rate="recall",
+        reach="within",
+        reads_only=True,
+        place=place,
     )
 
 

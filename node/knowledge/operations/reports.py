@@ -209,7 +209,11 @@ CHECK_GRAPH: Final = read_operation(
     "check_graph", HygieneInput, check_graph, Route("GET", "/api/knowledge/hygiene")
 )
 LAST_WALK: Final = read_operation(
-    "last_walk", GraphInput, last_walk, Route("GET", "/api/knowledge/traversal/status")
+    "last_walk",
+    GraphInput,
+    last_walk,
+    Route("GET", "/api/knowledge/traversal/status"),
+    place="active",
 )
 LIST_COMMUNITIES: Final = read_operation(
     "list_communities",

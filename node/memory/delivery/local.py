@@ -20,7 +20,7 @@ from storage.errors import NotHome, ScopeErased
 from storage.filters import visible
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
-from storage.model import AgentId, Memory, MemoryKind, Reader, Resident
+from storage.model import AgentId, Memory, MemoryKind, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.rows import deliveries
 from storage.rows.deliveries import AgentDelivery
@@ -31,7 +31,7 @@ class LocalAgent(msgspec.Struct, frozen=True, eq=False):
     """The interest vector and the read rights of an agent of this node."""
 
     interests: Quantised
-    reader: Reader
+    reader: Viewer
     is_mean: bool = False  # of its memories; else the vector is of its description
 
 

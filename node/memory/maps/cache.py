@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.filters import visible
-from storage.model import Memory, MemoryId, Reader, Resident, id_text
+from storage.model import Memory, MemoryId, Resident, Viewer, id_text
 
 MAX_MAPS: Final = 32
 """Maximum cached maps, of at most 0.7 MB each."""
@@ -23,7 +23,7 @@ MAX_MAPS: Final = 32
 class MapKey(NamedTuple):
     """Identifies a map: the key changes when the agent's read permissions change."""
 
-    reader: Reader
+    reader: Viewer
     dimensions: int
     others: bool = False
     """Whether it includes other agents' memories that the agent may read."""

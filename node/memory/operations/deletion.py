@@ -257,6 +257,7 @@ DELETE: Final = Operation(
     reach="within",
     route=Route("POST", "/api/memory/delete"),
     view=_deleted,
+    idempotent=True,
 )
 FORGET: Final = Operation(
     "forget",
@@ -267,6 +268,7 @@ FORGET: Final = Operation(
     reach="within",
     route=Route("POST", "/api/memory/forget"),
     view=_forgotten,
+    idempotent=True,
 )
 RECOVER: Final = Operation(
     "recover",

@@ -312,6 +312,7 @@ PUT_ITEMS: Final = Operation(
     reach="within",
     route=Route("POST", "/api/items/put"),
     view=_count,
+    idempotent=True,
 )
 GET_ITEMS: Final = Operation(
     "get_items",
@@ -322,6 +323,8 @@ GET_ITEMS: Final = Operation(
     reach="within",
     route=Route("POST", "/api/items/get"),
     view=_item_list,
+    reads_only=True,
+    place="by_refresh",
 )
 DELETE_ITEMS: Final = Operation(
     "delete_items",
@@ -333,6 +336,7 @@ DELETE_ITEMS: Final = Operation(
     reach="within",
     route=Route("POST", "/api/items/delete"),
     view=_count,
+    idempotent=True,
 )
 SEARCH_ITEMS: Final = Operation(
     "search_items",
@@ -343,6 +347,8 @@ SEARCH_ITEMS: Final = Operation(
     reach="within",
     route=Route("POST", "/api/items/search"),
     view=_item_list,
+    reads_only=True,
+    place="by_refresh",
 )
 REFRESH_ITEMS: Final = Operation(
     "refresh_items",
@@ -353,6 +359,7 @@ REFRESH_ITEMS: Final = Operation(
     reach="within",
     route=Route("POST", "/api/items/refresh"),
     view=_count,
+    idempotent=True,
 )
 LIST_NAMESPACES: Final = Operation(
     "list_namespaces",
@@ -363,4 +370,6 @@ LIST_NAMESPACES: Final = Operation(
     reach="within",
     route=Route("POST", "/api/items/namespaces"),
     view=_namespace_list,
+    reads_only=True,
+    place="reader",
 )

@@ -180,4 +180,5 @@ MAP_MEMORIES: Final = Operation(
     rate="recall",
     reach="within",
     route=Route("GET", "/api/embeddings/projection", (200, 202)),
+    place="active",
 )

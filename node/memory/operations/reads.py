@@ -376,6 +376,8 @@ GET_MANY: Final = Operation(
     reach="within",
     route=Route("POST", "/api/memory/get"),
     view=_memories_by_id,
+    reads_only=True,
+    place="reader",
 )
 HISTORY: Final = Operation(
     "history",

@@ -324,6 +324,8 @@ RECALL: Final = Operation(
     reach="within",
     route=Route("POST", "/api/memory/recall"),
     view=_recalled,
+    reads_only=True,
+    place="by_reach",
 )
 SEARCH: Final = Operation(
     "search",
@@ -333,4 +335,5 @@ SEARCH: Final = Operation(
     Route("GET", "/api/memory/search"),
     rate="recall",
     reach="within",
+    place="by_reach",
 )

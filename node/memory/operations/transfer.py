@@ -608,6 +608,7 @@ IMPORT: Final = Operation(
     rate="remember",
     reach="within",
     route=Route("POST", "/api/memory/import", media=NDJSON, max_body=MAX_IMPORT),
+    idempotent=True,
 )
 CHECK_IMPORT: Final = Operation(
     "check_import",
@@ -617,6 +618,8 @@ CHECK_IMPORT: Final = Operation(
     rate="recall",
     reach="within",
     route=Route("POST", "/api/memory/import/check", max_body=MAX_IMPORT),
+    reads_only=True,
+    removes_nothing=True,
 )
 WATCH: Final = Operation(
     "watch",
@@ -627,4 +630,5 @@ WATCH: Final = Operation(
     reach="within",
     route=Route("GET", "/api/memory/watch", answers=(NDJSON, EVENTS)),
     view=_deliveries,
+    place="active",
 )

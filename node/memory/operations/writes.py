@@ -604,6 +604,8 @@ REMEMBER: Final = Operation(
     reach="within",
     route=Route("POST", "/api/memory/remember"),
     view=_remembered,
+    idempotent=True,
+    removes_nothing=True,
 )
 REMEMBER_BATCH: Final = Operation(
     "remember_batch",
@@ -615,6 +617,8 @@ REMEMBER_BATCH: Final = Operation(
     reach="within",
     route=Route("POST", "/api/memory/remember/batch"),
     view=_stored_batch,
+    idempotent=True,
+    removes_nothing=True,
 )
 MODIFY: Final = Operation(
     "modify",
@@ -626,4 +630,6 @@ MODIFY: Final = Operation(
     reach="within",
     route=Route("POST", "/api/memory/modify"),
     view=_modified,
+    idempotent=True,
+    idempotent_without="if_version",  # a second attempt would conflict with the first
 )

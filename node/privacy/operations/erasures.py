@@ -516,6 +516,7 @@ ERASE: Final = Operation(
     reach="exact",
     route=Route("POST", "/api/erasures", (200, 202)),
     view=begun_erasure,
+    idempotent=True,
 )
 ERASE_SELF: Final = Operation(
     "erase_self",

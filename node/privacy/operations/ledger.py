@@ -219,6 +219,7 @@ CHECK_LEDGER: Final = Operation(
     check_ledger,
     rate="admin",
     route=Route("POST", "/api/ledger/check"),
+    reads_only=True,
 )
 SETTLE_FORK: Final = Operation(
     "settle_fork",

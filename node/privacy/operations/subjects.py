@@ -502,4 +502,6 @@ ERASE_SELECTION: Final = Operation(
     reach="exact",
     route=Route("POST", "/api/erasures/selection", (200, 202)),
     view=begun_erasure,
+    idempotent=True,
+    idempotent_without="filters",  # a second attempt would match other memories
 )

@@ -404,6 +404,7 @@ REPORT_USER: Final = Operation(
     rate="admin",
     reach="exact",
     route=Route("POST", "/api/users/report"),
+    reads_only=True,
 )
 EXPORT_USER: Final = Operation(
     "export_user",

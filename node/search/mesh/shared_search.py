@@ -14,16 +14,16 @@ from node.search.query import read_question
 from node.search.ranking.question import Question
 from node.search.recall import search_only
 from storage.errors import InvalidInput
-from storage.model import EPOCH, MemoryId, ProjectId, Reader, ReadPolicy
+from storage.model import EPOCH, MemoryId, ProjectId, ReadPolicy, Viewer
 from storage.users import GENERAL, UserView
 
 NO_AGENT = bytes(16)
 """The id of an agent without memories."""
 
 
-def member_of(project: ProjectId, users: UserView = GENERAL) -> Reader:
+def member_of(project: ProjectId, users: UserView = GENERAL) -> Viewer:
     """A reader that sees only a project's global (not private) memories of these users."""
-    return Reader(  # confined: it reads only within `project`
+    return Viewer(  # confined: it reads only within `project`
         NO_AGENT,
         ReadPolicy.SHARED,
         projects=frozenset([project]),

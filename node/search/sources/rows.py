@@ -23,7 +23,7 @@ from node.search.sources.ram import (
 )
 from node.search.sources.source import Matches
 from storage.filters import Filters, readable_agents
-from storage.model import MemoryId, Reader, Resident
+from storage.model import MemoryId, Resident, Viewer
 from storage.rows import cold_rows, full_text, memories, neighbours
 from storage.rows.memories import FoundRow
 from storage.users import GENERAL
@@ -54,7 +54,7 @@ async def nearest(
 
 
 async def _nearest_general(
-    context: MemoryContext, search: PreparedQuery, reader: Reader, filters: Filters, limit: int
+    context: MemoryContext, search: PreparedQuery, reader: Viewer, filters: Filters, limit: int
 ) -> Sequence[FoundRow]:
     asked = search.vector, context.embedder.model_id, reader, context.now()
     if not filters.has_other_filters:  # a scan of the vectors alone is several times as fast

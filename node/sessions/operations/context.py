@@ -337,6 +337,9 @@ CONTEXT: Final = Operation(
     Route("POST", "/api/context"),
     rate="recall",
     reach="within",
+    reads_only=True,
+    place="by_reach",
+    reads_spool=True,
 )
 PROFILE: Final = Operation(
     "profile",
@@ -346,4 +349,5 @@ PROFILE: Final = Operation(
     Route("GET", "/api/profile"),
     rate="recall",
     reach="within",
+    reads_spool=True,
 )

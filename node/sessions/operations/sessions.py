@@ -42,7 +42,7 @@ from node.memory.remember import Turn
 from node.sessions.store import session_key
 from node.sessions.summaries import Summary, summaries
 from storage.errors import InvalidInput
-from storage.model import LAST_POSITION, Memory, MemoryId, Reader, id_text, iso_time
+from storage.model import LAST_POSITION, Memory, MemoryId, Viewer, id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows import memory_lists, sessions
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
@@ -295,7 +295,7 @@ async def forget_session(call: Call, given: SessionName) -> Count:
 
 
 async def _transcript(
-    tx: Tx, session: Session, given: SessionQuery, reader: Reader, now: datetime
+    tx: Tx, session: Session, given: SessionQuery, reader: Viewer, now: datetime
 ) -> tuple[list[Memory], list[LoggedContext], dict[MemoryId, Memory]]:
     turns = await sessions.turns(tx, session, now, given.limit + 1, given.position)
     last = (turns[-1].position or 0) - 1 if len(turns) > given.limit else LAST_POSITION
@@ -349,6 +349,8 @@ START_SESSION: Final = Operation(
     Route("POST", "/api/sessions/start"),
     rate="remember",
     reach="within",
+    idempotent=True,
+    removes_nothing=True,
 )
 APPEND_TURNS: Final = Operation(
     "append_turns",
@@ -358,6 +360,9 @@ APPEND_TURNS: Final = Operation(
     Route("POST", "/api/sessions/append", max_body=MAX_IMPORT),
     rate="remember",
     reach="within",
+    idempotent=True,
+    idempotent_with="position",  # another append could come between two attempts
+    removes_nothing=True,
 )
 END_SESSION: Final = Operation(
     "end_session",
@@ -367,6 +372,7 @@ END_SESSION: Final = Operation(
     Route("POST", "/api/sessions/end"),
     rate="remember",
     reach="within",
+    idempotent=True,
 )
 LIST_SESSIONS: Final = Operation(
     "list_sessions",
@@ -376,6 +382,7 @@ LIST_SESSIONS: Final = Operation(
     Route("GET", "/api/sessions"),
     rate="recall",
     reach="within",
+    reads_spool=True,
 )
 GET_SESSION: Final = Operation(
     "get_session",
@@ -385,6 +392,7 @@ GET_SESSION: Final = Operation(
     Route("GET", "/api/sessions/transcript"),
     rate="recall",
     reach="within",
+    reads_spool=True,
 )
 FORGET_SESSION: Final = Operation(
     "forget_session",

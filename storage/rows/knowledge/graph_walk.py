@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from storage.filters import NO_FILTERS, Filters, arguments
-from storage.model import MemoryId, Reader
+from storage.model import MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import graphs
@@ -95,7 +95,7 @@ Step: TypeAlias = tuple[list[Visited], list[WalkedClaim]]
 
 
 async def walk(
-    tx: Tx, reader: Reader, start: WalkStart, config: TraversalConfig, steps: list[Step]
+    tx: Tx, reader: Viewer, start: WalkStart, config: TraversalConfig, steps: list[Step]
 ) -> None:
     """Read the start entities, then their most strongly linked neighbours.
 
@@ -111,7 +111,7 @@ async def walk(
 
 async def _step(
     tx: Tx,
-    reader: Reader,
+    reader: Viewer,
     start: WalkStart,
     config: TraversalConfig,
     hop: int,

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from storage.model import AgentId, Reader
+from storage.model import AgentId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.scopes import Epochs
@@ -28,18 +28,18 @@ class OpenGraphs(msgspec.Struct, frozen=True):
     current: int
 
 
-async def readable(tx: Tx, reader: Reader) -> tuple[int, ...]:
+async def readable(tx: Tx, reader: Viewer) -> tuple[int, ...]:
     """The graphs of an agent, without those of erased scopes and of projects that the node left."""
     return tuple(await tx.fetchval(SQL.open_graphs, **reader_arguments(reader)))
 
 
-async def own(tx: Tx, reader: Reader) -> tuple[int, ...]:
+async def own(tx: Tx, reader: Viewer) -> tuple[int, ...]:
     """The readable graphs that the reader may change: for a user, not the general one."""
     alone = UserView(reader.user_id, general=reader.user_id is None)
     return await readable(tx, replace(reader, users=alone))
 
 
-def reader_arguments(reader: Reader) -> dict[str, Any]:
+def reader_arguments(reader: Viewer) -> dict[str, Any]:
     """The parameters of the SQL function `open_graphs`."""
     return {
         "agent_id": reader.agent_id,
@@ -56,7 +56,7 @@ async def owners(tx: Tx) -> set[AgentId]:
     return {row["agent_id"] for row in await tx.fetch(SQL.owners)}
 
 
-async def lock(tx: Tx, reader: Reader, epochs: Epochs) -> OpenGraphs:
+async def lock(tx: Tx, reader: Viewer, epochs: Epochs) -> OpenGraphs:
     """The graphs of an agent, locked until the commit, so that its writers are serialised.
 
     `epochs` are the current ones of the agent and its project. Inserts their graph if missing.

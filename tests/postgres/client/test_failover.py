@@ -25,7 +25,6 @@ from mnemesh.client import (
     repeatable,
 )
 from mnemesh.client.address import resolve_addresses
-from node.api.table import OPERATIONS
 from node.cli import failover
 from node.cli.command_group import Failure
 from node.cli.main import cli
@@ -174,11 +173,6 @@ def test_several_addresses_are_a_list_or_separated_by_commas() -> None:
 
 
 # --- what is repeated -----------------------------------------------------------------------------
-
-
-def test_the_repeatable_operations_have_the_paths_of_the_node() -> None:
-    routes = {name: OPERATIONS[name].route for name in repeatable.BY_PATH.values()}
-    assert {route.path: name for name, route in routes.items() if route} == repeatable.BY_PATH
 
 
 async def test_each_repeatable_write_changes_nothing_the_second_time(

@@ -10,7 +10,7 @@ import trio
 
 from gossip import views
 from node.telemetry.log_lines import describe
-from storage.model import Memory, Reader
+from storage.model import Memory, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import compile_query
 from storage.rows import memory_lists
@@ -135,7 +135,7 @@ async def test_slow_reads_of_a_token_leave_connections_for_others(
     await edge.world.agent("ann")
     page, begun = memory_lists.page, trio.Event()
 
-    async def slow(tx: Tx, reader: Reader, *args: Any, **options: Any) -> list[Memory]:
+    async def slow(tx: Tx, reader: Viewer, *args: Any, **options: Any) -> list[Memory]:
         if reader.agent_id == greedy.id:
             trio.from_thread.run_sync(begun.set, trio_token=token)
             await tx.fetch(compile_query("sleep", "SELECT pg_sleep(30)"))

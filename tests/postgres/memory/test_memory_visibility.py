@@ -11,9 +11,9 @@ from storage.filters import visible
 from storage.model import (
     Memory,
     MemoryKind,
-    Reader,
     ReadPolicy,
     Resident,
+    Viewer,
     Visibility,
 )
 from storage.postgres.pool import Tx
@@ -45,9 +45,9 @@ def a_row(rng: random.Random, number: int, node_id: bytes) -> Memory:
     )
 
 
-def a_reader(rng: random.Random) -> Reader:
+def a_reader(rng: random.Random) -> Viewer:
     """Any reader, also one of a group that it does not belong to or without projects."""
-    return Reader(
+    return Viewer(
         agent_id=rng.choice([*AGENTS, bytes(16)]),
         policy=rng.choice(list(ReadPolicy)),
         group=frozenset(rng.sample(AGENTS, rng.randrange(len(AGENTS)))),

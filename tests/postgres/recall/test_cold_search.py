@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from storage.cold.search import Searcher, Selection
 from storage.filters import NO_FILTERS, arguments
-from storage.model import Memory, MemoryId, Reader, ReadPolicy, Resident
+from storage.model import Memory, MemoryId, ReadPolicy, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
 from storage.rows import cold_rows, memories, memory_lists
@@ -44,7 +44,7 @@ async def fill(world: World, seed: int) -> list[Memory]:
     return rows
 
 
-async def scanned(world: World, vector: NDArray[np.float32], reader: Reader) -> list[MemoryId]:
+async def scanned(world: World, vector: NDArray[np.float32], reader: Viewer) -> list[MemoryId]:
     """The nearest by the index alone, before any row is checked."""
     assert await world.context.cold.catch_up()
     selection = Selection(reader, NO_FILTERS, False, world.ms())
@@ -52,7 +52,7 @@ async def scanned(world: World, vector: NDArray[np.float32], reader: Reader) -> 
     return searcher.ids(searcher.nearest(vector, ROWS).places)
 
 
-async def compared(world: World, vector: NDArray[np.float32], reader: Reader) -> list[MemoryId]:
+async def compared(world: World, vector: NDArray[np.float32], reader: Viewer) -> list[MemoryId]:
     found = await world.db.read(
         memories.search_vectors,
         vector,
@@ -100,7 +100,7 @@ async def test_a_record_from_the_database_equals_that_of_its_row(world: World) -
 @pytest.mark.parametrize("query", [memories.SQL.search_vectors, memory_lists.SQL.page])
 async def test_the_planner_judges_rows_by_their_columns(world: World, query: Query) -> None:
     """Calls of the functions make the whole row of each memory, 10 s for 60,000 of them."""
-    reader = Reader(agent_id=bytes(16), policy=ReadPolicy.SHARED)
+    reader = Viewer(agent_id=bytes(16), policy=ReadPolicy.SHARED)
     given = {
         "vector": np.zeros(world.context.embedder.dimension, np.float32),
         "model": "m",

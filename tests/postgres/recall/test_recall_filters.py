@@ -14,7 +14,7 @@ from node.search.prepared_query import PreparedQuery, ResidentFilter, SearchAban
 from node.search.query import RecallQuery, prepare_queries
 from storage.filters import Filters, passes
 from storage.metadata import conditions_text, metadata_text
-from storage.model import Memory, MemoryKind, Reader, ReadPolicy, Resident, Visibility
+from storage.model import Memory, MemoryKind, ReadPolicy, Resident, Viewer, Visibility
 from storage.postgres.pool import Tx
 from storage.rows import full_text, memories
 from tests.support.memory import START, World
@@ -154,7 +154,7 @@ async def test_both_searches_of_rows_and_the_twin_agree_on_random_filters(
     vector = np.ones(world.context.embedder.dimension, np.float32)
     vector /= np.linalg.norm(vector)
     model = world.context.embedder.model_id
-    reader = Reader(AGENTS[0], ReadPolicy.SHARED, projects=frozenset(PROJECTS), project=PROJECTS[0])
+    reader = Viewer(AGENTS[0], ReadPolicy.SHARED, projects=frozenset(PROJECTS), project=PROJECTS[0])
     readable = {
         row.id
         for row in rows

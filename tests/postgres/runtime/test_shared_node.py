@@ -75,7 +75,7 @@ class Machines:
                 open_node(workspace, Reloader(load().config, load), nursery, candidate) as node,
             ):
                 if node.role is Role.ACTIVE:
-                    await node.extend_clock_reserve()
+                    await node.clock_reserve.extend()
                 yield node
 
     async def refusal(self, name: str, key: bytes | None, *, waits: bool = True) -> str:

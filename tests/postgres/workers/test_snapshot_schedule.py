@@ -390,10 +390,10 @@ async def test_a_stop_without_the_database_writes_no_snapshot(
 async def test_the_clock_stays_monotonic_after_a_stop_that_cannot_raise_its_reserve(
     world: World, error: type[Exception]
 ) -> None:
-    await world.services.extend_clock_reserve()
+    await world.services.clock_reserve.extend()
     last = world.node.clock.now()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("node.services.extend_reserve", Mock(side_effect=error))
+        patch.setattr("node.process.clock_reserve.extend_reserve", Mock(side_effect=error))
         await _save_clock_reserve(world.services)
     await world.restart()
     assert world.node.clock.now() > last

@@ -8,13 +8,13 @@ from hypothesis import strategies as st
 from storage.filters import visible
 from storage.hot.access_mask import HIDDEN, UNTIL_EXPIRY, VISIBLE, AccessMask
 from storage.hot.residents import SPARE_ENTRIES, AccessClass, AccessClasses
-from storage.model import Reader, Resident
+from storage.model import Resident, Viewer
 from tests.support.hits import AGENT, NOW, readers, residents
 
 
 @given(residents, readers, st.booleans())
 def test_the_mask_and_the_expiry_agree_with_visible(
-    one: Resident, reader: Reader, superseded: bool
+    one: Resident, reader: Viewer, superseded: bool
 ) -> None:
     classes = AccessClasses()
     number = classes.add(one)

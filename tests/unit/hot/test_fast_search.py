@@ -10,7 +10,7 @@ import pytest
 
 from storage.hot.access_mask import AccessMask
 from storage.hot.fast_search import ENTRY_BYTES, FastQuery, RowCache
-from storage.model import Details, Reader, ReadPolicy
+from storage.model import Details, ReadPolicy, Viewer
 from tests.support.hits import DIM, NOW, graph_of
 
 AXIS = np.eye(1, DIM, dtype=np.float32)
@@ -39,7 +39,7 @@ def test_a_resident_is_found_until_it_expires(resident, query) -> None:
 
 def test_a_vector_with_too_few_hits_is_incomplete_and_has_none(resident, query) -> None:
     graph = graph_of([resident(number, agent=number % 20) for number in range(400)])
-    one = Reader((3).to_bytes(16, "big"), ReadPolicy.ISOLATED)
+    one = Viewer((3).to_bytes(16, "big"), ReadPolicy.ISOLATED)
     own = AccessMask(lambda each: each.agent_id == one.agent_id)
     hits = graph.fast_searcher(1 << 20).search(
         np.eye(2, DIM, dtype=np.float32), dataclasses.replace(query, k=10, mask=own)

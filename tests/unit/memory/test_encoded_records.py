@@ -27,11 +27,11 @@ from node.search.query import search_hot_blocking
 from node.search.recall import RecallResult
 from node.search.searches import Stage
 from storage.hot.graph import HotGraph
-from storage.model import MemoryKind, Reader, ReadPolicy, Resident, Visibility
+from storage.model import MemoryKind, ReadPolicy, Resident, Viewer, Visibility
 from tests.support.hits import AGENT, DIM, graph_of, readers, residents, search, services
 
 ALPHA = 0.7
-SHARED_READER = Reader(AGENT, ReadPolicy.SHARED)
+SHARED_READER = Viewer(AGENT, ReadPolicy.SHARED)
 held = st.lists(residents, max_size=40)
 exact = st.sampled_from([0, 1_000])
 """The graph is asked, or all are compared."""
@@ -72,7 +72,7 @@ def alike(one: Any, other: Any) -> bool:
 def test_frames_of_encoded_records_are_the_frames_of_the_answers(
     found: list[Resident],
     limit: int,
-    reader: Reader,
+    reader: Viewer,
     superseded: bool,
     wanted: int,
     number: int,
@@ -93,7 +93,7 @@ def test_frames_of_encoded_records_are_the_frames_of_the_answers(
 
 @given(held, exact, readers, st.integers(1, 12), st.booleans())
 def test_json_of_encoded_records_is_the_json_of_the_answer(
-    found: list[Resident], limit: int, reader: Reader, wanted: int, filling: bool
+    found: list[Resident], limit: int, reader: Viewer, wanted: int, filling: bool
 ) -> None:
     degraded = ("hot: being filled",) if filling else ()
     node = services(graph_of(found, exact_limit=limit), ALPHA, "filling" if filling else None)
@@ -112,7 +112,7 @@ def test_questions_of_several_readers_and_lengths_are_answered_in_their_order() 
     everything = [record(number, agent=number % 3) for number in range(60)]
     node = services(graph_of(everything), ALPHA)
     asked = [
-        search(seed, wanted, Reader(bytes([seed % 3] * 16), policy))
+        search(seed, wanted, Viewer(bytes([seed % 3] * 16), policy))
         for seed, (wanted, policy) in enumerate(
             [(3, ReadPolicy.SHARED), (7, ReadPolicy.ISOLATED), (3, ReadPolicy.SHARED)] * 2
         )

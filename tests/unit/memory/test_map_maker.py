@@ -15,7 +15,7 @@ import trio.testing
 from node.memory.maps.cache import MapCache, MapKey, MemoryMap
 from node.memory.maps.maker import RETRY_S, MapMaker
 from storage.health import Health
-from storage.model import AgentProfile, Reader
+from storage.model import AgentProfile, Viewer
 
 NOTE = bytes(range(16))
 
@@ -26,7 +26,7 @@ async def test_an_agent_that_forgets_all_the_time_holds_up_no_other(
     cache = MapCache()
     context: Any = SimpleNamespace(
         node=SimpleNamespace(health=Health()),
-        agents=SimpleNamespace(reader=lambda agent: Reader(agent.id)),
+        agents=SimpleNamespace(reader=lambda agent: Viewer(agent.id)),
     )
     maker = MapMaker(context, cache, Path())
     busy, calm = AgentProfile(b"b" * 16, "busy"), AgentProfile(b"c" * 16, "calm")
@@ -53,7 +53,7 @@ def test_an_erasure_counts_each_map_of_an_agent() -> None:
     cache, places, edges = MapCache(), np.zeros((1, 2), np.float32), np.zeros((0, 2), np.int32)
     for others in (False, True):
         made = MemoryMap((NOTE,), places, edges, "none", 1, datetime.now(UTC))
-        cache.finish(MapKey(Reader(bytes(16)), 2, others), made)
+        cache.finish(MapKey(Viewer(bytes(16)), 2, others), made)
     assert len(set(cache.holding([NOTE]))) == 2
 
 
@@ -62,7 +62,7 @@ async def test_a_failure_drops_the_expired_ones(
 ) -> None:
     context: Any = SimpleNamespace(
         node=SimpleNamespace(health=Health()),
-        agents=SimpleNamespace(reader=lambda agent: Reader(agent.id)),
+        agents=SimpleNamespace(reader=lambda agent: Viewer(agent.id)),
     )
     maker = MapMaker(context, MapCache(), Path())
 

@@ -33,7 +33,7 @@ from node.privacy.tiers import (
     _words,
 )
 from node.workers.memory_summary import HEAD, SummaryFile
-from storage.model import MemoryId, Reader, Scope, ScopeKind, id_text
+from storage.model import MemoryId, Scope, ScopeKind, Viewer, id_text
 from storage.rows.tombstones import Fence
 from tests.unit.storage.test_words import Store, memory_id
 
@@ -97,7 +97,7 @@ def maps(_: Path) -> ExternalTier:
     made = MemoryMap((MEMORY,), places, np.empty((0, 2), np.int32), "pca", 1, datetime.now(UTC))
     made.known = frozenset()
     cache.begin()
-    cache.finish(MapKey(Reader(AGENT), 2), made)
+    cache.finish(MapKey(Viewer(AGENT), 2), made)
     return _maps(cache)
 
 

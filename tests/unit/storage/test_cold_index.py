@@ -22,7 +22,7 @@ from storage.cold.segment import Damaged, key_of_id, keys_of_ids
 from storage.filters import NO_FILTERS, Filters
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
-from storage.model import MemoryKind, Reader, Resident, Visibility
+from storage.model import MemoryKind, Resident, Viewer, Visibility
 from storage.users import EVERYONE, GENERAL, UserView
 from storage.vectors import signs
 from storage.words.terms import key_of, query_words
@@ -60,7 +60,7 @@ def opened(folder: Path, *batches: Sequence[Entry]) -> ColdIndex:
 def searcher(
     index: ColdIndex, users: UserView = GENERAL, filters: Filters = NO_FILTERS
 ) -> Searcher:
-    return Searcher(index.readable(), Selection(Reader(AGENT, users=users), filters, False, 0))
+    return Searcher(index.readable(), Selection(Viewer(AGENT, users=users), filters, False, 0))
 
 
 def by_words(index: ColdIndex, text: str, users: UserView = GENERAL) -> dict[bytes, float]:
@@ -119,7 +119,7 @@ def test_the_scan_finds_the_nearest_and_compares_a_user_exactly(tmp_path: Path) 
 
 def test_a_readers_cached_view_serves_no_other_and_follows_removals(index: ColdIndex) -> None:
     assert [searcher(index).visible for _ in range(2)] == [120, 120]
-    assert Searcher(index.readable(), Selection(Reader(OTHER), NO_FILTERS, False, 0)).visible == 0
+    assert Searcher(index.readable(), Selection(Viewer(OTHER), NO_FILTERS, False, 0)).visible == 0
     assert searcher(index, filters=Filters(tags=frozenset({"none"}))).visible == 0
     assert searcher(index, UserView("ann", general=False)).visible == 0
     index.wipe([entry(3).id])

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from node.importing.parsers.content import first_of, text_of
 from node.importing.parsers.conversation import branch, list_if_any, turns
-from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 _SPEAKERS: Final = ("user", "assistant")
 _FRAGMENTS: Final = {"REQUEST": "user", "RESPONSE": "assistant"}
@@ -83,4 +83,4 @@ def _of_fragments(message: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-READER: Final = ExportReader(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read)

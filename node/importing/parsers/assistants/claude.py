@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from node.importing.parsers.content import text_of
 from node.importing.parsers.conversation import branch, list_if_any, turns
-from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 
 def _conversations(value: Any) -> list[Any]:
@@ -46,4 +46,4 @@ def _parts(message: dict[str, Any]) -> Iterator[dict[str, Any]]:
             yield said | {"id": f"{message.get('uuid')}/{number}", "text": text}
 
 
-READER: Final = ExportReader(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read)

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from node.importing.parsers.conversation import list_if_any, turns
 from node.importing.parsers.html_text import outline_of, parse
-from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 _ASKED: Final = "Prompted "
 _OTHERS: Final = "left out: activities that are not Gemini prompts"
@@ -45,4 +45,4 @@ def _read(activity: Any, file: SourceFile) -> Iterator[ReadResult]:
     )
 
 
-READER: Final = ExportReader(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read)

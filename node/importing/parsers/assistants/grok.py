@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from node.importing.parsers.content import first_of
 from node.importing.parsers.conversation import branch, list_if_any, turns
-from node.importing.parsers.piece import ExportReader, ReadResult, SourceFile
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 _CARD: Final = re.compile(r"<grok:render\b.{0,2000}?</grok:render>", re.S)
 """Placeholder for an image or citation in an answer."""
@@ -52,4 +52,4 @@ def _plain(time: Any) -> Any:
     return time
 
 
-READER: Final = ExportReader(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read)

@@ -21,13 +21,13 @@ MAX_MEMBERS: Final = 20_000
 IMAGES: Final = "left out: images, charts and embedded objects"
 _MARKUP: Final = (".xml", ".rels", ".xhtml", ".html", ".htm", ".opf")
 _ENCRYPTED: Final = b"\xd0\xcf\x11\xe0"
-Reader: TypeAlias = Callable[[SourceFile], Iterator[ReadResult]]
+Parser: TypeAlias = Callable[[SourceFile], Iterator[ReadResult]]
 
 
-def document_reader(kind: str) -> Callable[[Reader], Reader]:
+def document_parser(kind: str) -> Callable[[Parser], Parser]:
     """Decorates a reader: checks the file size, and turns its library's errors into a Fault."""
 
-    def decorate(read: Reader) -> Reader:
+    def decorate(read: Parser) -> Parser:
         @wraps(read)
         def guarded(file: SourceFile) -> Iterator[ReadResult]:
             file.check_size(MAX_BYTES)

@@ -11,7 +11,7 @@ from zipfile import ZipFile
 
 from defusedxml.ElementTree import fromstring
 
-from node.importing.parsers.documents.container import check_archive, document_reader, located
+from node.importing.parsers.documents.container import check_archive, document_parser, located
 from node.importing.parsers.html_text import outline_of, parse
 from node.importing.parsers.piece import MAX_TEXT, Fault, ReadResult, SourceFile
 from node.importing.parsers.splitter import MAX_TITLE
@@ -19,7 +19,7 @@ from node.importing.parsers.web_page import declared_encoding, from_xhtml
 from node.text_files import is_damaged, open_text, too_large
 
 
-@document_reader("EPUB")
+@document_parser("EPUB")
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The sections of each chapter, below the title of the book."""
     names = set(check_archive(file))

@@ -14,7 +14,7 @@ from typing import Any, Final
 import pypdfium2
 from pypdfium2 import raw
 
-from node.importing.parsers.documents.container import document_reader, located
+from node.importing.parsers.documents.container import document_parser, located
 from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
 from node.text_files import MIB, TextError
@@ -32,7 +32,7 @@ _PDFIUM: Final = Lock()
 """PDFium is not thread-safe, and an import that restarts reads in a second thread."""
 
 
-@document_reader("PDF")
+@document_parser("PDF")
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The pages of a file."""
     _check_streams(file)

@@ -12,14 +12,14 @@ from pptx.oxml.ns import qn
 from node.importing.parsers.documents.container import (
     IMAGES,
     check_archive,
-    document_reader,
+    document_parser,
     located,
 )
 from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import ReadResult, SourceFile
 
 
-@document_reader("PowerPoint")
+@document_parser("PowerPoint")
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The slides of a presentation, each below its title."""
     names = check_archive(file)

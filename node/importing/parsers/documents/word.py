@@ -15,7 +15,7 @@ from docx.opc.constants import RELATIONSHIP_TYPE as RELATIONS
 from docx.oxml import parse_xml
 from docx.oxml.ns import qn
 
-from node.importing.parsers.documents.container import IMAGES, check_archive, document_reader
+from node.importing.parsers.documents.container import IMAGES, check_archive, document_parser
 from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import ReadResult, SourceFile
 
@@ -33,7 +33,7 @@ _HEADING: Final = re.compile(r"heading ?([1-9])|title", re.IGNORECASE)
 _VALUE: Final = qn("w:val")
 
 
-@document_reader("Word")
+@document_parser("Word")
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The sections of a document."""
     names = check_archive(file)

@@ -13,7 +13,7 @@ from zipfile import ZipFile
 import openpyxl
 
 from node.importing.parsers import table
-from node.importing.parsers.documents.container import IMAGES, check_archive, document_reader
+from node.importing.parsers.documents.container import IMAGES, check_archive, document_parser
 from node.importing.parsers.piece import Piece, ReadResult, SourceFile
 from node.text_files import MIB, TextError
 
@@ -24,7 +24,7 @@ MAX_STRINGS: Final = 64 * MIB
 _NO_RESULT: Final = re.compile(rb"</f>(?:<v ?/>|<v></v>)?</c>")
 
 
-@document_reader("Excel")
+@document_parser("Excel")
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The rows of each visible sheet."""
     _note_omissions(check_archive(file, markup_limit=None), file)

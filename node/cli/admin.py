@@ -7,8 +7,7 @@ import os
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Any, Final, Literal
 
 import click
 
@@ -21,7 +20,7 @@ from node.cli.command_group import (
     node_options,
 )
 from node.cli.command_help import Command
-from node.cli.node_api import LONG_TIMEOUT_S, Node, open_node, read_json, with_node
+from node.cli.node_api import Api, Node, open_node, read_json, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import print_json, print_pairs, safe, table
 from node.cli.times import up_to_a_year
@@ -82,7 +81,7 @@ def token() -> None:
 @output_options
 @node_options
 def token_create(
-    role: str,
+    role: Literal["admin", "operator", "agent", "readonly", "officer"],
     everything: bool,
     agent_name: str | None,
     project_name: str | None,
@@ -123,15 +122,15 @@ def token_create(
             raise Failure("--offline requires --role admin --all")
         answer = _sign_offline(path, ttl)
     else:
-        body = {
-            "role": role,
-            "scope": "all" if everything else scope,
-            "ttlSeconds": ttl,
-            "label": label or old_label,
-            "user_id": user_id,
-            "all_users": all_users or None,
-        }
-        answer = open_node(path, url, token).post("/api/auth/token", body)
+        answer = open_node(path, url, token).call(
+            Api.issue_token,
+            role=role,
+            scope="all" if everything else scope,
+            ttl_seconds=ttl,
+            label=label or old_label,
+            user_id=user_id,
+            all_users=all_users or None,
+        )
     if as_json and output is None:
         print_json(answer)
     else:
@@ -176,7 +175,7 @@ def token_list(node: Node, as_json: bool) -> None:
     Example:
       mnemesh token list
     """
-    answer = node.get("/api/auth/tokens")
+    answer = node.call(Api.list_tokens)
     if as_json:
         print_json(answer)
         return
@@ -210,7 +209,7 @@ def token_revoke(node: Node, token_id: str, as_json: bool) -> None:
     Example:
       mnemesh token revoke tok_5f1c0a9be2d34876
     """
-    answer = node.delete(f"/api/auth/tokens/{quote(token_id, safe='')}")
+    answer = node.call_long(Api.revoke_token, token_id)
     print_json(answer) if as_json else click.echo(f"revoked  {answer['revoked']}")
 
 
@@ -234,7 +233,7 @@ def reload(node: Node, as_json: bool) -> None:
     Example:
       mnemesh reload
     """
-    response = node.request("POST", "/api/reload")
+    response = node.send(Api.reload)
     answer = read_json(response)
     if "status" not in answer:
         raise Failure(str(answer.get("error", f"HTTP {response.status_code}")))
@@ -275,7 +274,7 @@ def audit_graph(node: Node, repair: bool, as_json: bool) -> None:
       mnemesh audit graph
       mnemesh audit graph --repair
     """
-    answer: dict[str, Any] = node.post("/api/audit/graph", {"repair": repair})
+    answer: dict[str, Any] = node.call(Api.audit_graph, repair=repair)
     if as_json:
         print_json(answer)
     else:
@@ -324,7 +323,7 @@ def retention_show(node: Node, as_json: bool) -> None:
     Example:
       mnemesh retention show
     """
-    rows = node.get("/api/retention")["retention"]
+    rows = node.call(Api.show_retention)["retention"]
     if as_json:
         print_json(rows)
         return
@@ -364,14 +363,14 @@ def retention_run(node: Node, as_json: bool) -> None:
     Example:
       mnemesh retention run
     """
-    answer = node.post("/api/repair/retention-sweep", timeout=LONG_TIMEOUT_S)
+    answer = node.call_long(Api.retention_sweep)
     if as_json:
         print_json(answer)
     else:
         print_pairs(answer.items())
     if answer["failedSteps"]:
         raise Failure(f"steps failed: {', '.join(answer['failedSteps'])}; see the node's log")
-    rows = node.get("/api/retention")["retention"]
+    rows = node.call(Api.show_retention)["retention"]
     if due := sum(one["due"] - one["held"] for one in rows if one["due"]):
         click.echo(
             f"{due} rows are still due; run it again, or raise retention.batch_limit", err=True

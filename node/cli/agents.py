@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from inspect import signature
 from pathlib import Path
-from typing import IO, Any, Final
-from urllib.parse import quote
+from typing import IO, Any, Final, Literal
 
 import click
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from node.cli.command_group import CommandGroup, Failure, json_option
-from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import force_option, new_file, output_option
 from node.cli.privacy.holdings import report_lines
 from node.cli.terminal import print_json, print_pairs, safe, table
@@ -46,7 +46,7 @@ def agent_list(node: Node, as_json: bool) -> None:
     Example:
       mnemesh agent list
     """
-    answer = node.get("/api/agents")
+    answer = node.call(Api.list_agents)
     if as_json:
         print_json(answer)
         return
@@ -93,7 +93,7 @@ def agent_add(
     node: Node,
     name: str,
     description: str | None,
-    policy: str | None,
+    policy: Literal["isolated", "shared", "group"] | None,
     group: str | None,
     project: str | None,
     as_json: bool,
@@ -107,15 +107,13 @@ def agent_add(
     """
     if policy == "group" and group is None:
         raise Failure("--group is required for group memory")
-    answer = node.post(
-        "/api/agents",
-        {
-            "name": name,
-            "description": description,
-            "read_policy": policy,
-            "policy_group": group,
-            "project": project,
-        },
+    answer = node.call(
+        Api.put_agent,
+        name=name,
+        description=description,
+        read_policy=policy,
+        policy_group=group,
+        project=project,
     )
     print_json(answer) if as_json else print_pairs(answer.items())
 
@@ -131,7 +129,7 @@ def agent_info(node: Node, name: str, as_json: bool) -> None:
     Example:
       mnemesh agent info bob
     """
-    answer = node.get(f"/api/agents/{quote(name, safe='')}")
+    answer = node.call(Api.get_agent, name)
     print_json(answer) if as_json else print_pairs(answer.items())
 
 
@@ -149,7 +147,7 @@ def agent_report(node: Node, name: str, as_json: bool) -> None:
     Example:
       mnemesh agent report bob
     """
-    answer = node.get(f"/api/agents/{quote(name, safe='')}/report")
+    answer = node.call(Api.report_agent, name)
     if as_json:
         print_json(answer)
     else:
@@ -187,7 +185,7 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
     count = -2  # excludes the header (the agent) and the trailer (this count)
     with (
         new_file(output, force=force) as file,
-        node.stream_lines(f"/api/agents/{quote(name, safe='')}/move", body={"to": to}) as lines,
+        node.stream(Api.move_agent, name, to=to) as lines,
     ):
         for line in lines:
             file.write(f"{line}\n".encode())
@@ -230,10 +228,10 @@ def agent_adopt(
         if "name" not in first:
             raise Failure("--name is required because a key file contains no name")
         for batch in _batches(file, _memory_lines(file, opened) if "home" in first else ()):
-            answer = node.post("/api/agents/adopt", first | {"memories": batch})
+            answer = node.call(Api.adopt_agent, **first | {"memories": batch})
             if answer["refused"]:
                 raise Failure(f"{file}: {answer['refused']} lines are not memories of this agent")
-    answer = node.post("/api/agents/adopt", first, timeout=LONG_TIMEOUT_S)["agent"]
+    answer = node.call_long(Api.adopt_agent, **first)["agent"]
     print_json(answer) if as_json else print_pairs(answer.items())
 
 
@@ -251,7 +249,7 @@ def agent_remove(node: Node, name: str, as_json: bool) -> None:
     Example:
       mnemesh agent remove bob
     """
-    _print_removed(node.delete(f"/api/agents/{quote(name, safe='')}"), as_json)
+    _print_removed(node.call_long(Api.remove_agent, name), as_json)
 
 
 @agent.command("purge")
@@ -268,7 +266,7 @@ def agent_purge(node: Node, name: str, force: bool, as_json: bool) -> None:
     """
     if not force:
         raise Failure("--force is required: the memories cannot be recovered")
-    _print_removed(node.delete(f"/api/agents/{quote(name, safe='')}", purge="true"), as_json)
+    _print_removed(node.call_long(Api.remove_agent, name, purge=True), as_json)
 
 
 def _read_agent(file: Path, opened: IO[str]) -> dict[str, Any]:
@@ -285,6 +283,7 @@ def _read_agent(file: Path, opened: IO[str]) -> dict[str, Any]:
             )
         else:
             value = parse_json(start)
+        signature(Api.adopt_agent).bind_partial(**value)  # TypeError for an unknown field
         return {"key": value["key"], **value}
     except (ValueError, KeyError, TypeError, UnsupportedAlgorithm) as error:
         raise Failure(f"{file}: not a file from `mnemesh agent move` or an agent key") from error

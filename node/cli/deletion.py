@@ -14,7 +14,7 @@ import click
 from node.cli.command_group import Failure, agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import filter_options, given_filters
-from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.erase import WAIT_S, request_erasure
 from node.cli.privacy.erasures import NOT_FOUND, print_erasure
 from node.cli.terminal import MEMORY_HEADS, memory_rows, print_json, safe, table
@@ -110,7 +110,7 @@ def recover(
     Example:
       mnemesh recover 1b4e28ba-2fa1-11d2-883f-0016d3cca427
     """
-    row = node.post("/api/memory/recover", {"id": memory_id, "agent_id": agent})
+    row = node.call(Api.recover, id=memory_id, agent_id=agent)
     if as_json:
         print_json(row)
     else:
@@ -159,9 +159,7 @@ def _certify_parts(node: Node, request: dict[str, Any], as_json: bool) -> int:
 
 def _certify(node: Node, request: dict[str, Any], as_json: bool) -> tuple[int, dict[str, Any]]:
     """Run and print one erasure; returns its exit code and its state."""
-    answer = request_erasure(
-        node, "/api/erasures/selection", request, "certified", WAIT_S, quiet=as_json
-    )
+    answer = request_erasure(node, Api.erase_selection, request, "certified", WAIT_S, quiet=as_json)
     code = print_erasure(node, answer, as_json)
     if signed := answer.get("certificate"):
         for line in json.loads(base64.b64decode(signed["payload"]))["predicate"]["not_covered"]:
@@ -187,12 +185,12 @@ def _remove(node: Node, command: str, past_tense: str, given: dict[str, Any]) ->
         raise click.UsageError("--dry-run requires a filter")
     else:
         body |= {"query": like} if like is not None else {"ids": list(ids)}
-    answer = node.post(f"/api/memory/{command}", body, timeout=LONG_TIMEOUT_S)
+    answer = node.call_long(getattr(Api, command), **body)
     print_json(answer) if as_json else _print_answer(answer, command, past_tense)
 
 
 def _question(node: Node, command: str, body: dict[str, Any]) -> str:
-    count = node.post(f"/api/memory/{command}", body | {"dry_run": True})["count"]
+    count = node.call(getattr(Api, command), **body | {"dry_run": True})["count"]
     return f"{count} memories match. {command} them?"
 
 

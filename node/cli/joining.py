@@ -10,7 +10,6 @@ from contextlib import ExitStack
 from functools import partial
 from ipaddress import ip_address
 from typing import Any, Final
-from urllib.parse import quote
 
 import click
 
@@ -27,7 +26,7 @@ from node.cli.command_help import Command
 from node.cli.daemon import PORT, create_workspace, keep_invitation, start_detached
 from node.cli.members import labels
 from node.cli.model_choice import create_for_project
-from node.cli.node_api import Node, NodeBusy, error_text, open_node, read_json, with_node
+from node.cli.node_api import Api, Node, NodeBusy, error_text, open_node, read_json, with_node
 from node.cli.projects import read_invitation
 from node.cli.sharing import given_path, offer_sharing, share_option, sharing_lines
 from node.cli.status import await_ready
@@ -97,20 +96,18 @@ def invite(
       mnemesh invite team --listen 0.0.0.0:3851
       mnemesh invite team --uses 5 --ttl 7d
     """
-    route = f"/api/projects/{quote(project, safe='')}/tickets"
-    body = {"ttl_seconds": ttl, "uses": uses}
     if listen or advertise:
-        known = node.get("/api/projects")["projects"]
+        known = node.call(Api.list_projects)["projects"]
         if not any(project.casefold() in (one["name"].casefold(), one["id"]) for one in known):
             raise Failure(f"project not found: {project}")
-        node.post("/api/node/gossip", {"listen": listen, "advertise": advertise})
-    response = node.request("POST", route, json=body)
+        node.call(Api.configure_gossip, listen=listen, advertise=advertise)
+    response = node.send(Api.issue_ticket, project, ttl_seconds=ttl, uses=uses)
     answer = read_json(response)
     if answer.get("code") == "not_listening" and sys.stdin.isatty():
         question = f"This node does not listen for peers. Listen on {LISTEN} from now on?"
         if click.confirm(question, default=True, err=True):
-            node.post("/api/node/gossip", {"listen": LISTEN})
-            response = node.request("POST", route, json=body)
+            node.call(Api.configure_gossip, listen=LISTEN)
+            response = node.send(Api.issue_ticket, project, ttl_seconds=ttl, uses=uses)
             answer = read_json(response)
     if response.is_error:
         raise Failure(error_text(response))
@@ -196,10 +193,10 @@ def join(
         if code := start_detached(workspace, quiet=True):
             raise Failure("the ticket was not used; fix the error above and join again", code)
     node = _when_ready(workspace)
-    own = node.post("/api/node/gossip", gossip)
-    answer = node.post("/api/projects/redeem", {"ticket": ticket.text()})
+    own = node.call(Api.configure_gossip, **gossip)
+    answer = node.call(Api.redeem_ticket, ticket=ticket.text())
     node = _when_linked(workspace, answer["project"], answer["inviter_id"])
-    model = node.get("/api/status")["model"]
+    model = node.call(Api.status)["model"]
     _finish(node, workspace, answer | own, share, as_json=as_json)
     if model != answer["model"]:
         warning = (
@@ -222,7 +219,7 @@ def _join_by_file(
     keep_invitation(workspace, file)
     if code := start_detached(workspace, quiet=True):
         raise Failure("fix the error above and join again", code)
-    own = _when_ready(workspace).post("/api/node/gossip", gossip)
+    own = _when_ready(workspace).call(Api.configure_gossip, **gossip)
     node = _when_linked(workspace, project.name, None, DIALLED_S)
     joined = {"project": project.name, "project_id": id_text(project.project_id)}
     _finish(node, workspace, joined | own, share, as_json=as_json)
@@ -268,7 +265,7 @@ def _when_linked(
     while time.monotonic() < deadline:
         try:
             node = open_node(str(workspace.root), None, None)
-            seen = node.get("/api/members")
+            seen = node.call(Api.members)
         except Failure as error:  # the node reloads itself to join its first mesh
             if error.code != UNREACHABLE and not isinstance(error, NodeBusy):
                 raise
@@ -314,7 +311,7 @@ def ticket_list(node: Node, as_json: bool) -> None:
     Example:
       mnemesh ticket list
     """
-    answer = node.get("/api/tickets")
+    answer = node.call(Api.list_tickets)
     if as_json:
         print_json(answer)
         return
@@ -349,7 +346,7 @@ def ticket_revoke(node: Node, ticket_id: str) -> None:
 
     if ticket_id.startswith(TICKET_PREFIX):
         ticket_id = ticket_id_of(parse_ticket(ticket_id).secret)
-    node.delete(f"/api/tickets/{quote(ticket_id, safe='')}")
+    node.call_long(Api.revoke_ticket, ticket_id)
     click.echo(safe(f"revoked  {ticket_id}"))
 
 

@@ -11,7 +11,7 @@ from rich.console import Console
 from node.cli.command_group import agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import filter_options, query_filters
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import one_line, print_json, table
 
 PAUSE_S: Final = 0.5
@@ -59,7 +59,7 @@ def memory_map(
 
 
 def _ready(node: Node, **wanted: Any) -> Any:
-    while (answer := node.get("/api/embeddings/projection", **wanted))["status"] != "ready":
+    while (answer := node.call(Api.map_memories, **wanted))["status"] != "ready":
         time.sleep(PAUSE_S)
     return answer
 

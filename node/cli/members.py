@@ -7,13 +7,12 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
-from urllib.parse import quote
 
 import click
 
 from node.cli.command_group import Failure, json_option
 from node.cli.command_help import Command
-from node.cli.node_api import Node, error_text, read_json, with_node
+from node.cli.node_api import Api, Method, Node, error_text, read_json, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
 from node.version import VERSION
 
@@ -31,7 +30,7 @@ def member_id(node: Node, text: str) -> str:
         return text
     found = [
         one["node_id"]
-        for one in (*node.get("/api/members")["members"], node.get("/api/node"))
+        for one in (*node.call(Api.members)["members"], node.call(Api.node_identity))
         if one["name"] == text or (len(text) >= ID_PREFIX and one["node_id"].startswith(text))
     ]
     if not found:
@@ -41,9 +40,9 @@ def member_id(node: Node, text: str) -> str:
     return str(found[0])
 
 
-def post_despite_outdated(node: Node, path: str, body: Mapping[str, Any], *, yes: bool) -> Any:
-    """Post a change; if members of an earlier version are affected, say how and ask first."""
-    response = node.request("POST", path, json={**body, "allow_outdated": yes})
+def call_despite_outdated(node: Node, method: Method[...], *, yes: bool, **fields: Any) -> Any:
+    """Make a change; if members of an earlier version are affected, say how and ask first."""
+    response = node.send(method, **fields, allow_outdated=yes)
     if not response.is_error:
         return read_json(response)
     if read_json(response).get("code") != "outdated_members":
@@ -52,7 +51,7 @@ def post_despite_outdated(node: Node, path: str, body: Mapping[str, Any], *, yes
         raise Failure(f"nothing was done: {error_text(response)}. Upgrade them, or pass --yes")
     if not click.confirm(safe(f"Warning: {error_text(response)}. Continue?"), err=True):
         raise Failure("nothing was done")
-    return node.post(path, {**body, "allow_outdated": True})
+    return node.call(method, **fields, allow_outdated=True)
 
 
 def label(member: Mapping[str, Any]) -> str:
@@ -67,9 +66,9 @@ def labels(node: Node) -> Callable[[str], str]:
     Ids stay if the credential may not list the members.
     """
     known: list[Mapping[str, Any]] = []
-    if (response := node.request("GET", "/api/members")).is_success:
+    if (response := node.send(Api.members)).is_success:
         known += read_json(response)["members"]
-    if (response := node.request("GET", "/api/node")).is_success:
+    if (response := node.send(Api.node_identity)).is_success:
         known.append(read_json(response))
     by_id = {one["node_id"]: label(one) for one in known}
     return partial(NODE_ID.sub, lambda found: by_id.get(found[0], found[0]))
@@ -119,7 +118,7 @@ def members(node: Node, as_json: bool) -> None:
     Example:
       mnemesh members
     """
-    answer = node.get("/api/members")
+    answer = node.call(Api.members)
     if as_json:
         print_json(answer)
         return
@@ -162,7 +161,7 @@ def explain(node: Node, memory_id: str, member: str | None, as_json: bool) -> No
     Example:
       mnemesh explain 0198c0de-7f3a-8b21-9c4d-5e6f7a8b9c0d laptop
     """
-    answer = node.get(f"/api/memory/{quote(memory_id, safe='')}/deliveries")
+    answer = node.call(Api.explain_delivery, memory_id)
     if member is not None and answer["project"] is not None:
         wanted = member_id(node, member)
         answer["members"] = [one for one in answer["members"] if one["node_id"] == wanted]

@@ -8,14 +8,14 @@ from __future__ import annotations
 import json
 import re
 import sys
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import click
 
 from node.cli.command_group import Failure, NumberRange, agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import as_of_option, filter_options, metadata_option, query_filters
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import (
     MEMORY_HEADS,
     memory_rows,
@@ -83,7 +83,7 @@ def remember(
     project: str | None,
     tags: tuple[str, ...],
     kind: str | None,
-    visibility: str | None,
+    visibility: Literal["global", "private", "archived"] | None,
     ttl: int | None,
     importance: float | None,
     who: str | None,
@@ -106,24 +106,22 @@ def remember(
     """
     if text == "-":
         text = _standard_input()
-    row = node.post(
-        "/api/memory/remember",
-        {
-            "content": text,
-            "agent_id": agent,
-            "project": project,
-            "tags": list(tags) or None,
-            "type": kind,
-            "visibility": visibility,
-            "ttl_seconds": ttl,
-            "importance": importance,
-            "who": who,
-            "scope": scope,
-            "created_at": at,
-            "replaces": list(replaces) or None,
-            "pinned": pinned or None,
-            "metadata": metadata,
-        },
+    row = node.call(
+        Api.remember,
+        content=text,
+        agent_id=agent,
+        project=project,
+        tags=list(tags) or None,
+        type=kind,
+        visibility=visibility,
+        ttl_seconds=ttl,
+        importance=importance,
+        who=who,
+        scope=scope,
+        created_at=at,
+        replaces=list(replaces) or None,
+        pinned=pinned or None,
+        metadata=metadata,
     )
     if as_json:
         print_json(row)
@@ -161,7 +159,7 @@ def get(
     Example:
       mnemesh get 1b4e28ba-2fa1-11d2-883f-0016d3cca427
     """
-    row = node.get(f"/api/memory/{_checked_id(memory_id)}", agent_id=agent)
+    row = node.call(Api.get, _checked_id(memory_id), agent_id=agent)
     if as_json:
         print_json(row)
     else:
@@ -219,8 +217,8 @@ def list_memories(
       mnemesh list --by bob
       mnemesh list --metadata status=open
     """
-    page = node.get(
-        "/api/memories",
+    page = node.call(
+        Api.list,
         agent_id=agent or by,
         about=by,
         limit=limit,
@@ -272,8 +270,8 @@ def history(
     Example:
       mnemesh history 1b4e28ba-2fa1-11d2-883f-0016d3cca427
     """
-    page = node.get(
-        f"/api/memory/{_checked_id(memory_id)}/history", agent_id=agent, limit=limit, cursor=cursor
+    page = node.call(
+        Api.history, _checked_id(memory_id), agent_id=agent, limit=limit, cursor=cursor
     )
     if as_json:
         print_json(page)
@@ -352,7 +350,7 @@ def modify(
     remove_tag: tuple[str, ...],
     importance: float | None,
     pinned: bool | None,
-    visibility: str | None,
+    visibility: Literal["global", "private", "archived"] | None,
     metadata: dict[str, Any] | None,
     no_metadata: bool,
     if_version: str | None,
@@ -371,22 +369,20 @@ def modify(
     """
     if [bool(tags), no_tags, bool(add_tag or remove_tag)].count(True) > 1:
         raise click.UsageError("--tag, --no-tags and --add-tag or --remove-tag cannot be combined")
-    row = node.post(
-        "/api/memory/modify",
-        {
-            "id": memory_id,
-            "agent_id": agent,
-            "content": _standard_input() if text == "-" else text,
-            "type": kind,
-            "tags": list(tags) if tags or no_tags else None,
-            "add_tags": list(add_tag),
-            "remove_tags": list(remove_tag),
-            "importance": importance,
-            "pinned": pinned,
-            "visibility": visibility,
-            "metadata": {} if no_metadata else metadata,
-            "if_version": if_version,
-        },
+    row = node.call(
+        Api.modify,
+        id=memory_id,
+        agent_id=agent,
+        content=_standard_input() if text == "-" else text,
+        type=kind,
+        tags=list(tags) if tags or no_tags else None,
+        add_tags=list(add_tag),
+        remove_tags=list(remove_tag),
+        importance=importance,
+        pinned=pinned,
+        visibility=visibility,
+        metadata={} if no_metadata else metadata,
+        if_version=if_version,
     )
     if as_json:
         print_json(row)

@@ -24,7 +24,7 @@ from node.cli.command_group import (
     with_path,
 )
 from node.cli.model_choice import ChosenModel, choose_model, download_repository, has_run
-from node.cli.node_api import LONG_TIMEOUT_S, START_S, Node, NodeBusy
+from node.cli.node_api import START_S, Api, Node, NodeBusy
 from node.cli.status import await_ready
 from node.cli.terminal import print_json
 from node.embed.catalog import label_of
@@ -92,9 +92,10 @@ def use_model(
         if workspace.running_pid() is None:
             _use_while_stopped(workspace, chosen, (query_prefix, document_prefix), as_json)
             return
-    body = {"model": name, "query_prefix": query_prefix, "document_prefix": document_prefix}
     node = await_ready(path, url, token, START_S)
-    state = node.post("/api/model/switch", body, timeout=LONG_TIMEOUT_S)
+    state = node.call_long(
+        Api.use_model, model=name, query_prefix=query_prefix, document_prefix=document_prefix
+    )
     if wait and state["switch"]:
         state = _follow(partial(await_ready, path, url, token, RESTART_S), state["switch"])
     if as_json:
@@ -142,7 +143,7 @@ def _follow(connect: Callable[[], Node], switch: dict[str, Any]) -> dict[str, An
         while True:
             time.sleep(POLL_S)
             try:
-                state: dict[str, Any] = node.get("/api/model")
+                state: dict[str, Any] = node.call(Api.get_model)
             except Failure as error:  # the node starts again to switch
                 if error.code != UNREACHABLE and not isinstance(error, NodeBusy):
                     raise
@@ -174,7 +175,7 @@ def cancel_switch(as_json: bool, path: str | None, url: str | None, token: str |
 
         answer = cancel_stopped(path)
     else:
-        answer = await_ready(path, url, token, START_S).delete("/api/model/switch")
+        answer = await_ready(path, url, token, START_S).call_long(Api.cancel_model_switch)
     if as_json:
         print_json(answer)
     elif answer["cancelled"] and answer["model"]:

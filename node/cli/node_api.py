@@ -1,20 +1,29 @@
-"""HTTP client of the command line: finds a node, sends requests, turns refusals into errors."""
+"""HTTP client of the command line: finds a node, sends requests, turns refusals into errors.
+
+A command names a method of the typed client, as in `node.call(Api.get_agent, "bob")`, so mypy
+checks its arguments. The result stays plain JSON: `--json` prints exactly what the node sent, and
+a node of an older version lacks fields that the typed results require.
+"""
 
 from __future__ import annotations
 
 import json
 import os
+import re
 import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from functools import wraps
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Concatenate, Final, ParamSpec, TypeAlias
+from urllib.parse import quote
 
 import click
 import httpx
 
+from mnemesh.generated.blocking_operations import BlockingApi
+from mnemesh.generated.routes import ROUTES
 from mnemesh.versions import UNNUMBERED, is_older, restart_notice
 from node.cli.command_group import (
     ERASURE_UNREACHABLE,
@@ -47,6 +56,10 @@ START_S: Final = 30.0
 MAX_DAEMON_FILE: Final = 1 << 16  # bytes
 WARNED: Final = "mnemesh.restart_notice"
 """Key in the context of a command that has shown the notice, or shows it in its own way."""
+
+P = ParamSpec("P")
+Api: TypeAlias = BlockingApi
+Method: TypeAlias = Callable[Concatenate[Api, P], Any]
 
 
 class Node:
@@ -94,32 +107,40 @@ class Node:
         """The address in use."""
         return self._urls[0] if self._failover is None else self._failover.current
 
+    def call(self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
+        """Run an operation and return its JSON."""
+        return read_json(self.checked(self.send(method, *args, **fields)))
+
+    def call_long(self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
+        """As `call`, for an operation that works on any number of memories."""
+        request = method(_REQUESTS, *args, **fields)
+        return read_json(self.checked(self.request(**request, timeout=LONG_TIMEOUT_S)))
+
+    def send(self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> httpx.Response:
+        """Run an operation and return the response, whatever its status."""
+        return self.request(**method(_REQUESTS, *args, **fields))
+
+    def stream(
+        self, method: Method[P], /, *args: P.args, **fields: P.kwargs
+    ) -> AbstractContextManager[Iterator[str]]:
+        """Run an operation that answers with JSON Lines; see `stream_request`."""
+        return self.stream_request(**method(_REQUESTS, *args, **fields))
+
     def get(self, path: str, **filters: Any) -> Any:
         """Send a GET and return its JSON. Query parameters that are None are left out."""
-        return read_json(self._checked(self.request("GET", path, params=_sent_fields(filters))))
-
-    def get_text(self, path: str) -> str:
-        """Send a GET and return its text."""
-        return self._checked(self.request("GET", path)).text
+        return read_json(self.checked(self.request("GET", path, params=_sent_fields(filters))))
 
     def get_or_none(self, path: str, **filters: Any) -> Any:
         """As `get`; None for a 404."""
         response = self.request("GET", path, params=_sent_fields(filters))
-        return None if response.status_code == 404 else read_json(self._checked(response))
+        return None if response.status_code == 404 else read_json(self.checked(response))
 
     def post(
         self, path: str, body: Mapping[str, Any] | None = None, *, timeout: float = TIMEOUT_S
     ) -> Any:
         """Send a POST and return its JSON. None fields are left out; `timeout` is in seconds."""
         response = self.request("POST", path, json=_sent_fields(body or {}), timeout=timeout)
-        return read_json(self._checked(response))
-
-    def delete(self, path: str, **filters: Any) -> Any:
-        """Send a DELETE and return its JSON; the timeout is one hour."""
-        response = self.request(
-            "DELETE", path, params=_sent_fields(filters), timeout=LONG_TIMEOUT_S
-        )
-        return read_json(self._checked(response))
+        return read_json(self.checked(response))
 
     def post_lines(self, path: str, lines: Iterable[Mapping[str, Any]]) -> Any:
         """As `post`, for an idempotent request with a JSON Lines body.
@@ -141,7 +162,7 @@ class Node:
             try:
                 response = self.request("POST", path, content=body, headers=headers)
                 if response.status_code not in BUSY:
-                    return read_json(self._checked(response))
+                    return read_json(self.checked(response))
                 after = response.headers.get("retry-after", "")
                 wait = float(after) if after.strip("0").isdecimal() else pause
                 failure: Failure = NodeBusy(error_text(response))
@@ -157,24 +178,26 @@ class Node:
             time.sleep(wait)
             pause = min(2 * pause, MAX_PAUSE_S)
 
-    @contextmanager
     def stream_lines(
         self, path: str, *, body: Mapping[str, Any] | None = None, **filters: Any
-    ) -> Iterator[Iterator[str]]:
-        """Stream the response to a GET, or to a POST with `body`, as lines split at `\\n` only.
+    ) -> AbstractContextManager[Iterator[str]]:
+        """Stream the response to a GET, or to a POST with `body`."""
+        method = "GET" if body is None else "POST"
+        return self.stream_request(method, path, params=_sent_fields(filters), json=body)
+
+    @contextmanager
+    def stream_request(self, method: str, path: str, **content: Any) -> Iterator[Iterator[str]]:
+        """Stream a response as lines split at `\\n` only.
 
         Raises Failure when the connection breaks.
         """
         started = False
         try:
-            method = "GET" if body is None else "POST"
-            with self._client.stream(
-                method, path, params=_sent_fields(filters), json=body
-            ) as response:
+            with self._client.stream(method, path, **content) as response:
                 if response.status_code >= 400:
                     response.read()
                 started = True
-                yield _lines(self._checked(response).iter_bytes())
+                yield _lines(self.checked(response).iter_bytes())
         except UnicodeEncodeError as error:
             raise Failure(NOT_UTF8) from error
         except NoneServed as error:
@@ -205,7 +228,8 @@ class Node:
             self._unreachable,
         )
 
-    def _checked(self, response: httpx.Response) -> httpx.Response:
+    def checked(self, response: httpx.Response) -> httpx.Response:
+        """The response, unless it is a refusal, which is raised as Failure."""
         if response.status_code < 400:
             return response
         kind = NodeBusy if response.status_code in BUSY else Failure
@@ -410,3 +434,18 @@ def _sent_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
     """The fields that are set; a request that acts as an agent also names the command's user."""
     chosen = user_fields() if "agent_id" in fields else {}
     return {name: value for name, value in {**fields, **chosen}.items() if value is not None}
+
+
+def http_request(operation: str, fields: Mapping[str, Any]) -> dict[str, Any]:
+    """The arguments of `Node.request` for an operation."""
+    method, path = ROUTES[operation]
+    sent = _sent_fields(fields)
+    try:
+        path = re.sub(r"\{(\w+)\}", lambda name: quote(str(sent.pop(name[1])), safe=""), path)
+    except UnicodeEncodeError as error:
+        raise Failure(NOT_UTF8) from error
+    return {"method": method, "path": path, "json" if method == "POST" else "params": sent}
+
+
+_REQUESTS: Final = Api(lambda operation, kind, fields, is_read: http_request(operation, fields))
+"""A client whose methods return their request instead of sending it."""

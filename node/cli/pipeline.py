@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from typing import Any
-from urllib.parse import quote
 
 import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_pairs, table
 
 
@@ -37,7 +36,7 @@ def status(node: Node, as_json: bool) -> None:
     Example:
       mnemesh pipeline status
     """
-    answer = node.get("/api/pipeline")
+    answer = node.call(Api.pipeline_state)
     if as_json:
         print_json(answer)
         return
@@ -76,7 +75,7 @@ def decisions(node: Node, review: bool, limit: int, agent: str | None, as_json: 
     Example:
       mnemesh pipeline list --review
     """
-    answer = node.get("/api/pipeline/decisions", review=review or None, limit=limit, agent_id=agent)
+    answer = node.call(Api.list_decisions, review=review or None, limit=limit, agent_id=agent)
     if as_json:
         print_json(answer)
         return
@@ -136,7 +135,7 @@ def retry(node: Node, as_json: bool) -> None:
     Example:
       mnemesh pipeline retry
     """
-    answer = node.post("/api/pipeline/retry")
+    answer = node.call(Api.retry_jobs)
     if as_json:
         print_json(answer)
     else:
@@ -145,8 +144,7 @@ def retry(node: Node, as_json: bool) -> None:
 
 def _settle(node: Node, memory_id: str, agent: str | None, as_json: bool, *, replace: bool) -> None:
     """Send the user's answer to a decision: replace the earlier memory, or keep both."""
-    body = {"replace": replace, "agent_id": agent}
-    answer = node.post(f"/api/pipeline/decisions/{quote(memory_id, safe='')}", body)
+    answer = node.call(Api.settle_decision, memory_id, replace=replace, agent_id=agent)
     if as_json:
         print_json(answer)
     else:

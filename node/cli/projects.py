@@ -7,13 +7,12 @@ import shlex
 import sys
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import quote
 
 import click
 
 from node.cli.command_group import CommandGroup, Failure, json_option
-from node.cli.members import label, labels, member_id, outdated_option, post_despite_outdated
-from node.cli.node_api import Node, with_node
+from node.cli.members import call_despite_outdated, label, labels, member_id, outdated_option
+from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.sharing import given_path, offer_sharing, project_share, share_option, sharing_lines
 from node.cli.terminal import print_json, print_pairs, safe, table
@@ -49,7 +48,7 @@ def project_list(node: Node, as_json: bool) -> None:
     Example:
       mnemesh project list
     """
-    answer = node.get("/api/projects")
+    answer = node.call(Api.list_projects)
     if as_json:
         print_json(answer)
         return
@@ -75,7 +74,7 @@ def project_create(node: Node, name: str, share: bool | None, as_json: bool) -> 
     Example:
       mnemesh project create team
     """
-    answer = node.post("/api/projects", {"name": name})
+    answer = node.call(Api.create_project, name=name)
     if as_json:
         sharing = offer_sharing(node, answer["id"], share, may_ask=False)
         print_json(answer | {"sharing": sharing})
@@ -123,9 +122,12 @@ def project_admit(
     Example:
       mnemesh project admit team node2.pem --address host2:3851 -o invitation.json
     """
-    answer = node.post(
-        f"/api/projects/{quote(name, safe='')}/admit",
-        {"certificate_pem": _read_certificate(certificate), "address": address, "domain": domain},
+    answer = node.call(
+        Api.admit_node,
+        name,
+        certificate_pem=_read_certificate(certificate),
+        address=address,
+        domain=domain,
     )
     write_document(json.dumps(answer["invitation"]), output, force=force)
     if not answer["invitation"]["addresses"]:
@@ -159,7 +161,7 @@ def project_join(node: Node, invitation: str, as_json: bool) -> None:
     Example:
       mnemesh project join invitation.json
     """
-    answer = node.post("/api/projects/join", {"invitation": read_invitation(invitation)})
+    answer = node.call(Api.join_project, invitation=read_invitation(invitation))
     if as_json:
         print_json(answer)
     elif answer.get("pending"):
@@ -208,9 +210,7 @@ def project_address(node: Node, name: str, node_id: str, address: str) -> None:
       mnemesh project address team 5f1c0a9be2d348765f1c0a9be2d34876 host2:3861
     """
     node_id = member_id(node, node_id)
-    node.post(
-        f"/api/projects/{quote(name, safe='')}/address", {"node_id": node_id, "address": address}
-    )
+    node.call(Api.set_address, name, node_id=node_id, address=address)
     click.echo(safe(f"changed  {labels(node)(node_id)}  {address}"))
 
 
@@ -236,11 +236,12 @@ def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: 
     Example:
       mnemesh project revoke team laptop --keep-memories
     """
-    route = f"/api/projects/{quote(name, safe='')}/revoke"
-    body = {"node_id": member_id(node, node_id)}
+    member = member_id(node, node_id)
     if keep is None:
-        keep = _ask_to_keep(node.post(route, body | {"dry_run": True}))
-    answer = post_despite_outdated(node, route, {**body, "keep_memories": keep}, yes=yes)
+        keep = _ask_to_keep(node.call(Api.revoke_node, name, node_id=member, dry_run=True))
+    answer = call_despite_outdated(
+        node, Api.revoke_node, name=name, node_id=member, keep_memories=keep, yes=yes
+    )
     click.echo(safe(f"revoked  {answer['revoked']}  {answer['name'] or ''}".rstrip()))
     if answer["agents"]:
         click.echo(f"{'kept' if keep else 'deleted'}  {_memories(answer)} on this node")
@@ -296,8 +297,7 @@ def holder_add(node: Node, name: str, node_id: str) -> None:
     Example:
       mnemesh project holder add team laptop
     """
-    route = f"/api/projects/{quote(name, safe='')}/holders"
-    holders = node.post(route, {"node_id": member_id(node, node_id)})["holders"]
+    holders = node.call(Api.add_key_holder, name, node_id=member_id(node, node_id))["holders"]
     print_pairs([("key holders", [*map(labels(node), holders)])])
 
 
@@ -334,8 +334,7 @@ def project_rotate_key(node: Node, name: str, yes: bool) -> None:
 
 
 def _rotate(node: Node, name: str, body: dict[str, str], *, yes: bool) -> None:
-    route = f"/api/projects/{quote(name, safe='')}/rotate-key"
-    answer = post_despite_outdated(node, route, body, yes=yes)
+    answer = call_despite_outdated(node, Api.rotate_project_key, name=name, **body, yes=yes)
     print_pairs(
         [("rotated", answer["key"]), ("key holders", [*map(labels(node), answer["holders"])])]
     )

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, Literal, cast
 
 import click
 from rich.text import Text
 
+from mnemesh.types import HitFilters
 from node.cli.command_group import agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import as_of_option, filter_options, given_filters
 from node.cli.highlight import excerpt, highlighted, word_pattern
 from node.cli.members import labels
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import created, print_json, safe, table, writer
 from node.cli.user_options import all_users_option, no_general_option
 from node.search.degraded import warnings
@@ -97,7 +98,7 @@ def recall(
     around: int | None,
     superseded: bool,
     fast: bool,
-    reach: str | None,
+    reach: Literal["local", "auto", "mesh"] | None,
     explain: bool,
     full: bool,
     kinds: tuple[str, ...],
@@ -126,22 +127,20 @@ def recall(
     wanted = given_filters(filters) | ({"kind": list(kinds)} if kinds else {})
     if now is None and "as_of" not in wanted:
         now = datetime.now().astimezone().isoformat()
-    answer = node.post(
-        "/api/memory/recall",
-        {
-            "query": query,
-            "agent_id": agent or by,
-            "about": by,
-            "limit": limit,
-            "around": around,
-            "now": now,
-            "include_superseded": superseded or None,
-            "fast": fast or None,
-            "reach": reach,
-            "explain": explain or None,
-            "deadline_ms": deadline,
-            "filters": wanted or None,
-        },
+    answer = node.call(
+        Api.recall,
+        query=query,
+        agent_id=agent or by,
+        about=by,
+        limit=limit,
+        around=around,
+        now=now,
+        include_superseded=superseded or None,
+        fast=fast or None,
+        reach=reach,
+        explain=explain or None,
+        deadline_ms=deadline,
+        filters=cast("HitFilters", wanted) or None,
     )
     if as_json:
         print_json(answer)

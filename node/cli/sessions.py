@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 from datetime import datetime
-from typing import IO, Any
+from typing import IO, Any, Literal
 
 import click
 
 from node.cli.command_group import CommandGroup, Failure, agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import as_of_option
-from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
 
 
@@ -37,7 +37,7 @@ def context(
     query: str,
     max_tokens: int,
     session: str | None,
-    reach: str | None,
+    reach: Literal["local", "auto", "mesh"] | None,
     agent: str | None,
     as_json: bool,
 ) -> None:
@@ -51,9 +51,15 @@ def context(
       mnemesh context "when do we deploy?"
       mnemesh context "what did I order?" --user ann --max-tokens 500
     """
-    body = {"query": query, "max_tokens": max_tokens, "session": session, "reach": reach}
-    body |= {"agent_id": agent, "now": datetime.now().astimezone().isoformat()}
-    answer = node.post("/api/context", body)
+    answer = node.call(
+        Api.context,
+        query=query,
+        max_tokens=max_tokens,
+        session=session,
+        reach=reach,
+        agent_id=agent,
+        now=datetime.now().astimezone().isoformat(),
+    )
     if as_json:
         print_json(answer)
         return
@@ -78,7 +84,7 @@ def profile(node: Node, as_of: str | None, agent: str | None, as_json: bool) -> 
       mnemesh profile --user ann
       mnemesh profile --user ann --as-of 2026-03-01
     """
-    answer = node.get("/api/profile", agent_id=agent, as_of=as_of, max_tokens=32_000)
+    answer = node.call(Api.profile, agent_id=agent, as_of=as_of, max_tokens=32_000)
     if as_json:
         print_json(answer)
         return
@@ -115,7 +121,7 @@ def start(node: Node, key: str, agent: str | None, as_json: bool) -> None:
     Examples:
       mnemesh session start chat-7 --user ann
     """
-    answer = node.post("/api/sessions/start", {"session": key, "agent_id": agent})
+    answer = node.call(Api.start_session, session=key, agent_id=agent)
     if as_json:
         print_json(answer)
     else:
@@ -153,9 +159,14 @@ def append(
         messages = json.load(file)
     except ValueError as error:
         raise Failure(f"the messages are not valid JSON: {error}") from error
-    body = {"session": key, "messages": messages, "agent_id": agent}
-    body |= {"visibility": "private" if private else None, "scrub": scrub or None}
-    answer = node.post("/api/sessions/append", body, timeout=LONG_TIMEOUT_S)
+    answer = node.call_long(
+        Api.append_turns,
+        session=key,
+        messages=messages,
+        agent_id=agent,
+        visibility="private" if private else None,
+        scrub=scrub or None,
+    )
     if as_json:
         print_json(answer)
     else:
@@ -175,8 +186,7 @@ def end(node: Node, key: str, summary: str | None, agent: str | None, as_json: b
     Examples:
       mnemesh session end chat-7 --summary "Ann returned order 1182"
     """
-    body = {"session": key, "summary": summary, "agent_id": agent}
-    answer = node.post("/api/sessions/end", body)
+    answer = node.call(Api.end_session, session=key, summary=summary, agent_id=agent)
     if as_json:
         print_json(answer)
     else:
@@ -198,7 +208,7 @@ def list_sessions(node: Node, limit: int, offset: int, agent: str | None, as_jso
     Examples:
       mnemesh session list --user ann
     """
-    answer = node.get("/api/sessions", limit=limit, offset=offset, agent_id=agent)
+    answer = node.call(Api.list_sessions, limit=limit, offset=offset, agent_id=agent)
     if as_json:
         print_json(answer)
         return
@@ -240,8 +250,7 @@ def show(
     Examples:
       mnemesh session show chat-7 --contexts
     """
-    place = {"session": key, "agent_id": agent}
-    answer = node.get("/api/sessions/transcript", position=position, **place)
+    answer = node.call(Api.get_session, position=position, session=key, agent_id=agent)
     if as_json:
         print_json(answer)
         return
@@ -271,8 +280,7 @@ def forget(node: Node, key: str, agent: str | None, as_json: bool) -> None:
     Examples:
       mnemesh session forget chat-7
     """
-    body = {"session": key, "agent_id": agent}
-    answer = node.post("/api/sessions/forget", body, timeout=LONG_TIMEOUT_S)
+    answer = node.call_long(Api.forget_session, session=key, agent_id=agent)
     if as_json:
         print_json(answer)
     else:

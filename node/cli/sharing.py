@@ -5,13 +5,12 @@ from __future__ import annotations
 import shlex
 import sys
 from typing import Any
-from urllib.parse import quote
 
 import click
 
 from node.cli.command_group import Failure, json_option
 from node.cli.command_help import Command
-from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import print_json, safe
 
 share_option = click.option(
@@ -66,8 +65,7 @@ def _memories(count: int) -> str:
 
 
 def _share(node: Node, project: str, **body: Any) -> dict[str, Any]:
-    route = f"/api/projects/{quote(project, safe='')}/share"
-    answer: dict[str, Any] = node.post(route, body, timeout=LONG_TIMEOUT_S)
+    answer: dict[str, Any] = node.call_long(Api.share_project, project, **body)
     return answer
 
 

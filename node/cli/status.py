@@ -25,8 +25,8 @@ from node.cli.command_group import (
     path_option,
 )
 from node.cli.command_help import Command
-from node.cli.members import outdated_option, post_despite_outdated, summary
-from node.cli.node_api import WARNED, Node, error_text, open_node, with_node
+from node.cli.members import call_despite_outdated, outdated_option, summary
+from node.cli.node_api import WARNED, Api, Node, error_text, open_node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import age, print_json, print_pairs, safe
 from node.embed.catalog import label_of
@@ -76,7 +76,7 @@ def status(
         print_json(answer)
     else:
         has_peers = answer["mesh"]["members"] and answer.get("role") != "standby"
-        members = node.get("/api/members")["members"] if has_peers else []
+        members = node.call(Api.members)["members"] if has_peers else []
         _print_problems(problems, {one["node_id"]: one.get("name") for one in members})
         for one in answer.get("warnings", ()):
             click.echo(safe(f"warning: project {one['project']}: {one['text']}"))
@@ -88,7 +88,7 @@ def status(
 
 def _status_of(node: Node) -> dict[str, Any]:
     """The node's status, with one more problem if it was not restarted after an upgrade."""
-    answer: dict[str, Any] = node.get("/api/status")
+    answer: dict[str, Any] = node.call(Api.status)
     if node.restart_notice is not None:
         text, _, todo = node.restart_notice.partition(": ")
         problem = {"code": "other_version", "text": text, "todo": todo}
@@ -309,7 +309,7 @@ def node_show(node: Node, as_json: bool) -> None:
     Example:
       mnemesh node show
     """
-    answer = node.get("/api/node")
+    answer = node.call(Api.node_identity)
     if as_json:
         print_json(answer)
     else:
@@ -331,7 +331,7 @@ def node_rotate_key(node: Node, yes: bool, as_json: bool) -> None:
     Example:
       mnemesh node rotate-key
     """
-    answer = post_despite_outdated(node, "/api/node/rotate-key", {}, yes=yes)
+    answer = call_despite_outdated(node, Api.rotate_node_key, yes=yes)
     if as_json:
         print_json(answer)
         return

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, table
 from node.cli.user_options import all_users_option
 
@@ -32,8 +32,8 @@ def usage(node: Node, as_json: bool) -> None:
     Example:
       mnemesh telemetry usage
     """
-    routes = node.get("/api/telemetry/usage")["endpoints"]
-    times = node.get("/api/telemetry/latency")
+    routes = node.call(Api.usage)["endpoints"]
+    times = node.call(Api.latency)
     if as_json:
         print_json({"endpoints": routes, "latency": times})
         return
@@ -62,7 +62,7 @@ def errors(node: Node, as_json: bool) -> None:
     Example:
       mnemesh telemetry errors
     """
-    found = node.get("/api/telemetry/errors")["errors"]
+    found = node.call(Api.recent_errors)["errors"]
     if as_json:
         print_json(found)
         return
@@ -102,9 +102,7 @@ def recalls(node: Node, no_hits: bool, limit: int, agent: str | None, as_json: b
     Example:
       mnemesh telemetry recalls --no-hits
     """
-    answer = node.get(
-        "/api/telemetry/memory-search", no_hits=no_hits or None, limit=limit, agent_id=agent
-    )
+    answer = node.call(Api.recall_log, no_hits=no_hits or None, limit=limit, agent_id=agent)
     if as_json:
         print_json(answer)
         return

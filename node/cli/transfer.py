@@ -10,17 +10,15 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
-from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
-from urllib.parse import quote
 
 import click
 
 from node.cli.command_group import ERROR, Failure, agent_option, find_workspace, node_options
 from node.cli.command_help import Command
-from node.cli.node_api import Node, open_node, with_node
+from node.cli.node_api import Api, Node, open_node, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
 from node.cli.terminal import json_text, print_json, safe
@@ -208,7 +206,7 @@ def import_files(
     copies = {each: _keep_input(each) for each in pipes}
     node = _find_node(path, url, token) if dry_run and not sync else open_node(path, url, token)
     if node and (adopter or agent):  # an unknown agent fails the command, not each line
-        node.get(f"/api/agents/{quote(adopter or agent or '', safe='')}")
+        node.call(Api.get_agent, adopter or agent or "")
     extras = {"project": project, "type": kind, "tags": list(tags)}
     options = ReadOptions(format_, encoding, date_order, header_row, _projects(node), share)
     findings, confirmed = Findings(), Confirmed() if sync else None
@@ -303,7 +301,7 @@ def _does_not_exist(missing: Sequence[Path]) -> str:
 def _projects(node: Node | None) -> frozenset[str]:
     """The names and ids of the node's projects, as far as the credential may list them."""
     try:
-        projects = node.get("/api/projects")["projects"] if node else []
+        projects = node.call(Api.list_projects)["projects"] if node else []
     except Failure as failure:
         if failure.code != ERROR:
             raise
@@ -403,11 +401,9 @@ def export(
     Example:
       mnemesh export --agent bob -o bob.jsonl
     """
-    export_lines = partial(
-        node.stream_lines, "/api/memory/export", agent_id=agent, all_users=all_users
-    )
+    exported = node.stream(Api.export_memories, agent_id=agent, all_users=all_users)
     if output is None:
-        with export_lines() as lines:
+        with exported as lines:
             for line in lines:
                 click.echo(json_text(line))
         return
@@ -415,7 +411,7 @@ def export(
     with (
         new_file(output, force=force) as file,
         shown_progress("exporting") as advance,
-        export_lines() as lines,
+        exported as lines,
     ):
         for line in lines:
             file.write(f"{line}\n".encode())

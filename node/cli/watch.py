@@ -12,7 +12,7 @@ import click
 
 from node.cli.command_group import UNREACHABLE, Failure, agent_option, json_option, node_options
 from node.cli.command_help import Command
-from node.cli.node_api import Node, NodeBusy, open_node
+from node.cli.node_api import Node, NodeBusy, http_request, open_node
 from node.cli.terminal import json_text, one_line, safe, writer
 
 PAUSE_S = 1.0
@@ -60,7 +60,8 @@ def watch(
             if connected:
                 time.sleep(PAUSE_S)
             node = open_node(path, url, token)
-            with node.stream_lines("/api/memory/watch", agent_id=agent, after=after) as lines:
+            request = http_request("watch", {"agent_id": agent, "after": after})
+            with node.stream_request(**request) as lines:
                 connected = True
                 for line in lines:
                     message = _parse(node, line)

@@ -7,7 +7,7 @@ from typing import Final
 
 from node.http.openapi import schema
 from ops.clients.blocking import blocking_calls
-from ops.clients.operations import api_source, methods
+from ops.clients.operations import api_source, methods, routes_source
 from ops.clients.repeatable import repeatable_source
 from ops.clients.schemas import Types
 from ops.clients.source import PACKAGE, tidy
@@ -32,6 +32,7 @@ def generated_files() -> dict[Path, str]:
         "generated/blocking_operations.py": api_source(every, is_async=False),
         "generated/blocking_calls.py": blocking_calls(),
         "generated/repeatable.py": repeatable_source(),
+        "generated/routes.py": routes_source(document),
     }
     for module, name in ALIASES.items():
         sources[name] = (

@@ -95,6 +95,19 @@ def api_source(every: list[Method], *, is_async: bool) -> str:
     )
 
 
+def routes_source(document: dict[str, Any]) -> str:
+    """The module with the HTTP method and path of each operation."""
+    routes = {
+        operation["operationId"]: (verb.upper(), path)
+        for path, operations in document["paths"].items()
+        for verb, operation in operations.items()
+    }
+    return (
+        '"""The HTTP method and path of each operation."""\n\nfrom typing import Final\n\n'
+        f"ROUTES: Final = {dict(sorted(routes.items()))!r}\n"
+    )
+
+
 def _method(verb: str, path: str, operation: dict[str, Any], types: Types) -> Method:
     name = operation["operationId"]
     parameters = list(parameters_of(operation))

@@ -119,7 +119,7 @@ class Get(Message, tag=5, frozen=True):
 
 
 class Forget(Message, tag=6, frozen=True):
-    """Delete memories for ever, here and at every peer; the reply is `Forgotten`."""
+    """Permanently delete memories on every node; the reply is `Forgotten`."""
 
     id: RequestId
     memories: Ids  # 1 to 500

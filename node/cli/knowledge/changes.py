@@ -14,7 +14,7 @@ import click
 
 from node.cli.command_group import agent_option, json_option
 from node.cli.command_help import Command
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import print_json, print_pairs
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -197,16 +197,16 @@ def make_command(group: str, row: ChangeCommand) -> click.Command:
         as_json: bool,
         **payload: Any,
     ) -> None:
-        body = {
-            "operation": row.operation,
-            "payload": {name: value for name, value in payload.items() if value is not None},
-            "reason": reason,
-            "evidence": [{"quote": text} for text in evidence] or None,
-            "agent_id": agent,
-            "dry_run": dry_run or None,
-            "propose": propose or None,
-        }
-        answer = node.post("/api/ontology/operations/apply", body)
+        answer = node.call(
+            Api.change_ontology,
+            operation=row.operation,
+            payload={name: value for name, value in payload.items() if value is not None},
+            reason=reason,
+            evidence=[{"quote": text} for text in evidence] or None,
+            agent_id=agent,
+            dry_run=dry_run or None,
+            propose=propose or None,
+        )
         print_json(answer) if as_json else print_change(answer["proposal"], dry_run=dry_run)
 
     text = f"{row.summary}\n\n\b\nExample:\n  mnemesh ontology {group} {row.name} {row.example}"

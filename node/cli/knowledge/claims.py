@@ -7,7 +7,7 @@ A claim is addressed by its entity, aspect (topic), group (subtopic) and key. It
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import click
 
@@ -15,7 +15,7 @@ from node.cli.command_group import Failure, agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.knowledge.changes import print_change
 from node.cli.knowledge.entities import value_line
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, table
 
 HEADS: Final = ("version", "status", "since", "id", "value")
@@ -43,7 +43,7 @@ def versions(
     aspect: str,
     claim: str,
     group: str,
-    kind: str | None,
+    kind: Literal["attribute", "constraint"] | None,
     agent: str | None,
     as_json: bool,
 ) -> None:
@@ -53,8 +53,15 @@ def versions(
     Example:
       mnemesh ontology claim versions Mnemesh runtime db
     """
-    path = {"entity": entity, "aspect": aspect, "group": group, "claim": claim, "kind": kind}
-    answer = node.get("/api/ontology/claims/versions", **path, agent_id=agent)
+    answer = node.call(
+        Api.claim_versions,
+        entity=entity,
+        aspect=aspect,
+        group=group,
+        claim=claim,
+        kind=kind,
+        agent_id=agent,
+    )
     if as_json:
         print_json(answer)
     else:
@@ -72,14 +79,19 @@ def undo(
     Example:
       mnemesh ontology claim undo Mnemesh runtime db
     """
-    path = {"entity": entity, "aspect": aspect, "group": group, "claim": claim}
-    known = node.get("/api/ontology/claims/versions", **path, agent_id=agent)["items"]
+    known = node.call(
+        Api.claim_versions, entity=entity, aspect=aspect, group=group, claim=claim, agent_id=agent
+    )["items"]
     active = [one for one in known if one["status"] == "active"]
     former = [one["previousAttributeId"] for one in active if one["previousAttributeId"]]
     if not former:
         raise Failure("the claim has no previous value")
-    change = {"operation": "restore_claim_version", "payload": {"attribute": former[0]}}
-    answer = node.post("/api/ontology/operations/apply", change | {"agent_id": agent})
+    answer = node.call(
+        Api.change_ontology,
+        operation="restore_claim_version",
+        payload={"attribute": former[0]},
+        agent_id=agent,
+    )
     # Every change is recorded as a proposal, also one that is applied at once.
     print_json(answer) if as_json else print_change(answer["proposal"])
 
@@ -95,8 +107,9 @@ def explain(
     Example:
       mnemesh ontology claim explain Mnemesh runtime db
     """
-    path = {"entity": entity, "aspect": aspect, "group": group, "claim": claim}
-    found = node.get("/api/ontology/claims/explain", **path, agent_id=agent)
+    found = node.call(
+        Api.explain_claim, entity=entity, aspect=aspect, group=group, claim=claim, agent_id=agent
+    )
     if as_json:
         print_json(found)
         return

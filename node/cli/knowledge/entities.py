@@ -6,18 +6,14 @@ An entity has aspects (topics), which hold groups of claims (facts); links conne
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Any, Literal
 
 import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
 from node.cli.filter_options import as_of_option
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
-
-READS = "/api/knowledge/navigation"
-ALL: Final = {"max_aspects": 100, "max_groups": 100, "max_claims": 200}
 
 
 @click.group(cls=CommandGroup)
@@ -46,7 +42,7 @@ def knowledge() -> None:
 def entities(
     node: Node,
     part: str | None,
-    kind: str | None,
+    kind: Any | None,
     limit: int | None,
     offset: int | None,
     agent: str | None,
@@ -58,8 +54,8 @@ def entities(
     Example:
       mnemesh knowledge entities --type person -q ann
     """
-    answer = node.get(
-        f"{READS}/entities", q=part, type=kind, limit=limit, offset=offset, agent_id=agent
+    answer = node.call(
+        Api.browse_entities, q=part, type=kind, limit=limit, offset=offset, agent_id=agent
     )
     if as_json:
         print_json(answer)
@@ -93,14 +89,13 @@ def entity_facts(node: Node, entity: str, agent: str | None, as_json: bool) -> N
     Example:
       mnemesh knowledge entity Mnemesh
     """
-    found = node.get(f"{READS}/entity", entity=entity, agent_id=agent)
+    found = node.call(Api.browse_entity, entity=entity, agent_id=agent)
     if as_json:
         print_json(found)
         return
     one = found["entity"]
-    quoted_id = quote(one["id"], safe="")
-    aliases = node.get(f"/api/ontology/entities/{quoted_id}/aliases", agent_id=agent)["items"]
-    links = node.get(f"/api/knowledge/entities/{quoted_id}/dependencies", agent_id=agent)["items"]
+    aliases = node.call(Api.list_aliases, one["id"], agent_id=agent)["items"]
+    links = node.call(Api.list_links, one["id"], agent_id=agent)["items"]
     task = one.get("task") or {}  # only for an entity that is a task
     print_pairs(
         (
@@ -149,8 +144,15 @@ def tree(
     Example:
       mnemesh knowledge tree Mnemesh
     """
-    answer = node.get(
-        f"{READS}/tree", entity=entity, depth=depth, **ALL, as_of=as_of, agent_id=agent
+    answer = node.call(
+        Api.outline_entity,
+        entity=entity,
+        depth=depth,
+        max_aspects=100,
+        max_groups=100,
+        max_claims=200,
+        as_of=as_of,
+        agent_id=agent,
     )
     if as_json:
         print_json(answer)
@@ -192,7 +194,7 @@ def aspects(node: Node, entity: str, as_of: str | None, agent: str | None, as_js
     Example:
       mnemesh knowledge aspects Mnemesh
     """
-    answer = node.get(f"{READS}/aspects", entity=entity, as_of=as_of, agent_id=agent)
+    answer = node.call(Api.browse_aspects, entity=entity, as_of=as_of, agent_id=agent)
     _show(answer, as_json, ("aspect", "claims", "constraints", "id"), _aspect_line)
 
 
@@ -217,7 +219,7 @@ def groups(
     Example:
       mnemesh knowledge groups Mnemesh runtime
     """
-    answer = node.get(f"{READS}/groups", entity=entity, aspect=aspect, as_of=as_of, agent_id=agent)
+    answer = node.call(Api.browse_groups, entity=entity, aspect=aspect, as_of=as_of, agent_id=agent)
     _show(
         answer,
         as_json,
@@ -249,8 +251,9 @@ def claims(
     Example:
       mnemesh knowledge claims Mnemesh runtime general
     """
-    path = {"entity": entity, "aspect": aspect, "group": group}
-    answer = node.get(f"{READS}/claims", **path, as_of=as_of, agent_id=agent)
+    answer = node.call(
+        Api.browse_claims, entity=entity, aspect=aspect, group=group, as_of=as_of, agent_id=agent
+    )
     _show(
         answer,
         as_json,
@@ -284,7 +287,7 @@ def attributes(
     aspect: str,
     group: str,
     claim: str,
-    status: str | None,
+    status: Literal["active", "superseded", "deleted", "all"] | None,
     as_of: str | None,
     agent: str | None,
     as_json: bool,
@@ -295,8 +298,16 @@ def attributes(
     Example:
       mnemesh knowledge attributes Mnemesh runtime general db --status all
     """
-    path = {"entity": entity, "aspect": aspect, "group": group, "claim": claim}
-    answer = node.get(f"{READS}/attributes", **path, status=status, as_of=as_of, agent_id=agent)
+    answer = node.call(
+        Api.browse_values,
+        entity=entity,
+        aspect=aspect,
+        group=group,
+        claim=claim,
+        status=status,
+        as_of=as_of,
+        agent_id=agent,
+    )
     _show(answer, as_json, ("version", "status", "since", "id", "value"), value_line)
 
 
@@ -319,7 +330,7 @@ def hygiene(node: Node, limit: int | None, agent: str | None, as_json: bool) -> 
     Example:
       mnemesh knowledge hygiene
     """
-    answer = node.get("/api/knowledge/hygiene", limit=limit, agent_id=agent)
+    answer = node.call(Api.check_graph, limit=limit, agent_id=agent)
     if as_json:
         print_json(answer)
         return
@@ -341,7 +352,7 @@ def communities(node: Node, limit: int | None, agent: str | None, as_json: bool)
     Example:
       mnemesh knowledge communities
     """
-    answer = node.get("/api/knowledge/communities", limit=limit, agent_id=agent)
+    answer = node.call(Api.list_communities, limit=limit, agent_id=agent)
     _show(answer, as_json, ("entities", "cohesion", "community"), _community_line)
 
 

@@ -6,11 +6,11 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Any, Final, Literal, cast
 
 import click
 
+from mnemesh.types import ChangeItem
 from node.cli.command_group import ERROR, CommandGroup, Failure, agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.knowledge.changes import (
@@ -20,14 +20,13 @@ from node.cli.knowledge.changes import (
     print_change,
 )
 from node.cli.knowledge.claims import CLAIM_COMMANDS
-from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
+from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
 from node.importing.origins import Origin, label
 from node.text_files import TextError, json_objects
 
 AT_ONCE: Final = 500
 """Operations per request; each request is atomic."""
-LOG: Final = "/api/ontology/proposals"
 PAGE: Final = 200  # proposals per request
 _PLACE: Final = re.compile(r"^operation (\d+): |^operations\[(\d+)\]\.?")
 """Matches the failed operation in an error message: a 1-based number or a 0-based index."""
@@ -79,7 +78,7 @@ def assertions(
     Example:
       mnemesh ontology assertion list Mnemesh --speaker Ann
     """
-    answer = node.get("/api/ontology/assertions", entity=entity, speaker=speaker, agent_id=agent)
+    answer = node.call(Api.list_assertions, entity=entity, speaker=speaker, agent_id=agent)
     if as_json:
         print_json(answer)
         return
@@ -143,10 +142,14 @@ def stream_apply(
     made: dict[str, Any] = {"items": [], "count": 0, "errors": []}
     for start in range(0, len(lines), AT_ONCE):
         part = lines[start : start + AT_ONCE]
-        body: dict[str, Any] = {"operations": [one for _, one in part], "agent_id": agent}
-        body |= {"dry_run": dry_run or None, "propose": propose or None}
         try:
-            answer = node.post("/api/ontology/operations/batch", body)
+            answer = node.call(
+                Api.change_ontology_batch,
+                operations=[cast("ChangeItem", one) for _, one in part],
+                agent_id=agent,
+                dry_run=dry_run or None,
+                propose=propose or None,
+            )
         except Failure as error:
             place = _PLACE.match(error.message)
             if place is None:
@@ -214,7 +217,7 @@ def proposals() -> None:
 @with_node
 def proposals_list(
     node: Node,
-    status: str | None,
+    status: Literal["pending", "applied", "rejected", "failed"] | None,
     operation: str | None,
     limit: int | None,
     offset: int | None,
@@ -227,8 +230,13 @@ def proposals_list(
     Example:
       mnemesh ontology proposals list --status pending
     """
-    answer = node.get(
-        LOG, status=status, operation=operation, limit=limit, offset=offset, agent_id=agent
+    answer = node.call(
+        Api.list_proposals,
+        status=status,
+        operation=operation,
+        limit=limit,
+        offset=offset,
+        agent_id=agent,
     )
     if as_json:
         print_json(answer)
@@ -261,7 +269,7 @@ def proposals_show(node: Node, proposal: str, agent: str | None, as_json: bool) 
     Example:
       mnemesh ontology proposals show 5f1c0a9b-e2d3-4876-9f1c-0a9be2d34876
     """
-    found = node.get(f"{LOG}/{quote(proposal, safe='')}", agent_id=agent)
+    found = node.call(Api.get_proposal, proposal, agent_id=agent)
     if as_json:
         print_json(found)
     else:
@@ -295,7 +303,7 @@ def proposals_apply(
     is_refused = False
     for each in proposals:
         try:
-            made = node.post(f"{LOG}/{quote(each, safe='')}/apply", {"agent_id": agent})
+            made = node.call(Api.approve_proposal, each, agent_id=agent)
         except Failure as error:
             if len(proposals) == 1 or error.code != ERROR:
                 raise
@@ -311,7 +319,9 @@ def _pending_ids(node: Node, agent: str | None) -> Iterator[str]:
     """Ids of all pending proposals, newest first; one that arrives meanwhile repeats another."""
     offset = 0
     while True:
-        page = node.get(LOG, status="pending", limit=PAGE, offset=offset, agent_id=agent)
+        page = node.call(
+            Api.list_proposals, status="pending", limit=PAGE, offset=offset, agent_id=agent
+        )
         yield from (one["id"] for one in page["items"])
         if len(page["items"]) < PAGE or page["offset"] < offset:  # the node limits the offset
             return
@@ -333,8 +343,7 @@ def proposals_reject(
     Example:
       mnemesh ontology proposals reject 5f1c0a9b-e2d3-4876-9f1c-0a9be2d34876 --reason "incorrect"
     """
-    body = {"reason": reason, "agent_id": agent}
-    made = node.post(f"{LOG}/{quote(proposal, safe='')}/reject", body)
+    made = node.call(Api.refuse_proposal, proposal, reason=reason, agent_id=agent)
     print_json(made) if as_json else print_change(made)
 
 
@@ -377,11 +386,11 @@ def extract(
             origin = Origin.of(Path(path))
             for name in (label(origin.path), origin.earlier.sequence(), origin.sequence()):
                 source = name  # releases have named a file's memories in three ways
-                if node.get("/api/memories", agent_id=agent, sequence=name, limit=1)["memories"]:
+                if node.call(Api.list, agent_id=agent, sequence=name, limit=1)["memories"]:
                     break
             break
     body = {"source": source, "propose": propose or None, "limit": limit, "agent_id": agent}
-    answer = _ask(node, "extract", body, use_model)
+    answer = _ask(node, Api.extract_facts, body, use_model)
     if as_json:
         print_json(answer)
         return
@@ -395,10 +404,10 @@ def extract(
         click.echo(f"{kept} texts may not be sent to the model; the rules read them", err=True)
 
 
-def _ask(node: Node, verb: str, body: Mapping[str, Any], use_model: bool) -> Any:
+def _ask(node: Node, method: Method[...], body: Mapping[str, Any], use_model: bool) -> Any:
     if not use_model:
-        return node.post(f"/api/ontology/{verb}", body)
-    return node.post(f"/api/ontology/{verb}", {**body, "use_model": True}, timeout=LONG_TIMEOUT_S)
+        return node.call(method, **body)
+    return node.call_long(method, **body, use_model=True)
 
 
 def _line(found: Mapping[str, Any]) -> dict[str, Any]:
@@ -427,7 +436,7 @@ def consolidate(
       mnemesh ontology consolidate
     """
     body = {"propose": propose or None, "limit": limit, "agent_id": agent}
-    answer = _ask(node, "consolidate", body, use_model)
+    answer = _ask(node, Api.consolidate, body, use_model)
     if as_json:
         print_json(answer)
         return
@@ -448,14 +457,19 @@ def consolidate(
 @agent_option
 @json_option
 @with_node
-def contradictions(node: Node, status: str | None, agent: str | None, as_json: bool) -> None:
+def contradictions(
+    node: Node,
+    status: Literal["active", "resolved", "all"] | None,
+    agent: str | None,
+    as_json: bool,
+) -> None:
     """List contradictory values of the same claim.
 
     \b
     Example:
       mnemesh ontology contradictions
     """
-    answer = node.get("/api/ontology/contradictions", status=status, agent_id=agent)
+    answer = node.call(Api.list_contradictions, status=status, agent_id=agent)
     if as_json:
         print_json(answer)
         return

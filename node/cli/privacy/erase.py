@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from node.cli.command_group import ERASURE_USAGE, CommandGroup, Failure, NumberRange, json_option
-from node.cli.node_api import LONG_TIMEOUT_S, Node, read_json, with_node
+from node.cli.node_api import LONG_TIMEOUT_S, Api, Method, Node, http_request, read_json, with_node
 from node.cli.privacy.erasures import (
     CERTIFIED,
     PENDING,
@@ -144,7 +144,7 @@ def _erase_command(kind: str) -> click.Command:
         if not dry_run:
             _confirm(f"{kind} {scope}", scope, yes)
         request |= {"scope": {"kind": kind, "id": scope}, "dry_run": dry_run}
-        answer = request_erasure(node, "/api/erasures", request, wait, timeout, quiet=as_json)
+        answer = request_erasure(node, Api.erase, request, wait, timeout, quiet=as_json)
         click.get_current_context().exit(print_erasure(node, answer, as_json))
 
     if kind == "project":
@@ -203,10 +203,10 @@ def erase_user(
     if not request["dry_run"]:
         _confirm(f"user {request['user_id']} for {whose}", request["user_id"], yes)
     request["wait"] = False  # this command shows the progress itself
-    answer = request_erasure(node, "/api/erasures/user", request, wait, timeout, quiet=as_json)
+    answer = request_erasure(node, Api.erase_user, request, wait, timeout, quiet=as_json)
     code = print_erasure(node, answer, as_json)
     for erasure_id in answer.get("related", ()):
-        related = read_json(checked(node.request("GET", f"/api/erasures/{erasure_id}")))
+        related = read_json(checked(node.send(Api.get_erasure, erasure_id)))
         related = _follow(node, related, wait, timeout, quiet=as_json)
         if as_json:  # the first answer has its id
             code = max(code, PENDING if find_pending(node, related) else 0)
@@ -266,9 +266,7 @@ def erase_selection(
             "not_searched": [*listed.not_searched] or None,
             "dry_run": dry_run,
         }
-        answer = request_erasure(
-            node, "/api/erasures/selection", part, wait, timeout, quiet=as_json
-        )
+        answer = request_erasure(node, Api.erase_selection, part, wait, timeout, quiet=as_json)
         code = max(code, print_erasure(node, answer, as_json))
     click.get_current_context().exit(code)
 
@@ -295,8 +293,8 @@ def erase_physical(node: Node, erasure_id: str, yes: bool, as_json: bool) -> Non
     Example:
       mnemesh erase physical bob
     """
-    found = f"/api/erasures/{find_erasure(node, erasure_id)}"
-    is_certified = read_json(checked(node.request("GET", found)))["state"] in CERTIFIED
+    found = find_erasure(node, erasure_id)
+    is_certified = read_json(checked(node.send(Api.get_erasure, found)))["state"] in CERTIFIED
     if not yes and not sys.stdin.isatty():
         raise Failure("--yes is required when not running in a terminal", ERASURE_USAGE)
     if not yes and not click.confirm(
@@ -306,7 +304,7 @@ def erase_physical(node: Node, erasure_id: str, yes: bool, as_json: bool) -> Non
     if is_certified and not as_json:
         click.echo("rewriting the database files ...", err=True)
     answer = read_json(
-        checked(node.request("POST", f"{found}/physical", json={}, timeout=LONG_TIMEOUT_S))
+        checked(node.request(**http_request("clean_files", {"id": found}), timeout=LONG_TIMEOUT_S))
     )
     click.get_current_context().exit(print_erasure(node, answer, as_json))
 
@@ -322,11 +320,17 @@ def _confirm(what: str, word: str, yes: bool) -> None:
 
 
 def request_erasure(
-    node: Node, path: str, request: dict[str, Any], wait: str, timeout: float, *, quiet: bool
+    node: Node,
+    method: Method[...],
+    request: dict[str, Any],
+    wait: str,
+    timeout: float,
+    *,
+    quiet: bool,
 ) -> dict[str, Any]:
     """Request an erasure with the options that are set, wait for it, and return its state."""
     given = {name: value for name, value in request.items() if value not in (None, False)}
-    answer: dict[str, Any] = read_json(checked(node.request("POST", path, json=given)))
+    answer: dict[str, Any] = read_json(checked(node.send(method, **given)))
     if request["dry_run"] or not answer.get("erasure_id"):
         return answer
     return answer | _follow(node, answer, wait, timeout, quiet=quiet)
@@ -344,7 +348,7 @@ def _follow(
             click.echo(f"{safe(shown)} ...", err=True)
         time.sleep(min(pause, max(deadline - time.monotonic(), 0)))
         pause = min(pause * 1.5, MAX_POLL_S)
-        answer = read_json(checked(node.request("GET", f"/api/erasures/{answer['erasure_id']}")))
+        answer = read_json(checked(node.send(Api.get_erasure, answer["erasure_id"])))
     return answer
 
 

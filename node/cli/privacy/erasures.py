@@ -10,16 +10,17 @@ import base64
 import json
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import click
 import httpx
 
 from erasure.offline.glossary import PENDING_ITEMS, count_lines, tier_lines
+from mnemesh.types import ScopeInput
 from node.cli.command_group import ERASURE_USAGE, ERROR, CommandGroup, Failure, json_option
 from node.cli.command_help import Command
 from node.cli.members import labels
-from node.cli.node_api import Node, error_text, read_json, with_node
+from node.cli.node_api import Api, Node, error_text, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
 from node.cli.terminal import next_page, print_json, print_pairs, safe, table
 from storage.model import name_key
@@ -97,7 +98,7 @@ def find_pending(node: Node, answer: dict[str, Any]) -> list[str]:
 
 
 def _fetched(node: Node, answer: dict[str, Any], name: str) -> Any:
-    response = node.request("GET", f"/api/erasures/{answer['erasure_id']}/{name}")
+    response = node.send(getattr(Api, f"erasure_{name}"), answer["erasure_id"])
     return None if response.status_code == NO_DOCUMENT else read_json(checked(response))
 
 
@@ -194,7 +195,7 @@ def erasure_status(node: Node, erasure_id: str, as_json: bool) -> None:
       mnemesh erasure status bob
     """
     found = find_erasure(node, erasure_id)
-    answer = read_json(checked(node.request("GET", f"/api/erasures/{found}")))
+    answer = read_json(checked(node.send(Api.get_erasure, found)))
     click.get_current_context().exit(print_erasure(node, answer, as_json))
 
 
@@ -221,9 +222,9 @@ def erasure_list(
     Example:
       mnemesh erasure list --state certified
     """
-    given = {"state": state, "cursor": cursor}
-    filters = {name: value for name, value in given.items() if value is not None}
-    answer = read_json(checked(node.request("GET", "/api/erasures", params=filters)))
+    answer = read_json(
+        checked(node.send(Api.list_erasures, state=cast("Any", state), cursor=cursor))
+    )
     if as_json:
         print_json(answer)
         return
@@ -259,9 +260,9 @@ def erasure_opening(node: Node, erasure_id: str, memory_id: str, output: Path, f
     """
     from erasure.offline.signed_json import encode
 
-    path = f"/api/erasures/{find_erasure(node, erasure_id)}/opening"
+    found = find_erasure(node, erasure_id)
     with new_file(output, force=force) as opened:
-        answer = checked(node.request("POST", path, json={"memory_id": memory_id}))
+        answer = checked(node.send(Api.open_memory, found, memory_id=memory_id))
         opened.write(encode(read_json(answer)))
     click.echo(f"wrote  {output}")
 
@@ -277,8 +278,7 @@ def erasure_reopen(node: Node, kind: str, scope: str) -> None:
     Example:
       mnemesh erasure reopen agent 1b4e28ba-2fa1-11d2-883f-0016d3cca427
     """
-    body = {"scope": {"kind": kind, "id": scope}}
-    checked(node.request("POST", "/api/scopes/reopen", json=body))
+    checked(node.send(Api.reopen, scope=cast("ScopeInput", {"kind": kind, "id": scope})))
     click.echo(f"reopened  {kind} {scope}")
 
 
@@ -329,15 +329,15 @@ def certificate(
         raise Failure(
             f"--with: unknown document {unknown[0]}; choose from {', '.join(EXTRAS)}", ERASURE_USAGE
         )
-    base = f"/api/erasures/{find_erasure(node, erasure_id)}"
-    envelope = checked(node.request("GET", f"{base}/certificate")).content
+    erasure_id = find_erasure(node, erasure_id)
+    envelope = checked(node.send(Api.erasure_certificate, erasure_id)).content
     if wanted and (html or output.suffix == ".json"):
         raise Failure("--with requires PLACE to be a folder", ERASURE_USAGE)
     folder = None if html or output.suffix == ".json" else output_folder(output)
     documents = {"certificate.json": envelope}
     if html or folder:
         chosen = EXTRAS if extras is None else wanted
-        documents |= _consistent_documents(node, base, chosen)
+        documents |= _consistent_documents(node, erasure_id, chosen)
     if folder:
         files = {folder / name: data for name, data in documents.items()}
     else:
@@ -359,19 +359,19 @@ def _page(documents: dict[str, bytes]) -> bytes:
     return verified_page(documents)
 
 
-def _consistent_documents(node: Node, base: str, kinds: Sequence[str]) -> dict[str, bytes]:
+def _consistent_documents(node: Node, erasure_id: str, kinds: Sequence[str]) -> dict[str, bytes]:
     """The files by name; read again if the tree head changed, as the proof must match it."""
     for _ in range(MAX_READS):
-        head = node.request("GET", f"{base}/head").content
-        files = {name: data for kind in kinds for name, data in _documents(node, base, kind)}
-        if "head.json" not in files or node.request("GET", f"{base}/head").content == head:
+        head = node.send(Api.erasure_head, erasure_id).content
+        files = {name: data for kind in kinds for name, data in _documents(node, erasure_id, kind)}
+        if "head.json" not in files or node.send(Api.erasure_head, erasure_id).content == head:
             return files
     raise Failure("the ledger kept changing while the documents were being read; try again")
 
 
-def _documents(node: Node, base: str, kind: str) -> list[tuple[str, bytes]]:
+def _documents(node: Node, erasure_id: str, kind: str) -> list[tuple[str, bytes]]:
     """Name and content of the files of one kind; empty, with a note, while there are none."""
-    response = node.request("GET", f"{base}/{kind}")
+    response = node.send(getattr(Api, f"erasure_{kind}"), erasure_id)
     if response.status_code == NO_DOCUMENT:
         if kind != "addenda":  # most erasures need none
             click.echo(f"none yet  {kind}", err=True)
@@ -418,8 +418,7 @@ def find_erasure(node: Node, text: str) -> str:
         return text
     page: dict[str, Any] = {"nextCursor": None}
     while "nextCursor" in page:
-        cursor = {"cursor": page["nextCursor"]} if page["nextCursor"] else {}
-        page = read_json(checked(node.request("GET", "/api/erasures", params=cursor)))
+        page = read_json(checked(node.send(Api.list_erasures, cursor=page["nextCursor"] or None)))
         for one in page["erasures"]:
             if one["name"] is not None and name_key(one["name"]) == name_key(text):
                 return str(one["erasure_id"])

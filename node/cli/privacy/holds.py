@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 import click
 
+from mnemesh.types import ScopeInput
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.subject_list import memories_here
 from node.cli.privacy.user_options import user_options
 from node.cli.terminal import next_page, print_json, print_pairs, table
@@ -76,8 +77,12 @@ def _hold_command(kind: str) -> click.Command:
     @hold_options
     @with_node
     def command(node: Node, scope: str, as_json: bool, **given: Any) -> None:
-        body = {"scope": {"kind": kind, "id": scope}, **given}
-        _print_hold(node.post("/api/holds", body), as_json)
+        _print_hold(
+            node.call(
+                Api.place_hold, scope=cast("ScopeInput", {"kind": kind, "id": scope}), **given
+            ),
+            as_json,
+        )
 
     command.help = (
         f"Hold all records of the {kind} NAME_OR_ID.\n\n    This {kind} cannot be erased until the "
@@ -104,7 +109,7 @@ def hold_user(node: Node, as_json: bool, **given: Any) -> None:
     Example:
       mnemesh hold user ann@example.org --agent support --ground gdpr-17-3-e
     """
-    _print_hold(node.post("/api/users/hold", given), as_json)
+    _print_hold(node.call(Api.hold_user, **given), as_json)
 
 
 # Logged questions are the stored search queries of agents.
@@ -124,8 +129,9 @@ def hold_selection(node: Node, file: Path, as_json: bool, **given: Any) -> None:
     """
     ids = memories_here(node, file)
     for start in range(0, len(ids), MAX_HELD):
-        body = {"memories": ids[start : start + MAX_HELD], **given}
-        _print_hold(node.post("/api/holds", body), as_json)
+        _print_hold(
+            node.call(Api.place_hold, memories=ids[start : start + MAX_HELD], **given), as_json
+        )
 
 
 @hold.command("memory")
@@ -139,7 +145,7 @@ def hold_memory(node: Node, ids: tuple[str, ...], as_json: bool, **given: Any) -
     Example:
       mnemesh hold memory 1b4e28ba-2fa1-11d2-883f-0016d3cca427 --ground law
     """
-    _print_hold(node.post("/api/holds", {"memories": list(ids), **given}), as_json)
+    _print_hold(node.call(Api.place_hold, memories=list(ids), **given), as_json)
 
 
 @hold.command("list")
@@ -158,7 +164,7 @@ def hold_list(node: Node, released: bool, cursor: str | None, as_json: bool) -> 
     Example:
       mnemesh hold list
     """
-    page = node.get("/api/holds", released=released or None, cursor=cursor)
+    page = node.call(Api.list_holds, released=released or None, cursor=cursor)
     if as_json:
         print_json(page)
         return
@@ -192,7 +198,7 @@ def hold_release(node: Node, number: int, as_json: bool) -> None:
     Example:
       mnemesh hold release 7
     """
-    _print_hold(node.delete(f"/api/holds/{number}"), as_json)
+    _print_hold(node.call_long(Api.release_hold, number), as_json)
 
 
 def _print_hold(answer: dict[str, Any], as_json: bool) -> None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import Node, read_json, with_node
+from node.cli.node_api import Api, Node, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_option
 from node.cli.privacy.erasures import INCONSISTENT, checked
 from node.cli.terminal import print_json, print_pairs, safe
@@ -49,7 +49,7 @@ def ledger_head(node: Node, as_json: bool) -> None:
     Example:
       mnemesh ledger head
     """
-    signed = read_json(checked(node.request("GET", "/api/ledger/head")))
+    signed = read_json(checked(node.send(Api.ledger_head)))
     if as_json:
         print_json(signed)
         return
@@ -74,8 +74,7 @@ def ledger_export(node: Node, output: Path, force: bool) -> None:
     count = 0
     with new_file(output, force=force) as file:
         while True:
-            query = {"first": count + 1, "limit": PAGE}
-            page = checked(node.request("GET", "/api/ledger/entries", params=query)).content
+            page = checked(node.send(Api.ledger_entries, first=count + 1, limit=PAGE)).content
             start, *entries = page.splitlines(keepends=True)
             file.writelines([start, *entries] if count == 0 else entries)
             count += len(entries)
@@ -97,8 +96,7 @@ def ledger_consistency(node: Node, old: int, new: int | None) -> None:
     Example:
       mnemesh ledger consistency 5 8
     """
-    query = {"old": old} | ({} if new is None else {"new": new})
-    print_json(read_json(checked(node.request("GET", "/api/ledger/consistency", params=query))))
+    print_json(read_json(checked(node.send(Api.ledger_growth, old=old, new=new))))
 
 
 @ledger.command("check")
@@ -116,7 +114,7 @@ def ledger_check(node: Node, as_json: bool) -> None:
     Example:
       mnemesh ledger check
     """
-    found = read_json(checked(node.request("POST", "/api/ledger/check")))
+    found = read_json(checked(node.send(Api.check_ledger)))
     waiting = [one for one in found["forks"] if one["settled_at"] is None]
     if as_json:
         print_json(found)
@@ -161,7 +159,7 @@ def ledger_settle(node: Node, log_id: str) -> None:
     Example:
       mnemesh ledger settle 24f6ed6acbfe1009c030d7ca567c33ca4830911498236b5561a6c82abec5de28
     """
-    done = read_json(checked(node.request("POST", "/api/ledger/settle", json={"log_id": log_id})))
+    done = read_json(checked(node.send(Api.settle_fork, log_id=log_id)))
     click.echo(f"settled  {done['settled']}")
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.erase import BASES
 from node.cli.terminal import next_page, print_json, print_pairs, safe, table
 from node.cli.times import day, past_day
@@ -65,7 +65,7 @@ def request_add(node: Node, as_json: bool, **given: Any) -> None:
     Example:
       mnemesh request add "ticket 4711" --basis gdpr-17-1-b --received 2026-11-30
     """
-    _print_request(node.post("/api/requests", given), as_json)
+    _print_request(node.call(Api.add_request, **given), as_json)
 
 
 @request.command("list")
@@ -84,7 +84,7 @@ def request_list(node: Node, answered: bool, cursor: str | None, as_json: bool) 
     Example:
       mnemesh request list --answered
     """
-    page = node.get("/api/requests", answered=answered or None, cursor=cursor)
+    page = node.call(Api.list_requests, answered=answered or None, cursor=cursor)
     if as_json:
         print_json(page)
         return
@@ -116,7 +116,7 @@ def request_show(node: Node, number: int, as_json: bool) -> None:
     Example:
       mnemesh request show 7
     """
-    _print_request(node.get(f"/api/requests/{number}"), as_json)
+    _print_request(node.call(Api.get_request, number), as_json)
 
 
 @request.command("identity")
@@ -198,11 +198,11 @@ def request_letter(node: Node, number: int) -> None:
     Example:
       mnemesh request letter 7
     """
-    click.echo(safe(node.get_text(f"/api/requests/{number}/letter")), nl=False)
+    click.echo(safe(node.checked(node.send(Api.request_letter, number)).text), nl=False)
 
 
 def _change(node: Node, number: int, as_json: bool, **changes: Any) -> None:
-    _print_request(node.post(f"/api/requests/{number}", changes), as_json)
+    _print_request(node.call(Api.change_request, number, **changes), as_json)
 
 
 def _print_request(answer: dict[str, Any], as_json: bool) -> None:

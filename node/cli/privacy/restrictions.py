@@ -12,7 +12,7 @@ from typing import Final
 import click
 
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
+from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.privacy.subject_list import memories_here
 from node.cli.terminal import next_page, print_json, safe, table
 
@@ -51,7 +51,7 @@ def restriction_place(node: Node, file: Path, as_json: bool) -> None:
       mnemesh subject search "Ann Example" -o ann.jsonl
       mnemesh restriction place ann.jsonl
     """
-    _send(node, "/api/restrictions", "restricted", file, as_json)
+    _send(node, Api.restrict, "restricted", file, as_json)
 
 
 @restriction.command("lift")
@@ -68,7 +68,7 @@ def restriction_lift(node: Node, file: Path, as_json: bool) -> None:
     Example:
       mnemesh restriction lift ann.jsonl
     """
-    _send(node, "/api/restrictions/lift", "lifted", file, as_json)
+    _send(node, Api.lift_restriction, "lifted", file, as_json)
 
 
 @restriction.command("list")
@@ -86,7 +86,7 @@ def restriction_list(node: Node, cursor: str | None, as_json: bool) -> None:
     Example:
       mnemesh restriction list
     """
-    page = node.get("/api/restrictions", cursor=cursor)
+    page = node.call(Api.list_restricted, cursor=cursor)
     if as_json:
         print_json(page)
         return
@@ -96,12 +96,11 @@ def restriction_list(node: Node, cursor: str | None, as_json: bool) -> None:
     next_page(page)
 
 
-def _send(node: Node, path: str, what: str, file: Path, as_json: bool) -> None:
+def _send(node: Node, method: Method[...], what: str, file: Path, as_json: bool) -> None:
     ids, done = memories_here(node, file), []
     elsewhere: dict[str, str] = {}
     for start in range(0, len(ids), BATCH_SIZE):
-        body = {"memories": ids[start : start + BATCH_SIZE]}
-        answer = node.post(path, body, timeout=LONG_TIMEOUT_S)
+        answer = node.call_long(method, memories=ids[start : start + BATCH_SIZE])
         done += answer[what]
         elsewhere |= answer.get("elsewhere", {})
     if as_json:

@@ -17,7 +17,7 @@ from typing import Any
 import click
 
 from node.cli.command_group import ERASURE_USAGE, Failure
-from node.cli.node_api import Node
+from node.cli.node_api import Api, Node
 from node.cli.terminal import safe
 from node.text_files import TextError, json_objects
 from storage.errors import InvalidInput
@@ -123,7 +123,7 @@ def memories_here(node: Node, file: Path) -> list[str]:
 def list_at(node: Node, file: Path) -> SubjectList:
     """Read a list made by any node for use at this one. Raises as `read_list`."""
     listed = read_list(file)
-    node_id = node.get("/api/auth/whoami").get("node_id")
+    node_id = node.call(Api.whoami).get("node_id")
     if node_id is not None and listed.is_of_another(node_id):
         click.echo(
             "the list was created on another node and does not say which copies are on this one",

@@ -15,7 +15,7 @@ import click
 
 from node.cli.command_group import CommandGroup, Failure, json_option
 from node.cli.filter_options import read_metadata
-from node.cli.node_api import LONG_TIMEOUT_S, Node, NodeBusy, with_node
+from node.cli.node_api import Api, Node, NodeBusy, with_node
 from node.cli.output_file import new_file, output_options, resumed_file
 from node.cli.privacy.holdings import subject_lines
 from node.cli.privacy.subject_list import SubjectList, read_list
@@ -132,12 +132,12 @@ def subject_report(node: Node, as_json: bool, **conditions: Any) -> None:
       mnemesh subject report "Ann Example" --who ann
     """
     wanted, listed = _given(conditions), SubjectList()
-    own = node.post("/api/subjects/report", wanted, timeout=LONG_TIMEOUT_S)
+    own = node.call_long(Api.report_subject, **wanted)
     reports = [own]
     for member in own.pop("not_searched"):
         try:
             body = wanted | {"node_id": member["node_id"]}
-            reports.append(node.post("/api/subjects/report", body, timeout=LONG_TIMEOUT_S))
+            reports.append(node.call_long(Api.report_subject, **body))
             listed.nodes[member["node_id"]] = _node_line(member, reports[-1])
         except NodeBusy as error:
             listed.nodes[member["node_id"]] = _node_line(member, error)
@@ -224,7 +224,7 @@ def _new_lines(
 ) -> Iterator[dict[str, Any]]:
     """Yield the lines that `listed` lacks and add them to it: memories, and one for each node."""
     if listed.nodes:  # the first entry is the queried node
-        page = node.post("/api/subjects/search", wanted | {"limit": 1}, timeout=LONG_TIMEOUT_S)
+        page = node.call_long(Api.search_subject, **wanted | {"limit": 1})
         if listed.is_of_another(page["node_id"]):
             raise Failure("the list was created on another node; continue there")
         members = page["not_searched"]
@@ -268,7 +268,7 @@ def _pages(
 ) -> Iterator[dict[str, Any]]:
     for _ in count() if member is None else range(MAX_PAGES):
         place = {"node_id": member, "cursor": cursor, "limit": limit}
-        page = node.post("/api/subjects/search", wanted | place, timeout=LONG_TIMEOUT_S)
+        page = node.call_long(Api.search_subject, **wanted | place)
         yield page
         cursor = page.get("nextCursor")
         if cursor is None:

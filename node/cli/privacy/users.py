@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
-from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
+from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.output_file import new_file
 from node.cli.privacy.holdings import user_lines
 from node.cli.privacy.user_options import user_options
@@ -54,7 +54,7 @@ def user_list(
       mnemesh user list
       mnemesh user list example.org --agent support
     """
-    page = node.get("/api/users", agent_id=agent, contains=text, limit=limit, cursor=cursor)
+    page = node.call(Api.list_users, agent_id=agent, contains=text, limit=limit, cursor=cursor)
     if as_json:
         print_json(page)
         return
@@ -82,7 +82,7 @@ def report(node: Node, as_json: bool, **whose: Any) -> None:
     Example:
       mnemesh user report ann@example.org --agent support
     """
-    found = node.post("/api/users/report", whose)
+    found = node.call(Api.report_user, **whose)
     if as_json:
         print_json(found)
         return
@@ -113,23 +113,22 @@ def export(node: Node, output: Path | None, force: bool, **whose: Any) -> None:
     Example:
       mnemesh user export ann@example.org --agent support -o ann.jsonl
     """
-    body = {name: value for name, value in whose.items() if value is not None}
 
-    def copy(path: str, write: Callable[[str], object]) -> int:
+    def copy(method: Method[...], write: Callable[[str], object]) -> int:
         count = 0
-        with node.stream_lines(path, body=body) as lines:
+        with node.stream(method, **whose) as lines:
             for line in lines:
                 write(line)
                 count += 1
         return count
 
-    paths = ("/api/users/export", "/api/users/records")
+    methods = (Api.export_user, Api.export_user_records)
     if output is None:
-        for path in paths:
-            copy(path, lambda line: click.echo(json_text(line)))
+        for method in methods:
+            copy(method, lambda line: click.echo(json_text(line)))
         return
     with new_file(output, force=force) as file:
-        counts = [copy(path, lambda line: file.write(f"{line}\n".encode())) for path in paths]
+        counts = [copy(method, lambda line: file.write(f"{line}\n".encode())) for method in methods]
     click.echo(f"{counts[0]} memories and {counts[1]} other records in {output}", err=True)
 
 
@@ -148,8 +147,7 @@ def restrict(node: Node, lift: bool, as_json: bool, **whose: Any) -> None:
       mnemesh user restrict ann@example.org --agent support
       mnemesh user restrict ann@example.org --agent support --lift
     """
-    path = "/api/users/unrestrict" if lift else "/api/users/restrict"
-    done = node.post(path, whose, timeout=LONG_TIMEOUT_S)
+    done = node.call_long(Api.unrestrict_user if lift else Api.restrict_user, **whose)
     if as_json:
         print_json(done)
         return

@@ -247,7 +247,7 @@ class Scan(NamedTuple):
 
     @property
     def labels(self) -> Labels:
-        """Of both; some are in both."""
+        """Labels from both searches, with duplicates."""
         return np.concatenate((self.near.labels, self.matches.labels))
 
 

@@ -15,7 +15,7 @@ from node.cli.privacy.erasures import _consistent_documents
 @pytest.mark.parametrize("before", [1, 2, 3])
 def test_proof_and_head_fit_whenever_a_new_head_arrives(before: int) -> None:
     sizes = chain(repeat(b"5", before), repeat(b"7"))
-    node: Any = SimpleNamespace(request=lambda *_: httpx.Response(200, content=next(sizes)))
+    node: Any = SimpleNamespace(send=lambda *_: httpx.Response(200, content=next(sizes)))
     assert _consistent_documents(node, "", ("proof", "head")) == {
         "proof.json": b"7",
         "head.json": b"7",

@@ -8,6 +8,7 @@ environment, since other users can read arguments.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -24,6 +25,8 @@ from storage.postgres.install import find_programs
 TICK_S: Final = 0.5
 OWN_OBJECTS: Final = ("--no-owner", "--no-privileges", "--no-comments")
 """The restoring role owns all objects, and need not own the pgvector extension."""
+_NOT_PORTABLE: Final = re.compile(r"^(\\(un)?restrict \w+|SET transaction_timeout = 0;)$", re.M)
+"""Commands of psql, and a setting that servers before version 17 refuse."""
 
 
 class DumpFailed(MnemeshError):
@@ -39,6 +42,14 @@ def dump(target: Target, snapshot: str, file: Path, tick: Callable[[], None]) ->
     """
     options = (*OWN_OBJECTS, "--format=custom", f"--snapshot={snapshot}", f"--file={file}")
     _run("pg_dump", target, options, tick)
+
+
+def schema(target: Target, snapshot: str, section: str, tick: Callable[[], None]) -> str:
+    """The statements that come before (`pre-data`) or after (`post-data`) the rows. As `dump`."""
+    with tempfile.NamedTemporaryFile("r", encoding="utf-8", newline="") as file:
+        what = (f"--section={section}", "--encoding=UTF8", f"--snapshot={snapshot}")
+        _run("pg_dump", target, (*OWN_OBJECTS, *what, f"--file={file.name}"), tick)
+        return _NOT_PORTABLE.sub("", file.read())
 
 
 def restore(target: Target, file: Path, tick: Callable[[], None]) -> None:

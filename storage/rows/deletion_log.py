@@ -4,7 +4,8 @@ An external database can go back in time, as after a failover to a standby that 
 transaction that deletes, hides, holds or revokes something writes a numbered entry to a SQLite file
 in the workspace just before its COMMIT, and stores that number in the database. Entries with a
 higher number than the database's are those that it has lost. The number is in every backup, and
-entries refer to no row number, so they also apply to a database that was restored elsewhere.
+entries refer to no row number, so they also apply to a database that was restored elsewhere. The
+keyring of backups keeps the same entries.
 
 Entries hold ids, keyed hashes, timestamps, signed tombstones and encrypted certificates, never the
 text of a memory or a name.
@@ -79,15 +80,15 @@ class DeletionLog:
         One at a time, so that the numbers are in the order of the commits.
         """
         async with self._committing:
-            number = await asyncio.to_thread(self._append, msgspec.msgpack.encode(tx.deletions))
+            number = await self._write(tx)
             try:
                 await set_position(tx, number, self.key)
                 await commit()
             except DatabaseError as error:
                 if not isinstance(error, CommitUnknown):
-                    await asyncio.to_thread(self.discard_after, number - 1)
+                    await asyncio.to_thread(self._retract, number)
                 raise
-            self.committed = number
+            self._confirm(number)
 
     async def settle(self) -> None:
         """Wait for the commit that is under way, if any. In the asyncio thread."""
@@ -112,6 +113,15 @@ class DeletionLog:
     def prune(self, keep_s: float) -> None:
         """Delete the entries that are older than `keep_s` seconds."""
         self._run("DELETE FROM entries WHERE at < ?", time.time() - keep_s)
+
+    async def _write(self, tx: Tx) -> int:
+        return await asyncio.to_thread(self._append, msgspec.msgpack.encode(tx.deletions))
+
+    def _retract(self, number: int) -> None:
+        self.discard_after(number - 1)
+
+    def _confirm(self, number: int) -> None:
+        self.committed = number
 
     def _append(self, steps: bytes) -> int:
         ((newest,),) = self._run("SELECT coalesce(max(number), 0) FROM entries")

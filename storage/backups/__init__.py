@@ -1,0 +1,1 @@
+"""Encrypted backups: the keyring, the files, and the rows of each owner."""

@@ -1,0 +1,31 @@
+-- What an encrypted backup needs to know about the tables; names are quoted and have their schema.
+
+-- name: tables
+-- The ordinary tables with their stored columns, apart from those of PostgreSQL and its extensions.
+SELECT format('%I.%I', n.nspname, c.relname) AS name,
+       CASE n.nspname WHEN 'public' THEN c.relname::text END AS own_name,
+       ARRAY(SELECT a.attname::text FROM pg_attribute a
+             WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = ''
+             ORDER BY a.attnum) AS columns,
+       n.nspname::text AS schema_name, c.relname::text AS table_name
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind = 'r' AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
+  AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')
+ORDER BY 1;
+
+-- name: sequence_values
+-- Statements that give the sequences their present values.
+SELECT format('SELECT pg_catalog.setval(%L, %s);', format('%I.%I', schemaname, sequencename), last_value)
+FROM pg_sequences WHERE last_value IS NOT NULL;
+
+-- name: orphan_removals
+-- For each foreign key with an action, a statement that takes it for rows whose parent is missing.
+SELECT format(CASE k.confdeltype WHEN 'c' THEN 'DELETE FROM public.%1$I t' ELSE 'UPDATE public.%1$I t SET %2$I = NULL' END
+              || ' WHERE t.%2$I IS NOT NULL AND NOT EXISTS (SELECT FROM public.%3$I p WHERE p.%4$I = t.%2$I)',
+              child.relname, c.attname, parent.relname, p.attname)
+FROM pg_constraint k
+JOIN pg_class child ON child.oid = k.conrelid JOIN pg_class parent ON parent.oid = k.confrelid
+JOIN pg_attribute c ON (c.attrelid, c.attnum) = (k.conrelid, k.conkey[1])
+JOIN pg_attribute p ON (p.attrelid, p.attnum) = (k.confrelid, k.confkey[1])
+WHERE k.contype = 'f' AND k.confdeltype IN ('c', 'n') AND k.connamespace = 'public'::regnamespace
+ORDER BY 1;

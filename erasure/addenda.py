@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
 from typing import Any
 
+import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure import issue, journal
@@ -14,7 +15,7 @@ from erasure.certificates import Addendum, ReceivedDocument, read, seal
 from erasure.erasure_context import ErasureContext, Role
 from erasure.log_entries import LedgerKind
 from erasure.offline.schema import ROWS, AddendumKind, Doc
-from erasure.parts import Evidence, LevelChange, Pending, Recipient
+from erasure.parts import DestroyedKeys, Evidence, LevelChange, Pending, Recipient
 from storage.postgres.pool import Tx
 from storage.rows import erasures
 from storage.rows.erasures import DocumentRow, ErasureRow
@@ -87,7 +88,7 @@ async def extend_chains(
         about, before = chain[0], pending_after(chain)
         pending = before
         if change.kind is AddendumKind.PHYSICAL:
-            pending = _cleared(ctx, chain, now.date())
+            pending = _cleared(ctx, chain, now)
             if pending == before:
                 continue
         elif change.removed:
@@ -157,10 +158,11 @@ def pending_after(chain: list[ReceivedDocument]) -> Pending:
         stated["backups"]["stance"],
         date.fromisoformat(until) if until else None,
         datetime.fromisoformat(due) if due else None,
+        msgspec.convert(stated.get("destroyed_keys"), DestroyedKeys | None),
     )
 
 
-def _cleared(ctx: ErasureContext, chain: list[ReceivedDocument], today: date) -> Pending:
+def _cleared(ctx: ErasureContext, chain: list[ReceivedDocument], now: datetime) -> Pending:
     """What stays pending after all files were rewritten: backups, until they expire.
 
     `stance` is the backup policy; `beyond-use` means that backups exist, unused, until they expire.
@@ -175,9 +177,12 @@ def _cleared(ctx: ErasureContext, chain: list[ReceivedDocument], today: date) ->
         dates = [until, *(pending_after([one]).clear_after for one in chain)]
         if until := max(filter(None, dates), default=None):
             stance = "beyond-use"
-    if stance == "beyond-use" and until is not None and until < today:
+    if stance == "beyond-use" and until is not None and until < now.date():
         stance, until = "none", None
-    return Pending((), stance, until)
+    keys = before.destroyed_keys
+    if stance == "ciphertext" and keys and keys.copies_until and keys.copies_until <= now:
+        stance = "none"
+    return Pending((), stance, until, None, keys)
 
 
 def _removed_at(chain: list[ReceivedDocument]) -> datetime:

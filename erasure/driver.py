@@ -13,6 +13,7 @@ import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure import (
+    backup_keys,
     issue,
     journal,
     ledger_check,
@@ -234,6 +235,7 @@ async def _step(ctx: ErasureContext, run: ErasureRun) -> None:
         run.whole_scope = await ctx.db.read_committed(erasures.is_newest, run.row)
         await _verify(ctx, run)
     else:
+        await backup_keys.destroy(ctx, run)
         key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
         await ctx.db.transact(_certify, ctx, run, key)
 

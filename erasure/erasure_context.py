@@ -22,6 +22,7 @@ from numpy.typing import NDArray
 from erasure.parts import Software
 from erasure.settings import ErasureSettings
 from erasure.tier_registry import Target, TierRegistry
+from storage.backups.keyring import Keyring
 from storage.errors import Conflict, Forbidden, MnemeshError
 from storage.health import TaskKind
 from storage.local_node import LocalNode, Notifier
@@ -204,6 +205,8 @@ class ErasureContext:
     not_covered: tuple[str, ...] = ()  # more places that certificates list as out of reach
     has_own_server: bool = True  # PostgreSQL is the embedded one
     has_made_backup: Callable[[], bool] = _may_have_backups  # by `mnemesh backup`, at any time
+    keyring: Keyring | None = None  # of encrypted backups; only the active node has it
+    keyring_copies_ms: int | None = None  # how long copies of it are kept; None: not stated
     checkpoint: Callable[[str], None] = _no_checkpoint
     outbox_due: Notifier = field(default_factory=Notifier)  # outbox rows were committed
     run_due: Notifier = field(default_factory=Notifier)  # a new erasure (intent) was committed

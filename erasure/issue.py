@@ -15,7 +15,7 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import journal, rewrite_times, selection, tree_heads
+from erasure import backup_keys, journal, rewrite_times, selection, tree_heads
 from erasure.certificates import (
     Certificate,
     Closure,
@@ -39,6 +39,7 @@ from erasure.offline.schema import (
 )
 from erasure.offline.signed_json import Envelope
 from erasure.parts import (
+    DestroyedKeys,
     LedgerRef,
     Pending,
     Recipient,
@@ -82,7 +83,9 @@ WAITING = (
 )
 """Listed in `not_covered`: a node refuses what arrives from there, but cannot delete it there."""
 OTHER_BACKUPS = "backups that other programs made, such as snapshots of the disk"
-"""Listed in `not_covered` by a node that states no backups because it has made none."""
+"""Listed in `not_covered` by a node that has made no backups, or only encrypted ones."""
+SHARED_FILES = "the agent's key and identity files in backups, encrypted under the cluster key"
+"""Listed in `not_covered` with destroyed keys, by a node whose files are in its database."""
 MIN_RECEIPT_WAIT = timedelta(days=1)
 """Minimum wait for receipts, from the start of an erasure, even if its due date has passed."""
 
@@ -338,11 +341,19 @@ async def store_document(
 
 
 async def pending(
-    tx: Tx, ctx: ErasureContext, row: ErasureRow, at: datetime, *, found: bool
+    tx: Tx,
+    ctx: ErasureContext,
+    row: ErasureRow,
+    at: datetime,
+    *,
+    found: bool,
+    keys: DestroyedKeys | None = None,
 ) -> Pending:
     """Bytes left in database files and backups; none when no record was `found`.
 
-    Backups are stated as the operator declared them: `erasure.backup_window`, 0 for none.
+    Backups are stated as the operator declared them: `erasure.backup_window`, 0 for none. With
+    destroyed `keys`, only copies of the keyring remain to wait for, unless the server is external:
+    its archived WAL and snapshots have no such keys.
     """
     if not found:
         return Pending()
@@ -351,10 +362,12 @@ async def pending(
     if ctx.settings.physical != MANUAL:
         due = rewrite_times.due(ctx, at, await rewrite.database_bytes(tx))
     window = 0 if ctx.knows_no_backups() else row.config.get("backup_window_ms")
+    if keys is not None and keys.copies_until is not None and ctx.has_own_server:
+        return Pending(physical, "ciphertext", None, due, keys)
     if not window:
-        return Pending(physical, "undeclared" if window is None else "none", None, due)
+        return Pending(physical, "undeclared" if window is None else "none", None, due, keys)
     # "beyond-use": backups exist, unused, until they expire.
-    return Pending(physical, "beyond-use", (at + timedelta(milliseconds=window)).date(), due)
+    return Pending(physical, "beyond-use", (at + timedelta(milliseconds=window)).date(), due, keys)
 
 
 async def not_covered(tx: Tx, ctx: ErasureContext) -> tuple[str, ...]:
@@ -394,6 +407,15 @@ def _other_owners(row: ErasureRow) -> str:
     return f"what other agents store for the same user: this erasure covers {covers}"
 
 
+def _beyond_keys(ctx: ErasureContext, row: ErasureRow) -> tuple[str, ...]:
+    """What the destroyed keys of backups do not reach."""
+    has_files = ctx.node.keys.is_shared and row.kind == ScopeKind.AGENT
+    return (
+        *([OTHER_BACKUPS] if ctx.has_own_server else ()),
+        *([SHARED_FILES] if has_files else ()),
+    )
+
+
 def _scope_ref(row: ErasureRow) -> ScopeRef:
     return ScopeRef(ScopeKind(row.kind), row.handle, row.epoch)
 
@@ -404,6 +426,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
     completed = row.completed_at or row.started_at
     found = row.role == Role.ORIGIN or any(tier.found for tier in tiers.values())
     done = verified["done"]
+    keys = await backup_keys.claim(ctx, row) if found else None
     return RunSummary(
         mesh_id=ctx.node.mesh_id,
         node_id=ctx.node.node_id,
@@ -414,12 +437,13 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         tiers=tiers,
         graph=Graph(counted["graph"]),  # how the in-memory vector index was cleaned
         retained=tuple(Retained(**one) for one in verified["retained"]),
-        pending=await pending(tx, ctx, row, completed, found=found),
+        pending=await pending(tx, ctx, row, completed, found=found, keys=keys),
         verification=Verification(**{**done, "scanned": tuple(done["scanned"])}),
         ledger=entry,
         not_covered=(
             *await not_covered(tx, ctx),
             *verified.get("unconfirmed", ()),
+            *(_beyond_keys(ctx, row) if keys else ()),
             *((*NOT_SELECTED, FORMER_HOMES) if row.kind == ScopeKind.SELECTION else ()),
             *((*NOT_OF_USER, _other_owners(row)) if row.kind == ScopeKind.USER else ()),
             *(

@@ -101,6 +101,8 @@ async def extend_file(ctx: ErasureContext) -> None:
         while rows := await ctx.db.read_committed(ledger.page, last[0], PAGE):
             await trio.to_thread.run_sync(_write_lines, ctx.ledger_dir, rows)
             last = (rows[-1].seq, rows[-1].leaf)
+        if ctx.keyring is not None and ctx.keyring.ledger_size < last[0]:
+            await ctx.db.read_committed(ctx.keyring.copy_ledger)
 
 
 async def witnesses(tx: Tx, own_log: str) -> tuple[Witness, ...]:

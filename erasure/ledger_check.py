@@ -15,6 +15,7 @@ from erasure.journal import FILE, PAGE, RestoredDatabase
 from erasure.log_entries import LedgerBroken, LogState, replay
 from erasure.offline import hashes, signed_json
 from erasure.offline.signed_json import HEAD_PAYLOAD, Envelope, public_bytes, verify
+from storage.backups.keyring import Keyring
 from storage.errors import StartRefused
 from storage.postgres.pool import Database, Tx
 from storage.rows import ledger
@@ -49,6 +50,38 @@ async def recover(db: Database, folder: Path) -> bool:
     """
     rows = await trio.to_thread.run_sync(_read_file, folder)
     return bool(rows) and await db.transact(_append_missing, rows)
+
+
+async def follow_keyring(db: Database, keyring: Keyring) -> None:
+    """Append the entries that only the keyring has, then copy those that it lacks."""
+    end = await db.read(ledger.head)
+    size = end.size if end else 0
+    while rows := await trio.to_thread.run_sync(keyring.ledger_after, size):
+        if size == (size := await db.transact(_append_following, rows)):
+            break
+    shared = await trio.to_thread.run_sync(keyring.ledger_end, size)
+    own = await db.read(ledger.entry, shared.seq) if shared else None
+    agreed = shared.seq if shared and own and own.leaf == shared.leaf else 0
+    await trio.to_thread.run_sync(keyring.cut_ledger, agreed)
+    await db.read_committed(keyring.copy_ledger)
+
+
+async def _append_following(tx: Tx, rows: list[EntryRow]) -> int:
+    """Append rows as long as they continue the ledger; returns its size."""
+    state = await _lock_end(tx)
+    for row in rows:
+        try:
+            after = replay([row.payload], state)
+        except LedgerBroken:  # they are of another history, or earlier ones were pruned
+            break
+        await journal.insert(tx, row, state, after)
+        state = after
+    return state.size
+
+
+async def _lock_end(tx: Tx) -> LogState:
+    end = await ledger.lock_head(tx)
+    return LogState(end.last_leaf, hashes.Frontier(end.size, end.frontier)) if end else LogState()
 
 
 async def continues(db: Database, folder: Path) -> bool:
@@ -104,8 +137,7 @@ def _read_line(line: bytes) -> EntryRow:
 
 async def _append_missing(tx: Tx, rows: list[EntryRow]) -> bool:
     """Append the rows after the ledger's end; False when the ledger is not a prefix of them."""
-    end = await ledger.lock_head(tx)
-    state = LogState(end.last_leaf, hashes.Frontier(end.size, end.frontier)) if end else LogState()
+    state = await _lock_end(tx)
     if replay([row.payload for row in rows[: state.size]]) != state:
         return False
     for row in rows[state.size :]:

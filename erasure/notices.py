@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure import (
     addenda,
+    backup_keys,
     certificates,
     driver,
     journal,
@@ -184,6 +185,10 @@ async def _accept_user(
         await journal.extend_file(ctx)
         ctx.intent_committed()
         await driver.hide(ctx, fence.erasure_id)
+    elif ctx.keyring is not None:  # backups may have copies that this node has dropped since
+        user = users.scope_of(ctx.node, body)
+        if not await ctx.db.read(users.has_rows, user):
+            await backup_keys.destroy_scope(ctx, fence.erasure_id, user)
     return APPLIED if new else ALREADY
 
 

@@ -113,6 +113,17 @@ class Retained(msgspec.Struct, frozen=True):
         }
 
 
+class DestroyedKeys(msgspec.Struct, frozen=True):
+    """The keys under which the node's encrypted backups hold the erased data are destroyed."""
+
+    at: datetime
+    copies_until: datetime | None  # the last copy of the keyring goes by then; None: not declared
+
+    def as_json(self) -> dict[str, Json]:
+        until = stamp(self.copies_until) if self.copies_until else None
+        return {"at": stamp(self.at), "copies_until": until}
+
+
 class Pending(msgspec.Struct, frozen=True):
     """Bytes that no query returns but that still exist."""
 
@@ -120,11 +131,14 @@ class Pending(msgspec.Struct, frozen=True):
     stance: str = "none"  # backup policy, one of `schema.STANCES`
     clear_after: date | None = None  # the last backup with a copy is deleted by then
     physical_due: datetime | None = None  # the node plans to rewrite the files by then
+    destroyed_keys: DestroyedKeys | None = None
 
     def as_json(self) -> dict[str, Json]:
         due: dict[str, Json] = (
             {"physical_due": stamp(self.physical_due)} if self.physical_due else {}
         )
+        if self.destroyed_keys is not None:
+            due["destroyed_keys"] = self.destroyed_keys.as_json()
         return due | {
             "backups": {"clear_after": day_text(self.clear_after), "stance": self.stance},
             "physical": sorted(set(self.physical)),

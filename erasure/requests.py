@@ -15,7 +15,7 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import driver, issue, journal, selection, supplement, survey, users
+from erasure import backup_keys, driver, issue, journal, selection, supplement, survey, users
 from erasure.erasure_context import (
     ApprovalRequired,
     ErasureContext,
@@ -177,6 +177,7 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
     elsewhere = {each.node_id.hex(): each.found for each in request.consents if each.found}
     if isinstance(scope, UserScope):
         is_known = await ctx.db.read(users.may_have_data, ctx.node, scope)
+        is_known = is_known or await backup_keys.has_keys(ctx, scope)
         if not is_known and (last := await ctx.db.read(users.last_erasure, ctx.node, scope)):
             if not request.dry_run:
                 await ctx.db.transact(users.refuse_waiting, ctx.node, scope)

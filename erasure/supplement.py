@@ -14,7 +14,7 @@ from functools import partial
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import addenda, removal, tree_heads
+from erasure import addenda, backup_keys, removal, tree_heads
 from erasure.addenda import LateChange
 from erasure.erasure_context import ErasureContext, ErasureRun, State, reached
 from erasure.offline import hashes
@@ -110,6 +110,7 @@ async def remove_released(ctx: ErasureContext, erasure_id: str) -> None:
     while batch := await ctx.db.transact(_remove_released, ctx, erasure_id, key, leaf_key):
         removed += batch
     if removed:
+        await backup_keys.destroy_released(ctx)
         await tree_heads.publish(ctx, erasure_id)
 
 

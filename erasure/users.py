@@ -213,6 +213,11 @@ async def may_have_data(tx: Tx, node: LocalNode, user: UserScope) -> bool:
     """Whether this node has rows of the user, or other agents of the project may have some."""
     if user.owner.project_id is not None and await members(tx, node, user):
         return True
+    return await has_rows(tx, user)
+
+
+async def has_rows(tx: Tx, user: UserScope) -> bool:
+    """Whether this node has rows, tokens or a restriction of the user."""
     for table in user_tables(await check_catalog(tx)):
         if await user_scopes.count_rows(tx, table.name, user):
             return True

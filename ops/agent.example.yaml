@@ -121,6 +121,10 @@ erasure:                            # a running erasure keeps the values it star
   officer_nodes: []                 # [hot] ids of nodes whose officers may search and erase here
   mode: clear                       # [cold] contents are stored unencrypted
 
+backup:                             # see docs/backup.md
+  keyring: null                     # [cold] file with the keys of encrypted backups, outside the workspace; none gives it up
+  keyring_copies: null              # [cold] how long your copies and snapshots of the keyring are kept, 0d to 10y
+
 auth:
   mode: local                       # [cold] local, team or hybrid; see docs/security.md
   open_metrics: false               # [cold] true: /metrics needs no token

@@ -266,6 +266,11 @@ class Crosscheck:
         until = max(
             before["backups"]["clear_after"] or "", self.clear_after.get(addendum.node_id, "")
         )
+        keys = before.get("destroyed_keys")
+        if stated["pending"].get("destroyed_keys") not in (None, keys):
+            self._add_error(addendum, "pending.destroyed_keys is not what was stated before")
+        if before["backups"]["stance"] == "ciphertext" and keys and _has_copies(keys):
+            until = max(until, keys["copies_until"] or "9999")
         self.clear_after[addendum.node_id] = until
         if stated["pending"]["backups"]["stance"] == "none" and stated["at"] < until:
             self._add_error(addendum, f"pending.backups ends before {until}")
@@ -414,7 +419,16 @@ class Crosscheck:
                     until=pending.get("physical_due"),
                 )
             backups = pending["backups"]
-            if backups["stance"] != "none":
+            keys = pending.get("destroyed_keys")
+            if keys:
+                self.report.destroyed_keys.append(_keys_text(one.node_id, keys))
+            if keys and backups["stance"] == "ciphertext":
+                what = "their keys are destroyed, but copies of the keyring may still have them"
+                if not _has_copies(keys):
+                    what = "their keys are destroyed; the addendum of the rewrite ends this item"
+                until = keys["copies_until"] if _has_copies(keys) else None
+                self.report.add_pending(PendingKind.BACKUP, what, node_id=one.node_id, until=until)
+            elif backups["stance"] != "none":
                 self.report.add_pending(
                     PendingKind.BACKUP,
                     _BACKUP_STANCES[backups["stance"]],
@@ -433,3 +447,21 @@ class Crosscheck:
 
     def _add_error(self, signed: SignedDocument, message: str) -> None:
         self.report.add_error(Verdict.WRONG, signed.label, message)
+
+
+def _has_copies(keys: dict[str, Any]) -> bool:
+    """Whether copies of the keyring may outlast the destruction of the keys."""
+    return bool(keys["copies_until"] != keys["at"])
+
+
+def _keys_text(node_id: str, keys: dict[str, Any]) -> str:
+    destroyed = f"node {node_id} destroyed the keys at {keys['at']}"
+    erased = "the data in its encrypted backups is cryptographically erased (NIST SP 800-88)"
+    if keys["copies_until"] is None:
+        return f"{destroyed}, but its operator has not declared how long copies of them are kept"
+    if not _has_copies(keys):
+        return f"{destroyed}, and its operator declares that there are no copies of them: {erased}"
+    return (
+        f"{destroyed}, and its operator declares that the last copy of them goes by "
+        f"{keys['copies_until']}: from then on, {erased}"
+    )

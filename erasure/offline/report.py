@@ -112,6 +112,7 @@ class Report:
     facts: dict[str, Json] = field(default_factory=dict)
     records: list[str] = field(default_factory=list)
     not_covered: list[str] = field(default_factory=list)
+    destroyed_keys: list[str] = field(default_factory=list)  # a sentence for each node
     held: int = 0
 
     def add_error(self, verdict: Verdict, document: str, message: str) -> None:

@@ -162,6 +162,13 @@ def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
     backups = run["pending"]["backups"]
     if backups["clear_after"] is not None and backups["stance"] != "beyond-use":
         yield "pending.backups: clear_after requires the stance beyond-use"
+    if keys := run["pending"].get("destroyed_keys"):
+        if run["scope"]["kind"] == "selection":
+            yield "pending.destroyed_keys: a list of memories has no key"
+        if any(entry["retained"] for entry in tiers.values()):
+            yield "pending.destroyed_keys: held records keep their key"
+        if (keys["copies_until"] or keys["at"]) < keys["at"]:
+            yield "pending.destroyed_keys: copies_until is before the destruction"
 
 
 def deleted_rows(tiers: dict[str, Any]) -> list[str]:

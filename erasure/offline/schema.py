@@ -222,7 +222,11 @@ _PENDING = record(
             }
         ),
     },
-    {"physical_due": time},  # a plan: only an addendum says that the files were rewritten
+    {
+        "physical_due": time,  # a plan: only an addendum says that the files were rewritten
+        # Of encrypted backups; copies of the keyring still have the keys until `copies_until`.
+        "destroyed_keys": record({"at": time, "copies_until": optional(time)}),
+    },
 )
 # `paths` are read paths and storage locations, `probes` single searches of them; `hits` are records
 # that reads still return, `residue` those still in storage.

@@ -373,6 +373,8 @@ class _Verification:
             "recipients": stated["recipients"]["n"],
             "not covered": ", ".join(self.report.not_covered),
         }
+        if self.report.destroyed_keys:
+            self.report.facts["encrypted backups"] = "; ".join(self.report.destroyed_keys)
         # Levels: L0 hidden, L1 unreachable by queries, L2 overwritten, L3 key destroyed.
         self.report.records = [
             "records found per tier, with their deletion level:",

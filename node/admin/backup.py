@@ -1,8 +1,9 @@
 """Backups of a node: a dump of the database, copies of the workspace's files, and a manifest.
 
-The manifest has the size and SHA-256 of every file, and its own SHA-256. A backup contains the
-node's keys and all memories unencrypted, so folders have mode 0700 and files 0600. It omits files
-that are recreated on startup: vector index snapshots, the copy of the erasure ledger, and logs.
+The manifest has the size and SHA-256 of every file, and its own SHA-256. A plain backup contains
+the node's keys and all memories unencrypted, so folders have mode 0700 and files 0600. With a
+keyring, both parts are encrypted by owner, and the keyring vouches for the manifest. A backup omits
+files that are recreated on startup: vector index snapshots, the copy of the ledger, and logs.
 """
 
 from __future__ import annotations
@@ -13,27 +14,36 @@ import os
 import secrets
 import shutil
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import datetime, timedelta
 from pathlib import Path, PurePosixPath
-from typing import IO, Final
+from typing import IO, Final, NamedTuple
 
 import msgspec
 import trio
 
+from node.admin.encrypted_backup import SEALED_FILES, SEALED_TABLES, write_files
 from node.config.load import Config
 from node.process.workspace import Workspace
+from node.admin import keyring_start
 from node.version import VERSION, commit
+from storage.backups import binding
+from storage.backups.keyring import Begun, Keyring, KeyringRefused, open_keyring
+from storage.backups.sealed_file import BackupRefused as BackupRefused
+from storage.backups.sealed_file import SealedReader, SealedWriter
+from storage.backups.tables import write_tables
 from storage.durable_files import sync_folder
 from storage.errors import Conflict, InvalidInput
-from storage.postgres import dump
+from storage.identity.keyring import KeyStore
+from storage.postgres import dump, migrate
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database, Tx
-from storage.rows import ledger, node_state
+from storage.rows import deletion_log, ledger, node_state, registry
 from storage.rows.ledger import HeadRow
 from storage.rows.node_state import DatabaseFacts
 
 FORMAT: Final = 1  # version of the manifest
+KEYRING_FORMAT: Final = 2  # of a node with a keyring
 MANIFEST: Final = "manifest.json"
 DUMP: Final = "database.dump"
 FILES: Final = "workspace"
@@ -45,12 +55,6 @@ REMOVALS: Final = 100
 
 ProgressCallback = Callable[[str], None]
 """Progress callback; called several times a second."""
-
-
-class BackupRefused(InvalidInput):
-    """The backup cannot be restored."""
-
-    code = "backup_refused"
 
 
 class FileChecksum(msgspec.Struct, frozen=True):
@@ -85,6 +89,23 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         return hashlib.sha256(msgspec.json.encode(plain)).hexdigest()
 
 
+class KeyringManifest(Manifest, frozen=True, kw_only=True):
+    """The manifest of a node that has a keyring."""
+
+    keyring_id: str
+    backup_id: str
+    position: int  # the last entry of the keyring's journal that the database has
+    encrypted: bool
+
+
+class _Keys(NamedTuple):
+    """What a backup needs of the keyring."""
+
+    keyring: Keyring
+    begun: Begun
+    is_encrypted: bool
+
+
 async def write_backup(
     workspace: Workspace,
     config: Config,
@@ -93,19 +114,31 @@ async def write_backup(
     folder: Path,
     now: datetime,
     say: ProgressCallback,
+    *,
+    plain: bool = False,
 ) -> Manifest:
     """Write a backup into `folder`, which appears when it is complete. The node may run meanwhile.
 
-    Raises Conflict when the folder has files, InvalidInput when it is in the workspace, and
-    DumpFailed.
+    It is encrypted if the node has a keyring, unless `plain` is set. Raises Conflict when the
+    folder has files, InvalidInput when it is in the workspace, KeyringRefused and DumpFailed.
     """
     building = _staging_path(folder, workspace)
     window = config.erasure.settings().backup_window_ms
-    try:
-        building.mkdir(mode=0o700, parents=True)  # inside `try`: a signal may follow
+    with ExitStack() as stack:
+        keys = None
+        if (path := await _keyring_path(workspace, config, db)) is not None:
+            keyring = stack.enter_context(open_keyring(path))
+            await db.read(binding.position, keyring)
+            await trio.to_thread.run_sync(keyring.verify)
+            if not plain:
+                await _check_encryptable(db)
+            keyring_start.note_token_secret(workspace, keyring)
+            begun = keyring.begin_backup(folder, now, is_encrypted=not plain)
+            keys = _Keys(keyring, begun, not plain)
+        stack.enter_context(_staging(building))
         workspace.backed_up.touch(0o600)  # first, so that a restored workspace has it too
         sync_folder(workspace.backed_up.parent)
-        facts, head = await db.read(_dump, workspace, target, building, say)
+        facts, head, position = await db.read(_dump, workspace, target, building, keys, say)
         manifest = Manifest(
             created_at=now,
             delete_by=None if window is None else now + timedelta(milliseconds=window),
@@ -121,36 +154,78 @@ async def write_backup(
             ledger_root=head.root.hex() if head else "",
             files=await trio.to_thread.run_sync(_measure, building, say),
         )
+        if keys is not None:
+            manifest = KeyringManifest(
+                **msgspec.structs.asdict(manifest) | {"format": KEYRING_FORMAT},
+                keyring_id=keys.keyring.id,
+                backup_id=keys.begun.id,
+                position=position,
+                encrypted=keys.is_encrypted,
+            )
         manifest = msgspec.structs.replace(manifest, sha256=manifest.digest())
         text = msgspec.json.format(msgspec.json.encode(manifest), indent=2)
         with _new_file(building / MANIFEST) as file:
             file.write(text)
+        if keys is not None:
+            keys.keyring.finish_backup(keys.begun, manifest.sha256)
         building.rename(folder)
         sync_folder(folder.parent)
-    except BaseException:
-        for _ in range(REMOVALS):  # the copying thread stops once its folder is gone
-            shutil.rmtree(building, ignore_errors=True)
-            if not building.exists():
-                break
-        raise
     return manifest
 
 
-def read_backup(folder: Path, say: ProgressCallback) -> Manifest:
-    """The manifest, after a check of every file. Blocking; raises BackupRefused naming the file."""
+def is_encrypted(manifest: Manifest) -> bool:
+    """Whether only its keyring opens the backup."""
+    return isinstance(manifest, KeyringManifest) and manifest.encrypted
+
+
+def check_keyring(folder: Path, manifest: Manifest, keyring: Keyring) -> None:
+    """Raise KeyringRefused or BackupRefused unless the keyring fits the backup. Blocking."""
+    if manifest.node_id not in ("", keyring.node_id):
+        raise KeyringRefused(
+            f"the keyring {keyring.path} belongs to node {keyring.node_id}, but {folder} is a "
+            f"backup of node {manifest.node_id}"
+        )
+    keyring.verify()
+    if not isinstance(manifest, KeyringManifest):
+        return
+    if manifest.keyring_id != keyring.id:
+        raise KeyringRefused(f"{folder} was made with another keyring than {keyring.path}")
+    digest = keyring.digest_of(manifest.backup_id)
+    if digest is None or keyring.newest() < manifest.position:
+        raise KeyringRefused(
+            f"the keyring {keyring.path} is older than the backup: it was last changed at "
+            f"{keyring.changed_at():%Y-%m-%d %H:%M:%S} UTC; use the current one"
+        )
+    if digest != manifest.sha256:
+        raise BackupRefused(f"{folder / MANIFEST} is not the one that the keyring has recorded")
+    if manifest.encrypted:
+        next(SealedReader(folder / SEALED_TABLES, keyring, manifest.backup_id).records())
+
+
+def read_manifest(folder: Path) -> Manifest:
+    """The manifest, without a check of the other files. Blocking; raises BackupRefused."""
     file = folder / MANIFEST
     try:
-        manifest = msgspec.json.decode(file.read_bytes(), type=Manifest)
+        text = file.read_bytes()
+        manifest = msgspec.json.decode(text, type=Manifest)
+        if manifest.format == KEYRING_FORMAT:
+            manifest = msgspec.json.decode(text, type=KeyringManifest)
     except FileNotFoundError:
         raise BackupRefused(f"{folder} is not a backup: it has no {MANIFEST}") from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise BackupRefused(f"{file} is damaged") from error
-    if manifest.format > FORMAT:
+    if manifest.format > KEYRING_FORMAT:
         raise BackupRefused(
             f"{file}: created by mnemesh {manifest.version}; install that version or a newer one"
         )
     if manifest.sha256 != manifest.digest():
         raise BackupRefused(f"{file} is damaged")
+    return manifest
+
+
+def read_backup(folder: Path, say: ProgressCallback) -> Manifest:
+    """The manifest, after a check of every file. Blocking; raises BackupRefused naming the file."""
+    file, manifest = folder / MANIFEST, read_manifest(folder)
     for name, fact in manifest.files.items():
         if PurePosixPath(name).is_absolute() or ".." in PurePosixPath(name).parts:
             raise BackupRefused(f"{file}: {name} is not a path inside the backup")
@@ -188,16 +263,58 @@ def _staging_path(folder: Path, workspace: Workspace) -> Path:
     return folder.with_name(f".{folder.name}.{secrets.token_hex(4)}")
 
 
+@contextmanager
+def _staging(building: Path) -> Iterator[None]:
+    """A new folder, which is deleted if the block fails."""
+    try:
+        building.mkdir(mode=0o700, parents=True)  # inside `try`: a signal may follow
+        yield
+    except BaseException:
+        for _ in range(REMOVALS):  # the copying thread stops once its folder is gone
+            shutil.rmtree(building, ignore_errors=True)
+            if not building.exists():
+                break
+        raise
+
+
+async def _keyring_path(workspace: Workspace, config: Config, db: Database) -> Path | None:
+    """The node's keyring; that of a stopped node is created here. Raises KeyringRefused."""
+    path = await keyring_start.check_setting(workspace, config, db)
+    is_bound = await db.read(binding.bound) is not None
+    if is_bound == (path is not None):
+        return path
+    keys = KeyStore(workspace.keys)
+    if path is None or workspace.running_pid() != os.getpid() or keys.is_moved or path.exists():
+        raise KeyringRefused("backup.keyring has changed: start the node again, then back it up")
+    keys.prepare()
+    await keyring_start.adopt(workspace, db, keys, path)
+    return path
+
+
+async def _check_encryptable(db: Database) -> None:
+    """Raise Conflict unless the owners of all rows are known, and none of them is erased."""
+    if (await db.read(node_state.describe)).schema < migrate.read_migrations()[-1].version:
+        raise Conflict("an encrypted backup needs the current schema: migrate, or pass --plain")
+    if await db.read(node_state.get, node_state.UNREPLAYED) is not None:
+        raise Conflict("the restored node has yet to repeat its deletions: start it first")
+
+
 async def _dump(
-    tx: Tx, workspace: Workspace, target: Target, building: Path, say: ProgressCallback
-) -> tuple[DatabaseFacts, HeadRow | None]:
+    tx: Tx,
+    workspace: Workspace,
+    target: Target,
+    building: Path,
+    keys: _Keys | None,
+    say: ProgressCallback,
+) -> tuple[DatabaseFacts, HeadRow | None, int]:
     """Dump the snapshot of this transaction, and copy the workspace's files while it is open.
 
-    Runs in the asyncio thread.
+    Also returns the position in the keyring's journal. Runs in the asyncio thread.
     """
     facts, head = await node_state.describe(tx), await ledger.head(tx)
-    await asyncio.to_thread(_copy_files, workspace, building / FILES)
-    file = building / DUMP
+    position = await deletion_log.position(tx, keys.keyring.key) if keys else None
+    is_sealed = keys is not None and keys.is_encrypted
+    file = building / (SEALED_TABLES if is_sealed else DUMP)
 
     def tick() -> None:
         if not building.exists():
@@ -205,15 +322,32 @@ async def _dump(
         size = file.stat().st_size if file.exists() else 0
         say(f"database: {size >> 20:,} MiB")
 
-    await asyncio.to_thread(dump.dump, target, facts.snapshot, file, tick)
-    return facts, head
+    if keys is None or not is_sealed:
+        await asyncio.to_thread(_copy_files, workspace, building / FILES)
+        await asyncio.to_thread(dump.dump, target, facts.snapshot, file, tick)
+        return facts, head, position or 0
+    known = await binding.bound(tx)
+    assert known is not None
+    agents = {each.name: each.id for each in await registry.agents(tx)}
+    with _sealed_file(building / SEALED_FILES, keys, known.tag_key) as writer:
+        write_files(workspace, _files(workspace), agents, writer)
+    with _sealed_file(file, keys, known.tag_key) as writer:
+        await write_tables(target, facts.snapshot, writer, tick)
+    return facts, head, position or 0
 
 
-def _copy_files(workspace: Workspace, folder: Path) -> None:
-    """Copy the files that startup does not recreate, except hidden ones.
+@contextmanager
+def _sealed_file(path: Path, keys: _Keys, tag_key: bytes) -> Iterator[SealedWriter]:
+    with _new_file(path) as file:
+        writer = SealedWriter(file, path.name, keys.keyring, keys.begun, tag_key)
+        yield writer
+        writer.finish()
 
-    Hidden files are unfinished writes, and the key of the secret store. Raises DumpFailed if
-    the parent of `folder` is deleted meanwhile.
+
+def _files(workspace: Workspace) -> list[Path]:
+    """The files that startup does not recreate, except hidden ones.
+
+    Hidden files are unfinished writes, and the key of the secret store.
     """
     root, servers = workspace.root, workspace.pg.parent.glob("pg*")
     # `hot` and `cold` have search indexes.
@@ -225,11 +359,16 @@ def _copy_files(workspace: Workspace, folder: Path) -> None:
         here = Path(place)
         folders[:] = [name for name in folders if here / name not in made]
         files += [here / name for name in names if here / name not in made and name[0] != "."]
+    return [file for file in files if file.is_file()]
+
+
+def _copy_files(workspace: Workspace, folder: Path) -> None:
+    """Copy `_files`. Raises DumpFailed if the parent of `folder` is deleted meanwhile."""
     try:
         folder.mkdir(mode=0o700)
-        for file in files:
+        for file in _files(workspace):
             if file.is_file():
-                copy_file(file, folder, file.relative_to(root))
+                copy_file(file, folder, file.relative_to(workspace.root))
     except FileNotFoundError:
         if folder.parent.exists():
             raise

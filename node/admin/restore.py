@@ -1,6 +1,7 @@
 """Restores a node from a backup, and catches up on deletions before it serves again.
 
-A restored database lacks the deletions since the backup. So the first start exchanges and serves no
+A restored database lacks the deletions since the backup. The keyring has them, and the first start
+repeats them. Without one, only peers know some of them. So that start also exchanges and serves no
 content (memories) until an up-to-date member of each project has sent its tombstones and fences
 (signed erasure markers). Peers also return the lost end of its ledger, with its signed documents,
 and what was erased since the backup is erased again. No peer knows which tokens were revoked.
@@ -9,14 +10,14 @@ and what was erased since the backup is erased again. No peer knows which tokens
 from __future__ import annotations
 
 import logging
+import os
 import secrets
 import shutil
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 import trio
@@ -32,22 +33,32 @@ from node.admin.backup import (
     DUMP,
     FILES,
     BackupRefused,
+    KeyringManifest,
     Manifest,
     ProgressCallback,
+    check_keyring,
     copy_file,
+    is_encrypted,
     read_backup,
 )
+from node.admin.encrypted_backup import SEALED_FILES, SEALED_TABLES, restore_files
+from node.config.edit import with_keys
 from node.config.load import Config, load_config
 from node.process.workspace import Workspace
 from node.services import Services
+from node.admin import keyring_start
 from node.workers.settings import retention_settings
+from storage.backups import binding
+from storage.backups.keyring import Keyring, open_keyring
+from storage.backups.sealed_file import SealedReader
+from storage.backups.tables import LeftOut, load_tables
 from storage.durable_files import write_file
 from storage.errors import Conflict
 from storage.identity.keyring import KeyStore
 from storage.local_node import LocalNode
 from storage.model import NodeId
 from storage.postgres import dump, migrate
-from storage.postgres.asyncio_thread import open_asyncio_thread
+from storage.postgres.asyncio_thread import AsyncioThread, open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.embedded import open_embedded
 from storage.postgres.pool import Database, Tx, open_database
@@ -97,14 +108,37 @@ class RestoreState(msgspec.Struct, frozen=True):
     repeated: tuple[RepeatedErasure, ...]
     lost: tuple[str, ...]
     """Erasures in the ledger that the next start repeats."""
+    replays: bool = False
+    """Whether the next start has to repeat the journal of the keyring."""
+    unknown: Literal["all", "private"] | None = None
+    """Which deletions since the backup nothing has recorded; peers return the shared ones."""
 
     @property
     def exit_code(self) -> int:
-        """0 when caught up, 2 while deletions are pending, 5 if ledger file and database differ."""
+        """0 when caught up, 2 while deletions are pending, 3 if nothing tells what they were.
+
+        5 if the ledger's file and the database differ.
+        """
         if not self.agrees:
             return 5
         running = any(not reached(each.state, State.CERTIFIED) for each in self.repeated)
-        return 2 if self.waits or self.lost or running else 0
+        if self.waits or self.lost or self.replays or running:
+            return 2
+        return 3 if self.unknown == "all" else 0
+
+
+class Restored(msgspec.Struct, frozen=True, kw_only=True):
+    """What a restore did, and what it left to the first start."""
+
+    ended_tokens: bool
+    knows_deletions: bool
+    """Whether a keyring or the workspace has recorded every deletion since the backup."""
+    keyring_changed_at: datetime | None = None
+    to_repeat: int = 0
+    """Entries of the keyring's journal."""
+    erased_keys: int = 0
+    """Destroyed keys whose data was left out."""
+    erased_memories: int = 0
 
 
 async def check_restore(db: Database, folder: Path) -> RestoreState:
@@ -115,6 +149,7 @@ async def check_restore(db: Database, folder: Path) -> RestoreState:
 
 async def _restore_state(tx: Tx, copied: int, leaf: bytes) -> RestoreState:
     head, last = await ledger.head(tx), await ledger.entry(tx, copied)
+    unknown = await node_state.get(tx, node_state.UNKNOWN_DELETIONS)
     return RestoreState(
         entries=head.size if head else 0,
         copied=copied,
@@ -122,7 +157,14 @@ async def _restore_state(tx: Tx, copied: int, leaf: bytes) -> RestoreState:
         waits=await node_state.get(tx, node_state.RESTORED) is not None,
         repeated=tuple(RepeatedErasure(*each) for each in await erasures.repeated(tx)),
         lost=tuple(erasure_id for erasure_id, *_ in await erasures.lost(tx)),
+        replays=await node_state.get(tx, node_state.UNREPLAYED) is not None,
+        unknown=None if unknown is None else "private" if unknown else "all",
     )
+
+
+async def accept_unknown(db: Database) -> None:
+    """Take the operator's word that the deletions which nothing has recorded were repeated."""
+    await db.transact(node_state.drop, node_state.UNKNOWN_DELETIONS)
 
 
 async def restore_backup(
@@ -134,13 +176,14 @@ async def restore_backup(
     *,
     catch_up: bool,
     keep_tokens: bool = False,
-) -> Manifest:
+    keyring_path: Path | None = None,
+) -> tuple[Manifest, Restored]:
     """Make a workspace (a node's folder) from a backup; a failure leaves none.
 
     `catch_up` is whether the next start waits for the deletions of peers, which keep them for a
-    limited time. All tokens end unless `keep_tokens` is set; see also `keeps_tokens_unasked`.
-    Raises Conflict when the workspace or
-    the external database is not empty, BackupRefused, DumpFailed.
+    limited time. Unless the keyring knows the revocations or `keep_tokens` is set, all tokens end;
+    see also `keeps_tokens_unasked`. Raises Conflict when the workspace or the external database is
+    not empty, BackupRefused, KeyringRefused, DumpFailed.
     """
     _check_empty(workspace)
     manifest = await trio.to_thread.run_sync(read_backup, folder, say)
@@ -150,29 +193,31 @@ async def restore_backup(
             f"{folder}: created by mnemesh {manifest.version} with schema {manifest.schema}, but "
             f"this version supports up to {known}: install that version or a newer one"
         )
-    config = load_config(folder / FILES, environ).config
-    if catch_up:
-        _check_age(str(folder), now - manifest.created_at, config)
-    dsn = config.database.dsn
-    if dsn is None and KeyStore(Workspace(folder / FILES).keys).is_moved:
-        raise BackupRefused(
-            f"{folder}: a node with a cluster key needs an external database; set MNEMESH_DSN"
-        )
-    keep_tokens = keep_tokens or keeps_tokens_unasked(manifest, catch_up=catch_up)
-    mark = partial(_mark_restored, catch_up=catch_up, revoked_at=None if keep_tokens else now)
-    with _new_workspace(workspace):
-        if dsn is not None:
-            await _fill(dsn, folder, say, mark)
-        else:
-            async with open_embedded(workspace.pg, workspace.logs / "postgresql.log") as server:
-                await _fill(server.connect_kwargs, folder, say, mark)
-        for name in manifest.files:
-            if name != DUMP:
-                place = Path(name).relative_to(FILES)
-                await trio.to_thread.run_sync(copy_file, folder / name, workspace.root, place)
-        if not keep_tokens:
-            _replace_token_secret(workspace)
-    return manifest
+    if is_encrypted(manifest) and keyring_path is None:
+        raise BackupRefused(f"{folder} is encrypted: name the node's keyring with --keyring")
+    with ExitStack() as stack:
+        keyring = None
+        if keyring_path is not None:
+            keyring_start.check_place(keyring_path, workspace)
+            keyring = stack.enter_context(open_keyring(keyring_path))
+            await trio.to_thread.run_sync(check_keyring, folder, manifest, keyring)
+        stack.enter_context(_new_workspace(workspace))
+        await trio.to_thread.run_sync(_restore_files, workspace, folder, manifest, keyring)
+        _set_keyring(workspace, keyring_path, environ)
+        config = load_config(workspace.root, environ).config
+        if catch_up:
+            _check_age(str(folder), now - manifest.created_at, config)
+        if config.database.dsn is None and KeyStore(workspace.keys).is_moved:
+            raise BackupRefused(
+                f"{folder}: a node with a cluster key needs an external database; set MNEMESH_DSN"
+            )
+        keep_tokens = keep_tokens or keeps_tokens_unasked(manifest, catch_up=catch_up)
+        async with _empty_database(workspace, config) as (asyncio_thread, target):
+            left_out = await _fill(asyncio_thread, target, folder, manifest, keyring, say)
+            async with open_database(asyncio_thread, target) as db:
+                done = await _mark(workspace, db, keyring, now, catch_up, keep_tokens)
+    erased = {"erased_keys": len(left_out.keys), "erased_memories": left_out.memories}
+    return manifest, msgspec.structs.replace(done, **erased)
 
 
 def keeps_tokens_unasked(manifest: Manifest, *, catch_up: bool) -> bool:
@@ -188,24 +233,32 @@ async def finish_restore(
     *,
     catch_up: bool,
     keep_tokens: bool = False,
-) -> bool:
+    keyring_path: Path | None = None,
+) -> Restored:
     """Accept a database that was restored with other tools; the node must be stopped.
 
     Missing ledger entries are appended from the file copy. A file that diverges from the database
-    is renamed and kept as evidence. Returns whether all tokens were ended, because nothing tells
-    which of them were revoked. Raises BackupRefused.
+    is renamed and kept as evidence. `keyring_path` replaces that of the configuration. Raises
+    BackupRefused and KeyringRefused.
     """
     if catch_up and (seen_ms := await db.read(node_state.last_seen_ms)) is not None:
         _check_age("the database", now - datetime.fromtimestamp(seen_ms / 1000, UTC), config)
-    ends_tokens = not keep_tokens and not await _knows_revocations(workspace, db)
-    if ends_tokens:
-        _replace_token_secret(workspace)
-    await db.transact(_mark_restored, catch_up=catch_up, revoked_at=now if ends_tokens else None)
+    path = keyring_path or await keyring_start.check_setting(workspace, config, db)
+    with ExitStack() as stack:
+        keyring = None
+        if path is not None and (keyring_path is not None or path.exists()):
+            keyring_start.check_place(path, workspace)
+            keyring = stack.enter_context(open_keyring(path))
+            await trio.to_thread.run_sync(keyring.verify)
+        is_logged = await _knows_revocations(workspace, db)
+        done = await _mark(workspace, db, keyring, now, catch_up, keep_tokens, is_logged=is_logged)
+    if keyring_path is not None:
+        _set_keyring(workspace, keyring_path, os.environ)
     (workspace.ledger / node_state.FILE_NAME).unlink(missing_ok=True)
     copy = workspace.ledger / journal.FILE
     if copy.exists() and not await ledger_check.recover(db, workspace.ledger):
         copy.rename(copy.with_name(f"ledger-until-{now:%Y%m%dT%H%M%SZ}.jsonl"))
-    return ends_tokens
+    return done
 
 
 async def _knows_revocations(workspace: Workspace, db: Database) -> bool:
@@ -226,6 +279,12 @@ async def _knows_revocations(workspace: Workspace, db: Database) -> bool:
 def _replace_token_secret(workspace: Workspace) -> None:
     """End also the tokens that the database has no record of."""
     write_file(workspace.auth_secret, secrets.token_bytes(SECRET_BYTES))
+
+
+async def finish_replay(services: Services) -> None:
+    """Note that the keyring's journal is repeated; call it after the erasures in it have run."""
+    if await services.db.read(node_state.get, node_state.UNREPLAYED) is not None:
+        await services.db.transact(node_state.drop, node_state.UNREPLAYED)
 
 
 async def quarantine_content(services: Services) -> None:
@@ -265,9 +324,16 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
     erased = await notices.replay_fences(ctx)
     if lost := await notices.repeat_lost(ctx):
         await driver.resume(ctx)
-    await services.db.transact(node_state.caught_up)
+    has_peers = bool(ledger_copies.keepers(services.access.current, services.local.node_id))
+    await services.db.transact(_caught_up, has_peers=has_peers)
     log.info("the deletions since the backup are here", extra={"data": {"count": erased + lost}})
     return True
+
+
+async def _caught_up(tx: Tx, *, has_peers: bool) -> None:
+    await node_state.caught_up(tx)
+    if has_peers and await node_state.get(tx, node_state.UNKNOWN_DELETIONS) is not None:
+        await node_state.put(tx, node_state.UNKNOWN_DELETIONS, node_state.FROM_PEERS)
 
 
 async def _fetch_ledger(services: Services, stop: trio.Event) -> bool:
@@ -301,20 +367,97 @@ def _without_deletions(services: Services) -> list[str]:
     return sorted(project.name for key, project in projects if not may_take(key))
 
 
-async def _fill(
-    target: Target, folder: Path, say: ProgressCallback, mark: Callable[[Tx], Awaitable[None]]
+def _restore_files(
+    workspace: Workspace, folder: Path, manifest: Manifest, keyring: Keyring | None
 ) -> None:
-    async with open_asyncio_thread() as asyncio_thread:
+    if keyring and isinstance(manifest, KeyringManifest) and manifest.encrypted:
+        reader = SealedReader(folder / SEALED_FILES, keyring, manifest.backup_id)
+        restore_files(reader, workspace.root)
+        return
+    for name in manifest.files:
+        if name != DUMP:
+            copy_file(folder / name, workspace.root, Path(name).relative_to(FILES))
+
+
+def _set_keyring(workspace: Workspace, path: Path | None, environ: Mapping[str, str]) -> None:
+    """Make the configuration name the keyring of the restore, or none."""
+    loaded = load_config(workspace.root, environ)
+    if loaded.config.backup.keyring_path != path:
+        file = loaded.source or workspace.root / "agent.yaml"
+        write_file(file, with_keys(file, "backup", {"keyring": str(path) if path else None}))
+
+
+@asynccontextmanager
+async def _empty_database(
+    workspace: Workspace, config: Config
+) -> AsyncIterator[tuple[AsyncioThread, Target]]:
+    async with AsyncExitStack() as stack:
+        target: Target | None = config.database.dsn
+        if target is None:
+            embedded = open_embedded(workspace.pg, workspace.logs / "postgresql.log")
+            target = (await stack.enter_async_context(embedded)).connect_kwargs
+        asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
         if migrate.read_migrations()[0].name not in await migrate.pending(asyncio_thread, target):
             raise Conflict("the database is not empty; specify a new one in MNEMESH_DSN")
+        yield asyncio_thread, target
 
-        def tick() -> None:
-            trio.from_thread.check_cancelled()
-            say("restoring the database")
 
-        await trio.to_thread.run_sync(dump.restore, target, folder / DUMP, tick)
-        async with open_database(asyncio_thread, target) as db:
-            await db.transact(mark)
+async def _fill(
+    asyncio_thread: AsyncioThread,
+    target: Target,
+    folder: Path,
+    manifest: Manifest,
+    keyring: Keyring | None,
+    say: ProgressCallback,
+) -> LeftOut:
+    say("restoring the database")
+    if keyring and isinstance(manifest, KeyringManifest) and manifest.encrypted:
+        reader = SealedReader(folder / SEALED_TABLES, keyring, manifest.backup_id)
+        return await asyncio_thread.call(load_tables, target, reader)
+    await trio.to_thread.run_sync(
+        dump.restore, target, folder / DUMP, trio.from_thread.check_cancelled
+    )
+    return LeftOut()
+
+
+async def _mark(
+    workspace: Workspace,
+    db: Database,
+    keyring: Keyring | None,
+    now: datetime,
+    catch_up: bool,
+    keep_tokens: bool,
+    *,
+    is_logged: bool = False,
+) -> Restored:
+    """Prepare the first start. `is_logged`: the workspace has logged what the database lacks."""
+    knows, to_repeat, has_new_secret = is_logged, 0, False
+    if keyring is not None:
+        position = await db.read(binding.position, keyring)
+        knows = knows or (position is not None and position >= keyring.pruned_to())
+        to_repeat = keyring.newest() - max(position or 0, keyring.pruned_to())
+        marks = {keyring.token_mark(), keyring_start.token_mark(workspace)}
+        has_new_secret = not is_logged and len(marks - {None}) > 1
+    ends_tokens = not keep_tokens and (has_new_secret or not knows)
+    if ends_tokens:
+        _replace_token_secret(workspace)
+
+    async def mark(tx: Tx) -> None:
+        await _mark_restored(tx, catch_up=catch_up, revoked_at=now if ends_tokens else None)
+        if keyring is None:
+            await binding.give_up(tx)
+        else:
+            await node_state.put(tx, node_state.UNREPLAYED, b"1")
+        if not knows:
+            await node_state.put(tx, node_state.UNKNOWN_DELETIONS, b"")
+
+    await db.transact(mark)
+    return Restored(
+        ended_tokens=ends_tokens,
+        knows_deletions=knows,
+        keyring_changed_at=keyring.changed_at() if keyring else None,
+        to_repeat=to_repeat,
+    )
 
 
 async def _mark_restored(tx: Tx, *, catch_up: bool, revoked_at: datetime | None) -> None:

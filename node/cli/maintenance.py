@@ -8,7 +8,8 @@ import os
 import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, nullcontext
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -28,7 +29,7 @@ from storage.errors import MnemeshError
 
 if TYPE_CHECKING:
     from node.admin.backup import Manifest
-    from node.admin.restore import RestoreState
+    from node.admin.restore import Restored, RestoreState
     from node.config.load import Config
     from node.config.model_keys import ModelKeys
     from node.workers.embedding_migration import Estimate, Step
@@ -49,6 +50,18 @@ TOKENS_ENDED: Final = (
     "All tokens have ended, because the restored node cannot know which were revoked since. "
     "Issue new ones with `mnemesh token create`."
 )
+UNKNOWN: Final = (
+    "warning: nothing has recorded all that was deleted since the backup, so erased users and "
+    "forgotten memories may be served again, and restrictions and legal holds may be missing. "
+    "Other members of a mesh return only the deletions of shared data. Repeat the rest from your "
+    "own records, then run `mnemesh restore-check --accept`. With backup.keyring, a restore does "
+    "all of this by itself."
+)
+UNKNOWN_TEXTS: Final = {
+    None: "none",
+    "private": "those of private data, and restrictions and holds; repeat them, then pass --accept",
+    "all": "ALL SINCE THE BACKUP: erased data may be served; repeat them, then pass --accept",
+}
 
 
 def _run_offline(path: str | None, work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
@@ -125,25 +138,39 @@ def _progress_line() -> Iterator[Callable[[str], None]]:
 @click.command()
 @click.argument("folder", metavar="DIR", type=click.Path(path_type=Path))
 @path_option
+@click.option("--plain", is_flag=True, help="Do not encrypt, even if the node has a keyring.")
+@click.option(
+    "--rotate",
+    is_flag=True,
+    help="Write into a new folder in DIR, named after the time, and delete the node's backups in "
+    "DIR that erasure.backup_window ends within a day.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print the manifest as JSON.")
-def backup(folder: Path, path: str | None, as_json: bool) -> None:
+def backup(folder: Path, path: str | None, plain: bool, rotate: bool, as_json: bool) -> None:
     """Back up the node into the new folder DIR. The node may keep running.
 
-    The backup contains the database, the keys, agent.yaml and the other workspace files. Keys and
-    memories are not encrypted, so protect it as you would the workspace. Restore it with `mnemesh
-    restore`.
+    The backup contains the database, the keys, agent.yaml and the other workspace files. With the
+    setting backup.keyring it is encrypted, and an erasure makes its data unreadable there too.
+    Otherwise protect it as you would the workspace. Restore it with `mnemesh restore`.
 
     \b
     Examples:
       mnemesh backup /backups/$(date +%F)
+      mnemesh backup /backups --rotate
       mnemesh backup /backups/today --json
     """
     import msgspec
 
+    from node.admin.backup import is_encrypted
+    from node.config.load import load_config
+    from node.runtime.app import wall
     from storage.identity.keyring import MOVED
 
-    with _progress_line() as say:
-        manifest = _run(_backup, existing_workspace(path), folder.absolute(), say)
+    workspace, now = existing_workspace(path), wall()
+    config = load_config(workspace.root, os.environ).config
+    with _rotation(workspace, config, folder, now) if rotate else nullcontext(folder) as folder:
+        with _progress_line() as say:
+            manifest = _run(_backup, workspace, config, folder.absolute(), now, say, plain)
     if as_json:
         print_json(msgspec.to_builtins(manifest))
         return
@@ -156,21 +183,50 @@ def backup(folder: Path, path: str | None, as_json: bool) -> None:
             ("delete by", manifest.delete_by or "not declared, see erasure.backup_window"),
         ]
     )
-    if f"workspace/keys/{MOVED}" in manifest.files:
-        note = "all memories unencrypted, and the keys under the cluster key"
+    if is_encrypted(manifest):
+        keyring = config.backup.keyring_path
+        note = f"is encrypted. Losing the keyring {keyring} loses it; keep the two apart."
+    elif f"workspace/keys/{MOVED}" in manifest.files:
+        note = (
+            "contains all memories unencrypted, and the keys under the cluster key; keep it secret."
+        )
     else:
-        note = "the keys and all memories unencrypted"
-    click.echo(f"The backup contains {note}; keep it secret.", err=True)
+        note = "contains the keys and all memories unencrypted; keep it secret."
+    click.echo(f"The backup {note}", err=True)
 
 
-async def _backup(workspace: Workspace, folder: Path, say: Callable[[str], None]) -> Manifest:
+@contextmanager
+def _rotation(workspace: Workspace, config: Config, parent: Path, now: datetime) -> Iterator[Path]:
+    """The folder for a new backup. Old ones expire even if that fails, as certificates promise."""
+    from node.admin.backup_expiry import NAME, expire
+    from storage.identity.keyring import KeyStore
+
+    window_ms = config.erasure.settings().backup_window_ms
+    if not window_ms:
+        raise Failure("--rotate needs to know how long backups are kept: set erasure.backup_window")
+    try:
+        yield parent / now.strftime(NAME)
+    finally:
+        node_id = (KeyStore(workspace.keys).known_id() or b"").hex()
+        try:
+            for deleted in expire(parent, node_id, timedelta(milliseconds=window_ms), now):
+                click.echo(f"deleted the expired backup {deleted}", err=True)
+        except OSError as error:
+            raise Failure(f"{error.filename} cannot be deleted: {error.strerror}") from None
+
+
+async def _backup(
+    workspace: Workspace,
+    config: Config,
+    folder: Path,
+    now: datetime,
+    say: Callable[[str], None],
+    plain: bool,
+) -> Manifest:
     from node.admin.backup import write_backup
-    from node.config.load import load_config
-    from node.runtime.app import wall
 
-    config = load_config(workspace.root, os.environ).config
     async with _any_database(workspace, config) as (db, target):
-        return await write_backup(workspace, config, db, target, folder, wall(), say)
+        return await write_backup(workspace, config, db, target, folder, now, say, plain=plain)
 
 
 @asynccontextmanager
@@ -202,6 +258,13 @@ async def _any_database(
 @click.argument("folder", metavar="[DIR]", type=click.Path(path_type=Path), required=False)
 @path_option
 @click.option(
+    "--keyring",
+    metavar="FILE",
+    type=click.Path(path_type=Path),
+    help="The node's current keyring. It opens an encrypted backup, and has the deletions since "
+    "any backup. The restored node goes on using it.",
+)
+@click.option(
     "--finish",
     is_flag=True,
     help="Instead of DIR, accept a database restored with other tools, such as a file copy or "
@@ -221,6 +284,7 @@ async def _any_database(
 def restore(
     folder: Path | None,
     path: str | None,
+    keyring: Path | None,
     finish: bool,
     alone: bool,
     keep_tokens: bool,
@@ -228,13 +292,14 @@ def restore(
 ) -> None:
     """Create a new workspace from the backup in DIR.
 
-    Every file is verified first. The original node must no longer be running. On its first start,
-    the restored node fetches from its peers everything that was forgotten or erased since the
-    backup, and serves no requests until then. A backup cannot know which tokens were revoked
-    later, so all of them end unless you pass --keep-tokens.
+    Every file is verified first. The original node must no longer be running. With --keyring, what
+    was erased since stays unreadable, and the node repeats all other deletions and revocations
+    before it serves. Without it, the node can only fetch the deletions of shared data from its
+    peers, and all tokens end unless you pass --keep-tokens.
 
     \b
     Examples:
+      mnemesh restore /backups/2026-08-01 --keyring /mnt/keys/mnemesh.keyring
       mnemesh restore /backups/2026-08-01 --path ~/.mnemesh
       mnemesh restore --finish
     """
@@ -246,27 +311,35 @@ def restore(
         raise click.UsageError(
             "--json and --finish cannot be combined: there is no manifest to print"
         )
+    keyring = keyring.absolute() if keyring else None
     if folder is None:
-        _run_offline(path, _finish_restore, not alone, keep_tokens)
+        done = _run_offline(path, _finish_restore, not alone, keep_tokens, keyring)
+        _warn_of(done)
+        print_pairs(_keyring_pairs(done))
         click.echo(f"next: {with_path('mnemesh up', find_workspace(path))}")
         return
-    from node.admin.restore import keeps_tokens_unasked
-
     workspace = find_workspace(path)
     with _progress_line() as say:
-        manifest = _run(_restore, workspace, folder.absolute(), say, not alone, keep_tokens)
-    if not keep_tokens:
-        is_kept = keeps_tokens_unasked(manifest, catch_up=not alone)
-        click.echo(TOKENS_KEPT if is_kept else TOKENS_ENDED, err=True)
+        manifest, done = _run(
+            _restore, workspace, folder.absolute(), say, not alone, keep_tokens, keyring
+        )
+    _warn_of(done)
+    if not (keep_tokens or done.ended_tokens or done.knows_deletions):
+        click.echo(TOKENS_KEPT, err=True)
     if as_json:
-        print_json(msgspec.to_builtins(manifest))
+        print_json(msgspec.to_builtins(manifest) | {"restored": msgspec.to_builtins(done)})
         return
+    from node.admin.backup import is_encrypted
+
+    left_out = f"{done.erased_memories} memories under {done.erased_keys} destroyed keys"
     print_pairs(
         [
             ("workspace", workspace.root),
             ("node", manifest.node_id),
             ("as of", manifest.created_at),
             ("memories", manifest.memories),
+            *([("left out", left_out)] if is_encrypted(manifest) else []),
+            *_keyring_pairs(done),
         ]
     )
     if _names_another_database(workspace):
@@ -275,6 +348,22 @@ def restore(
             "MNEMESH_DSN; it still points to the old database"
         )
     click.echo(f"next: {with_path('mnemesh up', workspace)}")
+
+
+def _warn_of(done: Restored) -> None:
+    if not done.knows_deletions:
+        click.echo(UNKNOWN, err=True)
+    if done.ended_tokens:
+        click.echo(TOKENS_ENDED, err=True)
+
+
+def _keyring_pairs(done: Restored) -> list[tuple[str, object]]:
+    if done.keyring_changed_at is None:
+        return []
+    return [
+        ("keyring as of", done.keyring_changed_at),
+        ("to repeat", f"{done.to_repeat} changes from the keyring, before the node serves"),
+    ]
 
 
 def _names_another_database(workspace: Workspace) -> bool:
@@ -291,16 +380,26 @@ async def _restore(
     say: Callable[[str], None],
     catch_up: bool,
     keep_tokens: bool,
-) -> Manifest:
+    keyring: Path | None,
+) -> tuple[Manifest, Restored]:
     from node.admin.restore import restore_backup
     from node.runtime.app import wall
 
     return await restore_backup(
-        workspace, folder, os.environ, wall(), say, catch_up=catch_up, keep_tokens=keep_tokens
+        workspace,
+        folder,
+        os.environ,
+        wall(),
+        say,
+        catch_up=catch_up,
+        keep_tokens=keep_tokens,
+        keyring_path=keyring,
     )
 
 
-async def _finish_restore(workspace: Workspace, catch_up: bool, keep_tokens: bool) -> None:
+async def _finish_restore(
+    workspace: Workspace, catch_up: bool, keep_tokens: bool, keyring: Path | None
+) -> Restored:
     from node.admin.restore import finish_restore
     from node.config.load import load_config
     from node.runtime.app import wall
@@ -313,21 +412,31 @@ async def _finish_restore(workspace: Workspace, catch_up: bool, keep_tokens: boo
         hold_lock(asyncio_thread, target),
         open_database(asyncio_thread, target) as db,
     ):
-        if await finish_restore(
-            workspace, db, config, wall(), catch_up=catch_up, keep_tokens=keep_tokens
-        ):
-            click.echo(TOKENS_ENDED, err=True)
+        return await finish_restore(
+            workspace,
+            db,
+            config,
+            wall(),
+            catch_up=catch_up,
+            keep_tokens=keep_tokens,
+            keyring_path=keyring,
+        )
 
 
 @click.command("restore-check")
 @path_option
+@click.option(
+    "--accept",
+    is_flag=True,
+    help="Confirm that you have repeated the deletions that nothing has recorded.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def restore_check(path: str | None, as_json: bool) -> None:
+def restore_check(path: str | None, accept: bool, as_json: bool) -> None:
     """Check that erasures made since a backup have been reapplied after a restore.
 
-    A restored node does this automatically before it serves requests: it fetches deletions from
-    other nodes and replays the erasures that are in its ledger but not in the database. This check
-    works whether the node is running or stopped.
+    A restored node does this automatically before it serves requests: it repeats the deletions in
+    its keyring and its ledger, and fetches those of other nodes. This check works whether the node
+    is running or stopped.
 
     \b
     Example:
@@ -336,12 +445,13 @@ def restore_check(path: str | None, as_json: bool) -> None:
     \b
     Exit codes:
       0  nothing is missing
-      2  the node is still waiting for other nodes, or has erasures to replay
+      2  the node is still waiting for other nodes, or has deletions to repeat
+      3  neither a keyring nor another node knows what was deleted since the backup
       5  the ledger and its copy in the workspace disagree
     """
     import msgspec
 
-    found = _run(_check_restore, existing_workspace(path))
+    found = _run(_check_restore, existing_workspace(path), accept)
     if as_json:
         print_json(msgspec.to_builtins(found))
     else:
@@ -356,17 +466,21 @@ def restore_check(path: str | None, as_json: bool) -> None:
                 ),
                 ("erased again", "\n".join(repeated) or "nothing"),
                 ("to erase again", "\n".join(found.lost) or "nothing"),
+                *([("keyring", "its deletions wait for the first start")] if found.replays else []),
+                ("unknown deletions", UNKNOWN_TEXTS[found.unknown]),
             ]
         )
     click.get_current_context().exit(found.exit_code)
 
 
-async def _check_restore(workspace: Workspace) -> RestoreState:
-    from node.admin.restore import check_restore
+async def _check_restore(workspace: Workspace, accept: bool) -> RestoreState:
+    from node.admin.restore import accept_unknown, check_restore
     from node.config.load import load_config
 
     config = load_config(workspace.root, os.environ).config
     async with _any_database(workspace, config) as (db, _):
+        if accept:
+            await accept_unknown(db)
         return await check_restore(db, workspace.ledger)
 
 

@@ -26,6 +26,7 @@ from node.config.sections import (
     AgentsSection,
     AskSection,
     AuthSection,
+    BackupSection,
     ContentSection,
     DatabaseSection,
     EmbeddingSection,
@@ -133,6 +134,7 @@ class Config(Section):
     eviction: EvictionSection = EvictionSection()
     gossip: Annotated[InstanceOf[GossipSettings], BeforeValidator(_gossip)] = GossipSettings()
     erasure: ErasureSection = ErasureSection()
+    backup: BackupSection = BackupSection()
     auth: AuthSection = AuthSection()
     agents: AgentsSection = AgentsSection()
     content: ContentSection = ContentSection()

@@ -172,6 +172,33 @@ class EvictionSection(Section):
         return HotSettings(ceiling=self.ceiling, idle_ms=self.idle, index=index)
 
 
+class BackupSection(Section):
+    """Encrypted backups."""
+
+    # The file with their keys and the deletions that a restore repeats; `none` gives one up.
+    keyring: Text | None = None
+    keyring_copies: Duration | None = None  # how long copies of that file last; None: not stated
+
+    @field_validator("keyring")
+    @classmethod
+    def _absolute(cls, value: str | None) -> str | None:
+        if value not in (None, "none") and not str(value).startswith(("/", "~/")):
+            raise ValueError("expected an absolute path, or none")
+        return value
+
+    @field_validator("keyring_copies")
+    @classmethod
+    def _lifetime(cls, value: int | None) -> int | None:
+        if value is not None and not 0 <= value <= 10 * YEAR_MS:
+            raise ValueError("must be between 0d and 10y")
+        return value
+
+    @property
+    def keyring_path(self) -> Path | None:
+        """The keyring, if the node is to use one."""
+        return None if self.keyring in (None, "none") else Path(str(self.keyring)).expanduser()
+
+
 def _backup_window(value: object) -> object:
     return value if value == "auto" else parse_duration(value)
 

@@ -83,6 +83,7 @@ def certificate_page(
         ("Request", _facts(_request_facts(stated))),
         ("What was found and deleted", _tiers(stated["tiers"])),
         ("Other nodes", _nodes(answers, stated["recipients"]["n"])),
+        ("Encrypted backups", _list(report.destroyed_keys)),
         ("Still pending", _list(item.text for item in report.pending)),
         ("", _facts((kind, PENDING_ITEMS[kind]) for kind in kinds)),
         ("Contradictions", _list(f"{one.document}: {one.message}" for one in report.causes)),

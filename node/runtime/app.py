@@ -31,6 +31,7 @@ from node.monitoring.durations import record_durations
 from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.readers.connections import CONNECTIONS
+from node.admin import keyring_start
 from node.runtime.cluster_start import Candidate, ClusterStart, note_active, place_of
 from node.runtime.composition import compose, memory_settings
 from node.runtime.failover import accept_rollback, mark_if_behind, open_failover
@@ -146,9 +147,14 @@ async def open_node(
                 await note_active(workspace, db)
             await accept_rollback(workspace, db)
         node, clock_start = await open_local_node(db, workspace, wall, shared)
-        failover = None
-        if is_active:
-            failover = await stack.enter_async_context(open_failover(workspace, db, node))
+        failover = keyring = None
+        if not is_active:
+            await keyring_start.check_standby(workspace, config, db)
+        else:
+            keyring = await stack.enter_async_context(
+                keyring_start.open_for_node(workspace, config, db, keys)
+            )
+            failover = await stack.enter_async_context(open_failover(workspace, db, node, keyring))
             await agent_ids.replace_old(db, node, workspace.agents)
             await _backfill_terms(db)
             await note_provider(db, config)
@@ -172,6 +178,7 @@ async def open_node(
             shared_tiers=(cluster.files.tier,) if cluster else (),
         )
         services.failover, services.database_target = failover, target
+        services.erasure.keyring = keyring
         if has_switched:  # clients are waiting, and the cold index can answer them
             services.snapshots.most_loaded = FEW_ROWS
         if is_active:

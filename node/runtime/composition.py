@@ -266,6 +266,7 @@ class _Parts:
             not_covered=() if own_server else (SERVER_LOG, SERVER_COPIES),
             has_own_server=own_server,
             has_made_backup=self.workspace.backed_up.exists,
+            keyring_copies_ms=self.reloader.current.backup.keyring_copies,
         )
 
     @cached_property

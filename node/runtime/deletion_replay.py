@@ -70,8 +70,18 @@ class Entry:
         return [each for each in ids if self.recovered.get(each, 0) < self.number]
 
 
-async def replay(db: Database, node: LocalNode, log: DeletionLog) -> int:
-    """Apply the entries that the database lacks, then log new ones; returns the number applied."""
+async def replay(db: Database, node: LocalNode, logs: Sequence[DeletionLog]) -> int:
+    """Apply the entries that the database lacks, then log new ones in each of the logs.
+
+    Returns the number applied, from the log that had the most.
+    """
+    applied = [await _catch_up(db, node, log) for log in logs]
+    if logs:
+        db.commit_deletions = partial(_commit, node, logs)
+    return max(applied, default=0)
+
+
+async def _catch_up(db: Database, node: LocalNode, log: DeletionLog) -> int:
     position = await db.read(deletion_log.position, log.key)
     if position is None:
         position = 0
@@ -83,21 +93,22 @@ async def replay(db: Database, node: LocalNode, log: DeletionLog) -> int:
             await db.transact(node_state.skip_deletion_numbers)
         for position, steps in entries:
             await db.transact(_apply_entry, node, log.key, position, steps, recovered)
-        applied += len(entries)
+        applied += sum(bool(steps) for _, steps in entries)
     log.committed = position
-    db.commit_deletions = partial(_commit, node, log)
     return applied
 
 
 async def _commit(
-    node: LocalNode, log: DeletionLog, tx: Tx, commit: Callable[[], Awaitable[None]]
+    node: LocalNode, logs: Sequence[DeletionLog], tx: Tx, commit: Callable[[], Awaitable[None]]
 ) -> None:
     """Encrypt signed documents, which may name an officer, then log and commit."""
     tx.deletions = [
         (kind, sealed_evidence.seal(node, value) if kind == "document" else value)
         for kind, value in tx.deletions
     ]
-    await log.commit(tx, commit)
+    for log in reversed(logs):
+        commit = partial(log.commit, tx, commit)
+    await commit()
 
 
 def _recoveries(log: DeletionLog, position: int) -> dict[MemoryId, int]:

@@ -22,6 +22,7 @@ from node.process.failover_state import Failover, Rollback
 from node.process.workspace import Workspace
 from node.runtime.deletion_replay import replay
 from node.services import Services
+from storage.backups.keyring import Keyring
 from storage.durable_files import write_file
 from storage.errors import Unavailable
 from storage.hot.graph import HotGraph
@@ -105,14 +106,16 @@ async def check_index(services: Services) -> None:
 
 @asynccontextmanager
 async def open_failover(
-    workspace: Workspace, db: Database, node: LocalNode
+    workspace: Workspace, db: Database, node: LocalNode, keyring: Keyring | None = None
 ) -> AsyncIterator[Failover | None]:
     """Apply the deletions that the database lacks, and log new ones. None for the embedded one."""
+    in_keyring = [keyring] if keyring else []
     if db.lock is None:
+        await replay(db, node, in_keyring)
         yield None
         return
     with open_deletion_log(workspace.ledger, is_shared=node.keys.is_shared) as deletions:
-        applied = await replay(db, node, deletions)
+        applied = await replay(db, node, [deletions, *in_keyring])
         marker, rollback = workspace.ledger / WENT_BACK, None
         if applied or marker.exists():
             rollback = Rollback(node.wall(), applied)

@@ -47,6 +47,7 @@ from node.process.workspace import Workspace
 from node.readers import active
 from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
 from node.runtime import failover, late_replay, standby
+from node.admin import keyring_start
 from node.runtime.app import open_node, sync_roster
 from node.runtime.cluster_start import Candidate
 from node.runtime.switched_model import Handover
@@ -335,6 +336,8 @@ async def _serve(
                     workers.cancel_scope.cancel()
                     return
                 await stack.enter_async_context(standby.take_over(services))
+            if (keyring := services.erasure.keyring) is not None and keyring.is_new:
+                announce(f"warning: {keyring_start.CREATED.format(keyring.path)}")
             await active.prepare(services)
             down_ms = await _resume(services)
             _start_workers(workers, services, signals)
@@ -370,6 +373,7 @@ async def _resume(services: Services) -> int:
         await driver.resume(services.erasure)
     await late_replay.finish(services)
     await _finish_forgets(services)
+    await restore.finish_replay(services)
     last_seen = services.clock_start.last_seen_ms
     # A clock that was set back hides how long the node was down.
     down_ms = abs(wall_ms(services.local.wall) - last_seen) if last_seen is not None else 0
@@ -486,6 +490,9 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
         nursery.start_soon(failover.watch, services, services.failover)
         prune = partial(_prune_deletions, services, services.failover)
         nursery.start_soon(partial(repeat, lambda: UNPURGED_S, prune, name="deletion log"))
+    if services.erasure.keyring is not None:
+        upkeep, pause = partial(keyring_start.upkeep, services), lambda: keyring_start.UPKEEP_S
+        nursery.start_soon(partial(repeat, pause, upkeep, name="keyring", first_after=0.0))
     if services.shared is not None:
         share = partial(_share_files, services.workspace, services.shared)
         nursery.start_soon(partial(repeat, lambda: 1.0, share, name="shared files"))

@@ -19,7 +19,7 @@ from erasure import journal
 from node.process.periodic import every
 from node.process.roles import Role
 from node.readers.follower import open_follower
-from node.runtime import app, failover
+from node.runtime import app, failover, keyring_start
 from node.runtime.cluster_start import has_same_history, note_active, was_active
 from node.runtime.failover import StartAgain
 from node.services import Services
@@ -71,8 +71,12 @@ async def take_over(services: Services) -> AsyncIterator[None]:
     node.clock.advance_to(services.clock_start.start)
     await note_active(workspace, db)
     await app.note_provider(db, services.reloader.current)
-    async with failover.open_failover(workspace, db, node) as state:
-        services.failover = state
+    config = services.reloader.current
+    async with (
+        keyring_start.open_for_node(workspace, config, db, node.keys) as keyring,
+        failover.open_failover(workspace, db, node, keyring) as state,
+    ):
+        services.failover, services.erasure.keyring = state, keyring
         await app.load_state(services)
         await app.settle_state(services)
         yield

@@ -103,6 +103,8 @@ class Keyring(DeletionLog):
         self.ledger_size = 0
         """The number of committed ledger entries that were copied."""
         self._ledger_written = 0
+        self.is_new = False
+        """Whether this process has just created the file."""
 
     def verify(self) -> None:
         """Read the whole file, and check its structure and its journal."""
@@ -232,7 +234,9 @@ class Keyring(DeletionLog):
     def changed_at(self) -> datetime:
         """When the last entry was written or the last backup made."""
         times = "SELECT at FROM entries UNION ALL SELECT at FROM backups"
-        ((at,),) = self._run(f"SELECT max(at) FROM ({times} UNION ALL SELECT created_at FROM facts)")
+        ((at,),) = self._run(
+            f"SELECT max(at) FROM ({times} UNION ALL SELECT created_at FROM facts)"
+        )
         return _time(at)
 
     def after(self, number: int, limit: int) -> list[tuple[int, list[Step]]]:
@@ -254,6 +258,11 @@ class Keyring(DeletionLog):
         """The next entries of the ledger."""
         query = "SELECT entry FROM ledger WHERE seq > ? ORDER BY seq LIMIT ?"
         return [self._unpacked(row[0], EntryRow) for row in self._run(query, size, LEDGER_PAGE)]
+
+    def ledger_end(self, size: int) -> EntryRow | None:
+        """The last copy among the first `size` entries of the ledger."""
+        found = self._run("SELECT entry FROM ledger WHERE seq <= ? ORDER BY seq DESC LIMIT 1", size)
+        return self._unpacked(found[0][0], EntryRow) if found else None
 
     def cut_ledger(self, size: int) -> None:
         """Delete the copies of the ledger's entries after `size`."""

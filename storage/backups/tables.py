@@ -102,7 +102,7 @@ async def write_tables(
                 await _write_rows(connection, table, writer, tick)
 
 
-async def load_tables(target: Target, reader: SealedReader, tick: Callable[[], None]) -> LeftOut:
+async def load_tables(target: Target, reader: SealedReader) -> LeftOut:
     """Fill an empty database, atomically. In the asyncio thread; raises BackupRefused."""
     records, left_out = reader.records(), LeftOut()
     (first,) = next(records).pieces
@@ -113,7 +113,6 @@ async def load_tables(target: Target, reader: SealedReader, tick: Callable[[], N
             f"BEGIN; {outline.before}; SET search_path = public; CREATE TABLE {_ERASED} (id bytea)"
         )
         for record in records:
-            tick()
             table, (rows, erased) = tables[record.subject], _decrypt(record, reader, left_out)
             await connection.copy_to_table(
                 table.table_name,
@@ -124,8 +123,9 @@ async def load_tables(target: Target, reader: SealedReader, tick: Callable[[], N
             if erased:
                 await connection.copy_to_table(_ERASED, source=memoryview(erased))
         await connection.execute(_REMOVE_TRACES)
-        while any([_count(await connection.execute(x)) for x in outline.orphan_removals]):
-            tick()
+        changed = True
+        while changed:  # rows of one owner can refer to an erased owner's, or to a summary
+            changed = any([_count(await connection.execute(x)) for x in outline.orphan_removals])
         await connection.execute(f"{outline.after}; COMMIT")
     return left_out
 

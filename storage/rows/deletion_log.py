@@ -84,7 +84,7 @@ class DeletionLog:
             try:
                 await set_position(tx, number, self.key)
                 await commit()
-            except DatabaseError as error:
+            except (DatabaseError, Unavailable) as error:  # the latter from a second log
                 if not isinstance(error, CommitUnknown):
                     await asyncio.to_thread(self._retract, number)
                 raise

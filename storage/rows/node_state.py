@@ -35,6 +35,12 @@ CLOCK_AHEAD = "clock_ahead"
 """The key that has a value while most peers' clocks are more than 60 s behind this node's."""
 RESTORED = "restored"
 """The key that exists from a restore until the node has fetched the deletions of its peers."""
+UNREPLAYED = "unreplayed"
+"""The key that exists from a restore with a keyring until the node has repeated its journal."""
+UNKNOWN_DELETIONS = "unknown_deletions"
+"""The key that exists from a restore that cannot know all later deletions until the operator
+accepts that. Its value is FROM_PEERS once other members have sent theirs."""
+FROM_PEERS = b"peers"
 TICKETS = "ticket:"
 """The prefix of the keys of issued tickets."""
 GAP = 1_000_000_000

@@ -143,9 +143,10 @@ class Site:
         workspace = self.workspace(name)
         config = self._reloader(workspace).current
         async with open_asyncio_thread() as thread, open_database(thread, self.dsn) as db:
-            return await finish_restore(
+            done = await finish_restore(
                 workspace, db, config, app.wall(), catch_up=False, **options
             )
+        return done.ended_tokens
 
 
 def as_world(services: Services) -> World:

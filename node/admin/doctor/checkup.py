@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from node.admin.doctor import database_checks, local_checks
+from node.admin.doctor import database_checks, keyring_check, local_checks
 from node.admin.doctor.local_checks import CheckResult
 from node.admin.doctor.ram import check_ceiling, machine_bytes
 from node.monitoring.node_problems import ASK_DOCTOR
@@ -41,6 +41,7 @@ async def examine(
     if config is None:
         return results
     results += local_checks.check_ports(config, pid)
+    results += keyring_check.check_backups(config)
     results.append(local_checks.check_snapshot(workspace))  # of the vector index
     model, loaded = await local_checks.check_model(workspace, config)
     results += [loaded, *await local_checks.check_reranker(workspace, config)]

@@ -12,7 +12,7 @@ from typing import Annotated, Final
 import trio
 from msgspec import structs
 
-from erasure import legal_holds, requests, user_records, users
+from erasure import backup_keys, legal_holds, requests, user_records, users
 from erasure.erasure_context import HoldInForce, State, reached
 from erasure.logged_scopes import log_restriction
 from erasure.offline.glossary import TIERS
@@ -198,7 +198,12 @@ async def _users_of_agents(call: Call, given: EraseUserInput) -> list[UserScope]
     await _store_waiting(call)
     own = await trio.to_thread.run_sync(node.keys.agent_ids)
     every = [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in own]
-    found = [each for each in every if await db.read(users.may_have_data, node, each)]
+    found = [
+        each
+        for each in every
+        if await db.read(users.may_have_data, node, each)
+        or await backup_keys.has_keys(call.services.erasure, each)
+    ]
     found = found or [each for each in every if await db.read(users.last_erasure, node, each)]
     for each in () if given.dry_run or given.assert_absent else every:
         if each not in found:

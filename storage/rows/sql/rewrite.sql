@@ -94,7 +94,8 @@ SELECT count(*) FROM pg_ls_waldir() WHERE modification <= :since;
 SELECT erasure_id, ledger_seq AS entry, coalesce(p ->> 'completed_at', p ->> 'at')::timestamptz AS since,
        p #> '{pending,physical}' <> '[]' AS has_bytes, (p #>> '{pending,physical_due}')::timestamptz AS due,
        p #>> '{pending,backups,stance}' <> 'none' AS has_backups,
-       (p #>> '{pending,backups,clear_after}')::date AS backups_until
+       CASE p #>> '{pending,backups,stance}' WHEN 'ciphertext' THEN left(p #>> '{pending,destroyed_keys,copies_until}', 10)
+            ELSE p #>> '{pending,backups,clear_after}' END::date AS backups_until
 FROM (SELECT DISTINCT ON (erasure_id) erasure_id, ledger_seq, envelope FROM erasure_documents
       WHERE node_id = :node_id AND ledger_seq > :after AND doc IN ('certificate', 'receipt', 'addendum')
       ORDER BY erasure_id, ledger_seq DESC) d,

@@ -243,10 +243,12 @@ async def test_a_restore_without_a_log_of_revocations_ends_all_tokens(edge: Edge
     """Also one without a record, as a token that was issued after the backup."""
     listed = (await edge.post("/api/auth/token", {"role": "admin", "scope": "all"})).json()["token"]
     workspace, world = edge.services.workspace, edge.world
-    assert await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=True)
+    done = await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=True)
+    assert done.ended_tokens
     secret = load_or_create_secret(workspace.auth_secret)
     for token in (listed, edge.token("admin")):
         with pytest.raises(Unauthenticated, match="invalid signature"):
             verify(token, secret, 0)
     assert await world.value("SELECT bool_and(revoked_at IS NOT NULL) FROM issued_tokens")
-    assert not await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=False)
+    again = await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=False)
+    assert not again.ended_tokens

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
-from node.admin.backup import BackupRefused, read_manifest
+from node.admin.backup import MANIFEST, BackupRefused, read_manifest
 
 NAME: Final = "%Y-%m-%dT%H%M%SZ"
 MARGIN: Final = timedelta(days=1)
@@ -37,9 +37,9 @@ def expire(parent: Path, node_id: str, window: timedelta, now: datetime) -> list
                 due.append(folder)
     for folder in due:
         for entry in folder.iterdir():  # the manifest last, so that an interruption is repaired
-            if entry.name != "manifest.json":
-                shutil.rmtree(
-                    entry
-                ) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
+            if entry.is_dir() and not entry.is_symlink():
+                shutil.rmtree(entry)
+            elif entry.name != MANIFEST:
+                entry.unlink()
         shutil.rmtree(folder)
     return due

@@ -168,9 +168,9 @@ def backup(folder: Path, path: str | None, plain: bool, rotate: bool, as_json: b
 
     workspace, now = existing_workspace(path), wall()
     config = load_config(workspace.root, os.environ).config
-    with _rotation(workspace, config, folder, now) if rotate else nullcontext(folder) as folder:
-        with _progress_line() as say:
-            manifest = _run(_backup, workspace, config, folder.absolute(), now, say, plain)
+    place = _rotation(workspace, config, folder, now) if rotate else nullcontext(folder)
+    with place as folder, _progress_line() as say:
+        manifest = _run(_backup, workspace, config, folder.absolute(), now, say, plain)
     if as_json:
         print_json(msgspec.to_builtins(manifest))
         return

@@ -52,7 +52,7 @@ async def check_setting(workspace: Workspace, config: Config, db: Database) -> P
     if path is None:
         return None
     check_place(path, workspace)
-    if is_bound and not os.path.lexists(path):
+    if is_bound and not _exists(path):
         raise KeyringRefused(f"the keyring {path} is missing: mount its volume; {_GIVE_UP}")
     return path
 
@@ -69,14 +69,14 @@ def check_place(path: Path, workspace: Workspace) -> None:
 async def check_standby(workspace: Workspace, config: Config, db: Database) -> None:
     """Raise KeyringRefused now if a takeover would."""
     path = await check_setting(workspace, config, db)
-    if path is not None and os.path.lexists(path):
+    if path is not None and _exists(path):
         with open_keyring(path) as keyring:
             await db.read(binding.position, keyring)
 
 
 async def adopt(workspace: Workspace, db: Database, keys: KeyStore, path: Path) -> bool:
     """Make the keyring the database's; returns whether it had to be created."""
-    is_new = not os.path.lexists(path)
+    is_new = not _exists(path)
     if is_new:
         mark, last = workspace.backed_up, None
         if mark.exists():
@@ -137,6 +137,11 @@ def note_token_secret(workspace: Workspace, keyring: Keyring) -> None:
     """Let a restore know which secret signs tokens now. Blocking."""
     if (mark := token_mark(workspace)) is not None:
         keyring.set_token_mark(mark)
+
+
+def _exists(path: Path) -> bool:
+    """A broken link counts, so that no new keyring is made in place of an unmounted one."""
+    return os.path.lexists(path)
 
 
 @contextmanager

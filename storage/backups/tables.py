@@ -80,7 +80,8 @@ async def write_tables(
     """Write the database as of an exported snapshot. In the asyncio thread; raises DumpFailed."""
     async with _connection(target) as connection:
         await connection.execute(
-            f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT '{snapshot}'"
+            "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "
+            f"SET TRANSACTION SNAPSHOT '{snapshot}'"
         )
         tables = [Table(**dict(row)) for row in await connection.fetch(SQL.tables.text)]
         if unknown := {each.own_name or "" for each in tables} - {"", *OWNED, *REBUILT, *UNOWNED}:
@@ -182,7 +183,7 @@ def _remains(table: Table, ownership: Ownership | None, rows: list[bytes]) -> by
         return b""
     changed = ownership.anonymous
     return b"".join(
-        b"\t".join(map(changed.get, table.columns, row.split(b"\t"))) + b"\n"  # type: ignore[arg-type]
+        b"\t".join(map(changed.get, table.columns, row.split(b"\t"))) + b"\n"
         for row in rows
     )
 

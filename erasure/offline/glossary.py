@@ -76,7 +76,7 @@ PENDING_ITEMS: Final[Mapping[str, str]] = MappingProxyType(
         "recipient": "a node has not sent its final response yet",
         "receipt": "a node's signed response is not among the files",
         "physical": "database files keep the bytes of deleted rows until they are overwritten",
-        "backup": "backups made before the erasure still contain the data",
+        "backup": "earlier backups still contain the data, unless no copy of their keys is left",
         "closure": "the origin signs the closure after the last response, or on the due date",
         "file": "a specified file does not exist",
         "document": "other signed documents about this erasure may exist",

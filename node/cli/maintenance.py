@@ -331,13 +331,13 @@ def restore(
         return
     from node.admin.backup import is_encrypted
 
-    left_out = f"{done.erased_memories} memories under {done.erased_keys} destroyed keys"
+    left_out = f"erased memories: {done.erased_memories}, destroyed keys: {done.erased_keys}"
     print_pairs(
         [
             ("workspace", workspace.root),
             ("node", manifest.node_id),
             ("as of", manifest.created_at),
-            ("memories", manifest.memories),
+            ("memories", manifest.memories - done.erased_memories),
             *([("left out", left_out)] if is_encrypted(manifest) else []),
             *_keyring_pairs(done),
         ]

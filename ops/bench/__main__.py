@@ -38,6 +38,7 @@ NAMES: Final = {
     "loop": "delays of the event loop while the hot graph is written (3 minutes)",
     "restart": "loading the hot graph from its snapshot, start and idling of a node (15 minutes)",
     "erase": "erasures on three nodes next to a plain DELETE, and recalls meanwhile (15 minutes)",
+    "backup": "encrypted backups, restores and erasures next to plain ones (30 minutes)",
     "retention": "recalls and remembers during passes of retention and between them (3 minutes)",
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
     "readers": "recalls of a node alone and with one reader, and their CPU time (2 minutes)",

@@ -183,8 +183,7 @@ def _remains(table: Table, ownership: Ownership | None, rows: list[bytes]) -> by
         return b""
     changed = ownership.anonymous
     return b"".join(
-        b"\t".join(map(changed.get, table.columns, row.split(b"\t"))) + b"\n"
-        for row in rows
+        b"\t".join(map(changed.get, table.columns, row.split(b"\t"))) + b"\n" for row in rows
     )
 
 

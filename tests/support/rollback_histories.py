@@ -56,7 +56,7 @@ class RollbackHistory:
     """The kept state, and the memories that it has."""
 
     async def run(self, steps: str) -> None:
-        self.site.config = CONFIG
+        self.site.config = CONFIG | self.site.config
         await self.restart()
         await self.call("POST /api/projects", name="team")
         for name in AGENTS:
@@ -64,6 +64,9 @@ class RollbackHistory:
         keys = other_identity(self.site.folder / "peer")
         self.peer, pem = keys.node().node_id.hex(), (keys.folder / "node.crt").read_text("ascii")
         await self.call("POST /api/projects/team/admit", certificate_pem=pem)
+        await self.take(steps)
+
+    async def take(self, steps: str) -> None:
         for step in steps.split():
             name, _, number = step.partition(":")
             with suppress(Interrupted):

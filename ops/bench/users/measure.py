@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from rich.console import Console
@@ -75,17 +75,17 @@ def _measure(
     with baseline_server(node.workspace.parent) as sockets:
         with _stage("load", result, console):
             asyncio.run(pgvector_users.create(sockets, embedder.dimension))
-            bulk_load.load(_stopped(node), people.users, corpus, sockets)
+            bulk_load.load(stopped(node), people.users, corpus, sockets)
         try:
             with _stage("start", result, console):
                 node.spawn()
                 asyncio.run(pgvector_users.index(sockets))
                 small.write_config()
                 small.start()
-                bulk_load.load(_stopped(small), people.asking, corpus)
+                bulk_load.load(stopped(small), people.asking, corpus)
                 small.spawn()
-                _await_loaded(small, sum(user.size for user in people.asking))
-                _await_loaded(node, size)
+                await_loaded(small, sum(user.size for user in people.asking))
+                await_loaded(node, size)
             with _stage("recall", result, console):
                 asked = questions(people.asking, corpus, (ROUNDS + 1) * PER_ROUND)
                 _compare(node, small, sockets, embedder, asked, result)
@@ -112,7 +112,7 @@ def _print(console: Console, figures: dict[str, object]) -> None:
     console.print(json.dumps(figures), soft_wrap=True, highlight=False, markup=False)
 
 
-def _stopped(node: Node) -> bulk_load.Destination:
+def stopped(node: Node) -> bulk_load.Destination:
     """Stop a new node, and delete the snapshot of its empty index."""
     (agent,) = node.api.get("/api/agents")["agents"]
     node.stop()
@@ -123,7 +123,7 @@ def _stopped(node: Node) -> bulk_load.Destination:
     )
 
 
-def _await_loaded(node: Node, size: int) -> None:
+def await_loaded(node: Node, size: int) -> None:
     """Wait until all memories are in RAM, and the work that follows a start has ended.
 
     A large node loads them, and then writes a snapshot, while it serves.
@@ -220,16 +220,22 @@ async def _inexact(
     return wrong
 
 
+def erase_user(node: Node, user: User) -> Any:
+    """Erase a user; returns the erasure once it has a certificate."""
+    erasure = node.api.post("/api/erasures/user", {"user_id": user.id})
+    while erasure["certificate"] is None:
+        time.sleep(0.05)
+        erasure = node.api.get(f"/api/erasures/{erasure['erasure_id']}")
+    return erasure
+
+
 def _erase(node: Node, users: Sequence[User], result: Result, console: Console) -> None:
     """Erase the users one after another, timing each from the request to the certificate."""
     seconds, memory, incomplete = [], [], 0
     tenth = max(1, len(users) // 10)
     for user in users:
         begun = time.perf_counter()
-        erasure = node.api.post("/api/erasures/user", {"user_id": user.id})
-        while erasure["certificate"] is None:
-            time.sleep(0.05)
-            erasure = node.api.get(f"/api/erasures/{erasure['erasure_id']}")
+        erasure = erase_user(node, user)
         seconds.append(time.perf_counter() - begun)
         memory.append(resident_mib(node))
         tiers = stated_tiers(erasure["certificate"])

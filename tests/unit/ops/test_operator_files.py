@@ -94,6 +94,16 @@ def test_the_unit_is_valid_and_runs_commands_that_exist(tmp_path: Path) -> None:
         assert (done.returncode, done.stderr) == (0, "")
 
 
+def test_the_backup_timer_is_valid_and_runs_a_command_that_exists(tmp_path: Path) -> None:
+    timer, service = (UNIT.with_name(f"mnemesh-backup.{kind}") for kind in ("timer", "service"))
+    text = service.read_text("utf-8")
+    assert unknown_commands("\n".join(re.findall(r"^Exec.*", text, re.M))) == []
+    if shutil.which("systemd-analyze"):
+        (tmp_path / service.name).write_text(text.replace("/opt/mnemesh/bin/mnemesh", "/bin/true"))
+        done = tool("systemd-analyze", "verify", str(shutil.copy(timer, tmp_path)))
+        assert (done.returncode, done.stderr) == (0, "")
+
+
 def test_the_image_passes_the_linter() -> None:
     done = tool("hadolint", "ops/Dockerfile")
     assert (done.returncode, done.stdout) == (0, "")

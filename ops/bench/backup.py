@@ -78,7 +78,7 @@ def _measure(
 def _command(node: Node, *arguments: str | Path) -> tuple[float, int]:
     """The seconds of a command, and its peak memory in MiB without PostgreSQL's programs."""
     begun, peak = time.perf_counter(), 0
-    with subprocess.Popen(  # noqa: S603
+    with subprocess.Popen(
         [*COMMAND, *arguments],
         env=node.environment(),
         stdout=subprocess.DEVNULL,

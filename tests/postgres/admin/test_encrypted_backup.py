@@ -42,7 +42,7 @@ REMAINING_ROWS = (
     "INSERT INTO memory_accesses (memory_id, n) SELECT id, 1 FROM memories",
     "INSERT INTO diff_marks (diff_id, mark) SELECT diff_id, 'promoted' FROM diffs",
     """INSERT INTO withdrawals SELECT id, agent_id, project_id, 1, 1, 1, convert_to(content, 'UTF8'), 1
-    FROM memories WHERE visibility = 'private' AND project_id IS NOT NULL AND user_id IS NOT NULL""",
+    FROM memories WHERE project_id IS NOT NULL AND user_id IS NOT NULL ORDER BY hlc LIMIT 1""",
     """INSERT INTO deliveries (memory_id, project_id, recipient_kind, recipient, status, at)
     SELECT id, project_id, 'agent', agent_id, 'served', now() FROM memories WHERE project_id IS NOT NULL""",
     """INSERT INTO session_contexts (session_id, position, tokens, max_tokens, items, created_at)
@@ -88,6 +88,7 @@ async def restore_elsewhere(site: Site, folder: Path, keyring: Path | None) -> r
         Workspace(site.folder / "new"), folder, {}, app.wall(), len, catch_up=False,
         keyring_path=keyring,
     )  # fmt: skip
+    site.sql("UPDATE node_lease SET seconds = 0.1")  # instead of waiting for ten minutes
     return done
 
 

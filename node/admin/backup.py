@@ -22,10 +22,10 @@ from typing import IO, Final, NamedTuple
 import msgspec
 import trio
 
+from node.admin import keyring_start
 from node.admin.encrypted_backup import SEALED_FILES, SEALED_TABLES, write_files
 from node.config.load import Config
 from node.process.workspace import Workspace
-from node.admin import keyring_start
 from node.version import VERSION, commit
 from storage.backups import binding
 from storage.backups.keyring import Begun, Keyring, KeyringRefused, open_keyring

@@ -17,7 +17,7 @@ import msgspec
 
 from node.agents.directory import DEFAULT_AGENT
 from node.agents.identity_files import TEMPLATES
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from storage.backups.owners import NOBODY
 from storage.backups.sealed_file import RECORD_BYTES, SealedReader, SealedWriter
 from storage.model import AgentId

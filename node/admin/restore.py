@@ -29,6 +29,7 @@ from gossip import service
 from gossip.wire.hello import KEEPS_LEDGERS
 from mnemesh.versions import is_older
 from node.access.tokens import SECRET_BYTES
+from node.admin import keyring_start
 from node.admin.backup import (
     DUMP,
     FILES,
@@ -46,7 +47,6 @@ from node.config.edit import with_keys
 from node.config.load import Config, load_config
 from node.process.workspace import Workspace
 from node.services import Services
-from node.admin import keyring_start
 from node.workers.settings import retention_settings
 from storage.backups import binding
 from storage.backups.keyring import Keyring, open_keyring

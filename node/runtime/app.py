@@ -18,6 +18,7 @@ from typing import Final
 import trio
 
 from node.access.cluster_keys import missing_key
+from node.admin import keyring_start
 from node.agents.moving import follow_cards
 from node.agents.projects import use_invitation
 from node.config.load import Config
@@ -31,7 +32,6 @@ from node.monitoring.durations import record_durations
 from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.readers.connections import CONNECTIONS
-from node.admin import keyring_start
 from node.runtime.cluster_start import Candidate, ClusterStart, note_active, place_of
 from node.runtime.composition import compose, memory_settings
 from node.runtime.failover import accept_rollback, mark_if_behind, open_failover

@@ -27,7 +27,7 @@ from erasure import driver, notices, physical_schedule
 from erasure.tombstone import finish_unpurged
 from gossip import service
 from node.access.cluster_keys import HOW, cluster_key, take_new_token_secret
-from node.admin import restore
+from node.admin import keyring_start, restore
 from node.agentport import listener
 from node.config.load import Config, load_config
 from node.config.ports import check_ports
@@ -47,7 +47,6 @@ from node.process.workspace import Workspace
 from node.readers import active
 from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
 from node.runtime import failover, late_replay, standby
-from node.admin import keyring_start
 from node.runtime.app import open_node, sync_roster
 from node.runtime.cluster_start import Candidate
 from node.runtime.switched_model import Handover

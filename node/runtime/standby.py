@@ -16,10 +16,11 @@ from typing import Final
 import trio
 
 from erasure import journal
+from node.admin import keyring_start
 from node.process.periodic import every
 from node.process.roles import Role
 from node.readers.follower import open_follower
-from node.runtime import app, failover, keyring_start
+from node.runtime import app, failover
 from node.runtime.cluster_start import has_same_history, note_active, was_active
 from node.runtime.failover import StartAgain
 from node.services import Services

@@ -19,8 +19,8 @@ from node.admin import restore
 from node.admin.backup import BackupRefused, KeyringManifest, read_manifest, write_backup
 from node.admin.backup_expiry import expire
 from node.admin.doctor.keyring_check import check_backups
+from node.process.workspace import Workspace
 from node.runtime import app
-from node.runtime.workspace import Workspace
 from storage.backups.keyring import KeyringRefused, create_keyring, open_keyring
 from storage.backups.owners import OWNED
 from storage.backups.sealed_file import SealedReader, SealedWriter

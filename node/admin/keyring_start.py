@@ -20,7 +20,7 @@ import trio
 
 from erasure import backup_keys, ledger_check
 from node.config.load import Config
-from node.runtime.workspace import Workspace
+from node.process.workspace import Workspace
 from node.workers.settings import retention_settings
 from storage.backups import binding
 from storage.backups.keyring import Keyring, KeyringRefused, create_keyring, open_keyring
@@ -29,7 +29,7 @@ from storage.postgres.pool import Database
 from storage.rows import node_state
 
 if TYPE_CHECKING:
-    from node.runtime.services import Services
+    from node.services import Services
 
 log = logging.getLogger(__name__)
 

@@ -107,7 +107,14 @@ def decrypted(folder: Path, path: Path) -> bytes:
 
 
 async def owned_rows(edge: Edge) -> dict[str, set[str]]:
-    query = " UNION ALL ".join(f"SELECT '{name}', t::text FROM {name} t" for name in OWNED)
+    """The times at which an erasure closed a scope and ended tokens are those of its repetition."""
+    shown = {
+        "scopes": "(to_jsonb(t) - 'erased_hlc')::text",
+        "issued_tokens": "concat(to_jsonb(t) - 'revoked_at', revoked_at IS NULL)",
+    }
+    query = " UNION ALL ".join(
+        f"SELECT '{name}', {shown.get(name, 'to_jsonb(t)::text')} FROM {name} t" for name in OWNED
+    )
     rows = await edge.world.rows(query)
     return {name: {row for table, row in rows if table == name} for name in OWNED}
 
@@ -166,7 +173,8 @@ async def test_erased_data_cannot_be_decrypted_and_all_else_is_restored(site: Si
         after = await owned_rows(edge)
         state = await restore.check_restore(edge.services.db, edge.services.workspace.ledger)
     assert [x for x in canaries if x in left or x.hex().encode() in left] == []
-    assert {name: before[name] ^ after[name] for name in OWNED if before[name] != after[name]} == {}
+    for name in OWNED:
+        assert sorted(after[name]) == sorted(before[name]), name
     assert state.exit_code == 0
 
 

@@ -11,6 +11,7 @@ import click
 import pytest
 from click.testing import CliRunner, Result
 
+from node.admin.restore import Restored
 from node.admin.backup import Manifest
 from node.cli.main import cli
 from node.cli.terminal import age, safe
@@ -240,7 +241,7 @@ def test_a_folder_that_cannot_be_entered_is_one_line(
 def test_a_restore_into_another_database_says_that_the_file_names_the_former_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def restored(*_: object) -> Manifest:
+    async def restored(*_: object) -> tuple[Manifest, Restored]:
         (tmp_path / "agent.yaml").write_text("database: {dsn: 'postgresql://old/mnemesh'}")
         now = datetime.now(UTC)
         return Manifest(
@@ -261,7 +262,7 @@ def test_a_workspace_of_another_user_is_not_called_stopped(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(_: Workspace) -> None:
-        raise PermissionError(errno.EACCES, "Permission denied")
+        raise PermissionError(errno.EACCES, "Permission denied"), Restored(ended_tokens=True, knows_deletions=False)
 
     monkeypatch.setattr(Workspace, "running_pid", refuse)
     asked = run("status", "--path", str(tmp_path))

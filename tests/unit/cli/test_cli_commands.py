@@ -11,8 +11,8 @@ import click
 import pytest
 from click.testing import CliRunner, Result
 
-from node.admin.restore import Restored
 from node.admin.backup import Manifest
+from node.admin.restore import Restored
 from node.cli.main import cli
 from node.cli.terminal import age, safe
 from node.process.workspace import Workspace
@@ -248,7 +248,7 @@ def test_a_restore_into_another_database_says_that_the_file_names_the_former_one
             created_at=now, delete_by=None, version="1", commit=None, schema=1, compat=1,
             postgresql=180004, node_id="", mesh_id="", memories=0, ledger_size=0, ledger_root="",
             files={},
-        )  # fmt: skip
+        ), Restored(ended_tokens=True, knows_deletions=False)  # fmt: skip
 
     monkeypatch.setattr("node.cli.maintenance._restore", restored)
     monkeypatch.setenv("MNEMESH_DSN", "postgresql://new/mnemesh")
@@ -262,7 +262,7 @@ def test_a_workspace_of_another_user_is_not_called_stopped(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(_: Workspace) -> None:
-        raise PermissionError(errno.EACCES, "Permission denied"), Restored(ended_tokens=True, knows_deletions=False)
+        raise PermissionError(errno.EACCES, "Permission denied")
 
     monkeypatch.setattr(Workspace, "running_pid", refuse)
     asked = run("status", "--path", str(tmp_path))

@@ -1,6 +1,7 @@
 """Takes the screenshots of the web page in `docs/pictures/`: `ops/dev pictures`.
 
-Three real nodes get the documentation of Python's standard library, and Chromium shows each view.
+Three real nodes get the documentation of Python's standard library and a shop's support chats, and
+Chromium shows each view.
 """
 
 from __future__ import annotations
@@ -14,18 +15,21 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from playwright.sync_api import Page
+
 from ops.browser import PROGRAM, chromium
 from ops.corpus import Document, load_default
 from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node, create_nodes
 from ops.mesh.setup import create_project
+from ops.picture_users import PROMPT, SUPPORT, USER, fill_support
 
 FOLDER: Final = Path(__file__).parents[1] / "docs" / "pictures"
 AGENT: Final = "ann"
 TEXTS: Final = 1_200
 BATCH: Final = 200
 VIEWS: Final = {
-    "now": "#/now",
+    "now": f"#/now?agent={SUPPORT}",
     "recall": f"#/recall?agent={AGENT}&q=how+do+I+read+a+compressed+archive",
     "graph": f"#/graph?agent={AGENT}",
     "map": f"#/map?agent={AGENT}",
@@ -65,6 +69,24 @@ def fill(nodes: Sequence[Node], documents: Sequence[Document]) -> None:
     home.api.post("/api/erasures", {"scope": {"kind": "agent", "id": "guest"}})
 
 
+def _save(page: Page, name: str) -> None:
+    page.screenshot(path=FOLDER / f"{name}.jpg", type="jpeg", quality=70)
+    print(FOLDER / f"{name}.jpg")
+
+
+def _take_user(page: Page) -> None:
+    """Take the list of users, and a user's page with the context of a prompt."""
+    page.evaluate("place => { location.hash = place }", f"#/users?agent={SUPPORT}")
+    page.get_by_role("region", name="Users").wait_for()
+    _save(page, "users")
+    page.get_by_role("button", name=USER).click()
+    page.get_by_role("link", name="Try a prompt").click()
+    page.get_by_label("Prompt").fill(PROMPT)
+    page.keyboard.press("Enter")
+    page.wait_for_selector(".context")
+    _save(page, "user")
+
+
 def take(home: Node) -> None:
     """Take a screenshot of each view, 1,280 by 800 pixels."""
     key = home.token
@@ -81,8 +103,8 @@ def take(home: Node) -> None:
             while time.monotonic() < until:
                 home.api.recall(AGENT, f"archive {time.monotonic():.0f}")
                 time.sleep(0.2)
-            page.screenshot(path=FOLDER / f"{name}.jpg", type="jpeg", quality=70)
-            print(FOLDER / f"{name}.jpg")
+            _save(page, name)
+        _take_user(page)
 
 
 def main() -> int:
@@ -100,6 +122,7 @@ def main() -> int:
         create_project(nodes, PROJECT)
         wait_until(lambda: nodes[0].api.get("/api/status")["mesh"]["linked"] == 2, 60, "the links")
         fill(nodes, random.Random(1).sample(load_default(), TEXTS))
+        fill_support(nodes[0])
         take(nodes[0])
     finally:
         for node in nodes:

@@ -53,13 +53,17 @@ export const get = (path, query) => ask("GET", path, { query });
 export const getMetrics = (...names) => ask("GET", "/metrics", { query: { name: names.join() }, as: "text" });
 export const remove = (path, query) => ask("DELETE", path, { query });
 export const post = (path, body) => ask("POST", path, { body });
+export const postForFile = (path, body) => ask("POST", path, { body, as: "blob" });
 
-/** Save the answer to a GET as a file. */
-export async function download(path, name) {
-  const address = URL.createObjectURL(await ask("GET", path, { as: "blob" }));
+/** Save a blob as a file. */
+export function save(blob, name) {
+  const address = URL.createObjectURL(blob);
   const link = document.createElement("a");
   link.href = address;
   link.download = name;
   link.click();
   URL.revokeObjectURL(address);
 }
+
+/** Save the answer to a GET as a file. */
+export const download = async (path, name) => save(await ask("GET", path, { as: "blob" }), name);

@@ -5,26 +5,27 @@ import { Copies } from "./copies.js";
 import { Answer, Facts, Fault, Table, When, isWhole, may, short, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 
-function Forget({ id, agent, user, forgotten }) {
+/** Asks before it posts `body` to `path`. `texts` has the labels `open`, `ask`, `yes` and `no`. */
+export function Forget({ path, body, texts, forgotten }) {
   const [step, move] = useState("");
   const [fault, fail] = useState(null);
   const forget = async () => {
     move("doing");
     try {
-      await post("/api/memory/forget", { id, agent_id: agent, user_id: user || undefined });
-      forgotten(id);
+      await post(path, body);
+      forgotten();
     } catch (error) {
       fail(error);
       move("");
     }
   };
   if (!step) {
-    return html`${fault && html`<${Fault} fault=${fault} />`}
-      <button class="danger" onClick=${() => move("asking")}>${T.forgetting.open}</button>`;
+    return html`<div>${fault && html`<${Fault} fault=${fault} />`}
+      <button class="danger" onClick=${() => move("asking")}>${texts.open}</button></div>`;
   }
-  return html`<p>${T.forgetting.ask}</p>
-    <button class="danger" disabled=${step === "doing"} onClick=${forget}>${T.forgetting.yes}</button>
-    <button class="plain" onClick=${() => move("")}>${T.forgetting.no}</button>`;
+  return html`<div class="warning"><p>${texts.ask}</p><p class="row">
+    <button class="danger" disabled=${step === "doing"} onClick=${forget}>${texts.yes}</button>
+    <button class="plain" onClick=${() => move("")}>${texts.no}</button></p></div>`;
 }
 
 /** What happened to a memory. */
@@ -39,12 +40,12 @@ function History({ id, agent, user }) {
         [T.memory.event, (row) => row.event],
         [T.memory.who, (row) => row.changed_by],
         [T.memory.when, (row) => html`<${When} at=${row.created_at} />`],
-        [T.memory.before, (row) => row.old_content],
+        [T.memory.before, (row) => row.old_content && html`<div class="text">${row.old_content}</div>`, "main"],
       ]} />`}<//>`;
 }
 
 /** A dialog about the memory `id`, read as `agent`, who may forget its own ones alone. `close` gets the id if it was forgotten. */
-export function Memory({ id, agent, user, me, close }) {
+function Memory({ id, agent, user, me, close }) {
   const dialog = useRef();
   const found = useAnswer(() => get(`/api/memory/${id}`, { agent_id: agent, user_id: user }), [id, agent]);
   useEffect(() => dialog.current.showModal(), []);
@@ -55,7 +56,8 @@ export function Memory({ id, agent, user, me, close }) {
       <${Facts} of=${[
         [T.memory.id, html`<code>${row.id}</code>`],
         [T.memory.by, [row.agent, row.node].filter(Boolean).join(" @ ")],
-        ...(row.user_id ? [[T.memories.user, row.user_id]] : []),
+        ...(row.user_id ? [[T.scope.user, row.user_id]] : []),
+        [T.memories.who, row.who],
         [T.memory.project, row.project],
         [T.memory.type, row.type],
         [T.memory.tags, row.tags.join(", ") || null],
@@ -64,10 +66,21 @@ export function Memory({ id, agent, user, me, close }) {
         [T.memory.home, short(row.origin_node)],
         [T.memory.created, html`<${When} at=${row.created_at} />`],
         [T.memory.changed, html`<${When} at=${row.updated_at} />`],
-      ]} />
+      ].filter(([, value]) => value)} />
       ${row.agent_id === agent && html`
-        ${may(me, "forget") && html`<${Forget} id=${id} agent=${agent} user=${user} forgotten=${close} />`}
-        <${History} id=${id} agent=${agent} user=${user} />`}
+        ${may(me, "forget") && html`<${Forget} path="/api/memory/forget" texts=${T.forgetting}
+          body=${{ id, agent_id: agent, user_id: row.user_id }} forgotten=${() => close(id)} />`}
+        <${History} id=${id} agent=${agent} user=${row.user_id} />`}
       ${may(me, "diagnostics") && isWhole(me) && html`<h2>${T.copies.title}</h2><${Copies} id=${id} />`}`}<//>
   </dialog>`;
+}
+
+/** The dialog of a view, and the function that opens it for a row. `reloads` run after a memory was forgotten. */
+export function useMemory(scope, me, ...reloads) {
+  const [row, open] = useState(null);
+  const close = (forgotten) => {
+    open(null);
+    if (forgotten) reloads.forEach((reload) => reload?.());
+  };
+  return [row && html`<${Memory} id=${row.id} agent=${scope.agent} user=${row.user_id || scope.user} me=${me} close=${close} />`, open];
 }

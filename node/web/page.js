@@ -1,22 +1,29 @@
 /** The frame of the page: login, navigation and the view that the address names. */
 import { html, render, useEffect, useState } from "./vendor/preact.js";
 import { ENDED, get, keepKey, keptKey, takeKey } from "./api.js";
-import { Fault, isWhole, may } from "./parts.js";
+import { Answer, Fault, failed, isWhole, may } from "./parts.js";
+import { Selector, dropUser, mayListUsers, useScope } from "./scope.js";
 import { T } from "./texts.js";
 
-/** Views by name, with a permission that each needs; any of several will do. */
+const reads = (me) => may(me, "recall");
+const diagnoses = (me) => may(me, "diagnostics") && isWhole(me);
+
+/** Views by name, each with the test of whether a key may see it. */
 const VIEWS = {
-  now: ["diagnostics"],
-  recall: ["recall"],
-  memories: ["recall"],
-  sessions: ["recall"],
-  graph: ["recall"],
-  map: ["recall"],
-  mesh: ["diagnostics"],
-  erasures: ["erase", "audit"],
+  now: (me) => reads(me) || diagnoses(me),
+  users: (me) => reads(me) && mayListUsers(me),
+  user: reads,
+  memories: reads,
+  sessions: reads,
+  context: reads,
+  recall: reads,
+  graph: reads,
+  map: reads,
+  mesh: diagnoses,
+  erasures: (me) => may(me, "erase") || may(me, "audit"),
 };
-/** Those that no key for one agent or project may see. */
-const WHOLE = ["now", "mesh"];
+/** Those about the node, to which the choice of agent and user does not apply. */
+const OF_NODE = ["mesh", "erasures"];
 
 /** The view and its parameters in the address: `#/recall?agent=ann`. */
 function place() {
@@ -54,7 +61,7 @@ function Login({ fault, login }) {
 const Unreachable = () => html`<${Fault} fault=${{ message: T.unreachable }} />`;
 
 /** A view, whose module is loaded on its first use. */
-function View({ name, query, me }) {
+function View({ name, query, me, scope }) {
   const [loaded, load] = useState({});
   useEffect(() => {
     import(`./views/${name}.js`).then(
@@ -66,15 +73,49 @@ function View({ name, query, me }) {
     document.title = `${T.views[name]} · mnemesh`;
   }, [name]);
   if (loaded.name !== name) return html`<p class="quiet" role="status">${T.loading}</p>`;
-  return html`<${loaded.Shown} key=${name} query=${query} me=${me} />`;
+  const key = JSON.stringify([name, scope.agent, scope.user]); // a view starts anew for each of them
+  return html`<${loaded.Shown} key=${key} query=${query} me=${me} scope=${scope} />`;
+}
+
+/** The navigation, the selector and the view, for a key that may see the views `open`. */
+function Frame({ me, open, leave }) {
+  const here = usePlace();
+  const scope = useScope(me, here.query);
+  const name = open.includes(here.name) ? here.name : open[0];
+  const linkTo = (view) => `#/${view}${scope.agent && !OF_NODE.includes(view) ? `?${new URLSearchParams({ agent: scope.agent })}` : ""}`;
+  const current = name === "user" ? "users" : name;
+  const view = html`<${View} name=${name} query=${here.query} me=${me} scope=${scope} />`;
+  const scoped = () =>
+    scope.agent
+      ? html`<${Selector} scope=${scope} me=${me} name=${name} query=${here.query} />${view}`
+      : name === "now" ? view : html`<p class="quiet">${T.noAgents}</p>`;
+  return html`
+    <a class="skip" href="#content" onClick=${(event) => {
+      event.preventDefault();
+      document.getElementById("content").focus();
+    }}>${T.skip}</a>
+    <header>
+      <strong>mnemesh</strong>
+      <nav aria-label=${T.navigation}>
+        ${open.filter((each) => each !== "user").map(
+          (each) => html`<a href=${linkTo(each)} aria-current=${each === current ? "page" : undefined}>${T.views[each]}</a>`,
+        )}
+      </nav>
+      <span class="me">${me.effectiveAccess.role}</span>
+      <button class="plain" onClick=${leave}>${T.login.leave}</button>
+    </header>
+    <main id="content" tabindex="-1">
+      ${OF_NODE.includes(name) ? view : html`<${Answer} of=${scope.found}>${scoped}<//>`}
+      ${name === "now" && failed(scope.found) && diagnoses(me) && view}
+    </main>`;
 }
 
 function Page() {
-  const here = usePlace();
   const [me, meet] = useState(null);
   const [fault, fail] = useState(null);
 
   const login = async (key) => {
+    if (key !== keptKey()) dropUser();
     keepKey(key);
     meet(null); // what the former key showed goes
     try {
@@ -96,28 +137,9 @@ function Page() {
   }, []);
 
   if (!me) return html`<p class="quiet" role="status">${T.loading}</p>`;
-  const open = Object.keys(VIEWS).filter(
-    (name) => VIEWS[name].some((need) => may(me, need)) && (isWhole(me) || !WHOLE.includes(name)),
-  );
+  const open = Object.keys(VIEWS).filter((name) => VIEWS[name](me));
   if (!open.length) return html`<${Login} fault=${fault} login=${login} />`;
-  const name = open.includes(here.name) ? here.name : open[0];
-  return html`
-    <a class="skip" href="#content" onClick=${(event) => {
-      event.preventDefault();
-      document.getElementById("content").focus();
-    }}>${T.skip}</a>
-    <header>
-      <strong>mnemesh</strong>
-      <nav aria-label=${T.navigation}>
-        ${open.map(
-          (each) =>
-            html`<a href=${`#/${each}`} aria-current=${each === name ? "page" : undefined}>${T.views[each]}</a>`,
-        )}
-      </nav>
-      <span class="me">${me.effectiveAccess.role}</span>
-      <button class="plain" onClick=${() => login("")}>${T.login.leave}</button>
-    </header>
-    <main id="content" tabindex="-1"><${View} name=${name} query=${here.query} me=${me} /></main>`;
+  return html`<${Frame} me=${me} open=${open} leave=${() => login("")} />`;
 }
 
 render(html`<${Page} />`, document.getElementById("page"));

@@ -53,16 +53,33 @@ export function Answer({ of, children }) {
   </div>`;
 }
 
-/** `columns` are pairs of a heading and a function from a row to what its cell shows. */
+/**
+ * Each of `columns` has a heading, a function from a row to what its cell shows, and optionally a
+ * class: `main` for the long text, `lead`, `number` or `action`. Columns that are false are left out.
+ */
 export function Table({ name, columns, rows, none }) {
   if (!rows.length) return html`<p class="quiet"><${Marked} text=${none} /></p>`;
+  const shown = columns.filter(Boolean);
   return html`<div class="wide" tabindex="0" role="region" aria-label=${name}>
     <table>
-      <thead><tr>${columns.map(([head]) => html`<th scope="col">${head}</th>`)}</tr></thead>
-      <tbody>${rows.map((row) => html`<tr>${columns.map(([, cell]) => html`<td>${cell(row)}</td>`)}</tr>`)}</tbody>
+      <thead><tr>${shown.map(([head, , kind]) => html`<th scope="col" class=${kind}><span>${head}</span></th>`)}</tr></thead>
+      <tbody>${rows.map((row) => html`<tr>${shown.map(([head, cell, kind]) => html`<td class=${kind} data-head=${head}>${cell(row)}</td>`)}</tr>`)}</tbody>
     </table>
   </div>`;
 }
+
+/** The place in a paged list, which returns to the first page when `filter` changes. */
+export function useCursors(filter) {
+  const [state, change] = useState({ filter, cursors: [] });
+  const cursors = state.filter === filter ? state.cursors : [];
+  return { cursors, cursor: cursors.at(-1), turn: (next) => change({ filter, cursors: next }) };
+}
+
+/** Buttons for the pages of `useCursors`; `next` is the cursor of the next page, if there is one. */
+export const Pager = ({ pages: { cursors, turn }, next }) => html`<p class="row">
+  ${cursors.length > 0 && html`<button class="plain" onClick=${() => turn(cursors.slice(0, -1))}>${T.newer}</button>`}
+  ${next && html`<button class="plain" onClick=${() => turn([...cursors, next])}>${T.older}</button>`}
+</p>`;
 
 /** Pairs of a term and its value. */
 export const Facts = ({ of }) =>
@@ -72,7 +89,9 @@ const STEPS = [
   [60, 1, "second"],
   [3600, 60, "minute"],
   [86_400, 3600, "hour"],
-  [Infinity, 86_400, "day"],
+  [60 * 86_400, 86_400, "day"],
+  [730 * 86_400, 30.44 * 86_400, "month"],
+  [Infinity, 365.25 * 86_400, "year"],
 ];
 const relative = new Intl.RelativeTimeFormat("en", { numeric: "auto" });
 
@@ -83,6 +102,13 @@ export function When({ at }) {
   const [, size, unit] = STEPS.find(([below]) => Math.abs(seconds) < below);
   return html`<time datetime=${at} title=${new Date(at).toLocaleString("en-GB")}
     >${relative.format(Math.round(seconds / size), unit)}</time>`;
+}
+
+/** The present with the browser's offset from UTC, so that "yesterday" is the user's. */
+export function localTime() {
+  const east = -new Date().getTimezoneOffset();
+  const clock = (ms) => new Date(ms).toISOString();
+  return clock(Date.now() + east * 60000).slice(0, 19) + (east < 0 ? "-" : "+") + clock(Math.abs(east) * 60000).slice(11, 16);
 }
 
 export const number = (value) => new Intl.NumberFormat("en").format(value);

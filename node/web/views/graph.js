@@ -69,25 +69,25 @@ function Versions({ path }) {
   </details>`;
 }
 
-function Pin({ entity, changed }) {
+function Pin({ entity, owner, changed }) {
   const [fault, fail] = useState(null);
   const toggle = () => {
     fail(null);
     const send = entity.pinned ? remove : post;
-    send(`/api/knowledge/entities/${entity.id}/pin`, { agent_id: entity.agent }).then(changed, fail);
+    send(`/api/knowledge/entities/${entity.id}/pin`, owner).then(changed, fail);
   };
   return html`<button class="plain" onClick=${toggle}>${entity.pinned ? T.graph.unpin : T.graph.pin}</button>
     ${fault && html`<${Fault} fault=${fault} />`}`;
 }
 
 /** The claims and links of one entity, which can be in the graph of another agent. */
-function Entity({ id, agent, me, network, choose, changed }) {
+function Entity({ id, scope: { agent, owner }, me, network, choose, changed }) {
   const { entities, links } = network;
   const place = entities.findIndex((each) => each.id === id);
   const known = useAnswer(
     () =>
       get("/api/knowledge/constellation", {
-        agent_id: agent,
+        ...owner,
         entity: id,
         max_aspects_per_entity: 25,
         max_attributes_per_aspect: 250,
@@ -102,7 +102,7 @@ function Entity({ id, agent, me, network, choose, changed }) {
   const isOwn = known.data?.entities[0]?.agent === agent;
   const pinned = () => Promise.all([known.reload(), changed()]);
   const pathOf = (aspect, { groupKey, claimKey, kind }) =>
-    ({ agent_id: agent, entity: id, aspect: aspect.name, group: groupKey, claim: claimKey, kind });
+    ({ ...owner, entity: id, aspect: aspect.name, group: groupKey, claim: claimKey, kind });
   const claims = (aspects) =>
     aspects.flatMap((aspect) =>
       aspect.attributes.map(
@@ -114,7 +114,7 @@ function Entity({ id, agent, me, network, choose, changed }) {
     <${Answer} of=${known}>${({ entities: [found] }) =>
       found
         ? html`<h2>${found.name}</h2>
-          ${isOwn && may(me, "modify") && html`<${Pin} entity=${found} changed=${pinned} />`}
+          ${isOwn && may(me, "modify") && html`<${Pin} entity=${found} owner=${owner} changed=${pinned} />`}
           ${isOwn && found.pinned && html`<p class="quiet">${T.graph.pinned}</p>`}
           ${found.aspects.some((aspect) => aspect.attributes.length)
             ? html`<ul class="claims">${claims(found.aspects)}</ul>`
@@ -134,15 +134,15 @@ const told = (payload) =>
     .join(", ");
 
 /** Operations that somebody must decide about; buttons for those who may. */
-function Proposals({ agent, me, decided }) {
+function Proposals({ owner, me, decided }) {
   const found = useAnswer(
-    () => get("/api/ontology/proposals", { agent_id: agent, status: "pending" }),
-    [agent],
+    () => get("/api/ontology/proposals", { ...owner, status: "pending" }),
+    [],
   );
   const [fault, fail] = useState(null);
   const decide = async (id, decision) => {
     try {
-      await post(`/api/ontology/proposals/${id}/${decision}`, { agent_id: agent });
+      await post(`/api/ontology/proposals/${id}/${decision}`, owner);
       fail(null);
       decided();
     } catch (error) {
@@ -152,14 +152,15 @@ function Proposals({ agent, me, decided }) {
   };
   const columns = [
     [T.graph.operation, (each) => each.operation.replaceAll("_", " ")],
-    [T.graph.content, (each) => told(each.payload)],
+    [T.graph.content, (each) => html`<div class="text">${told(each.payload)}</div>`, "main"],
     [T.graph.why, (each) => each.reason || each.rationale],
   ];
   if (may(me, "modify")) {
     columns.push([
       T.graph.decision,
-      (each) => html`<button onClick=${() => decide(each.id, "apply")}>${T.graph.apply}</button>
-        <button class="plain" onClick=${() => decide(each.id, "reject")}>${T.graph.reject}</button>`,
+      (each) => html`<div class="buttons"><button onClick=${() => decide(each.id, "apply")}>${T.graph.apply}</button>
+        <button class="plain" onClick=${() => decide(each.id, "reject")}>${T.graph.reject}</button></div>`,
+      "action",
     ]);
   }
   if (!found.data?.items.length) return null;
@@ -168,20 +169,20 @@ function Proposals({ agent, me, decided }) {
     <${Table} name=${T.graph.proposals} rows=${found.data.items} none="" columns=${columns} />`;
 }
 
-function Graph({ network, agent, me, chosen, all, changed }) {
+function Graph({ network, scope, me, chosen, all, changed }) {
   const [wanted, find] = useState("");
   const { entities } = network;
   const most = all ? entities.length : FEW;
   const extra = entities.slice(0, most).some((each) => each.id === chosen) ? null : chosen;
   const { nodes, edges, colours } = useMemo(() => drawnPart(network, most, extra), [network, most, extra]);
-  const choose = (entity) => go("graph", { agent, entity, show: all && "all" });
+  const choose = (entity) => go("graph", { agent: scope.agent, entity, show: all && "all" });
   if (!entities.length) return html`<p class="quiet"><${Marked} text=${T.graph.none} /></p>`;
   const listed = entities.filter((each) => each.name.toLowerCase().includes(wanted.toLowerCase()));
   return html`<${Legend} of=${colours} />
     <div class="beside">
       <${Picture} nodes=${nodes} edges=${edges} choose=${choose} chosen=${chosen} />
       <aside>
-        ${chosen && html`<${Entity} id=${chosen} agent=${agent} me=${me} network=${network} choose=${choose} changed=${changed} />`}
+        ${chosen && html`<${Entity} id=${chosen} scope=${scope} me=${me} network=${network} choose=${choose} changed=${changed} />`}
         <h2>${T.graph.entities}</h2>
         <label>${T.graph.find}<input type="search" value=${wanted} onInput=${(event) => find(event.target.value)} /></label>
         <ul class="list" aria-label=${T.graph.entities}>${listed.slice(0, LISTED).map(
@@ -193,22 +194,16 @@ function Graph({ network, agent, me, chosen, all, changed }) {
     </div>`;
 }
 
-export default function GraphView({ query, me }) {
-  const agents = useAnswer(() => get("/api/agents"), []);
-  const names = agents.data?.agents.map((each) => each.name) || [];
-  const agent = query.get("agent") || names[0];
+export default function GraphView({ query, scope, me }) {
   const all = query.get("show") === "all";
-  const found = useAnswer(async () => agent && get("/api/knowledge/network", { agent_id: agent }), [agent]);
+  const found = useAnswer(() => get("/api/knowledge/network", scope.owner), []);
   const count = found.data?.entities.length || 0;
-  if (agents.fault) return html`<div><h1>${T.graph.title}</h1><${Fault} fault=${agents.fault} /></div>`;
   return html`<div><h1>${T.graph.title}</h1>
-    ${agents.data && !names.length && html`<p class="quiet">${T.noAgents}</p>`}
-    <div class="row"><${Choice} label=${T.agent} value=${agent} options=${names.map((name) => [name, name])}
-        change=${(name) => go("graph", { agent: name })} />
-      ${count > FEW && html`<${Choice} label=${T.graph.show} value=${all ? "all" : ""}
-        options=${[["", T.graph.most(FEW)], ["all", count < found.data.limit ? T.graph.all(count) : T.graph.most(count)]]}
-        change=${(show) => go("graph", { agent, entity: query.get("entity"), show })} />`}</div>
+    ${scope.everybody && html`<p class="quiet">${T.scope.general}</p>`}
+    ${count > FEW && html`<div class="row"><${Choice} label=${T.graph.show} value=${all ? "all" : ""}
+      options=${[["", T.graph.most(FEW)], ["all", count < found.data.limit ? T.graph.all(count) : T.graph.most(count)]]}
+      change=${(show) => go("graph", { agent: scope.agent, entity: query.get("entity"), show })} /></div>`}
     <${Answer} of=${found}>${(network) => html`
-      <${Graph} network=${network} agent=${agent} chosen=${query.get("entity")} all=${all} me=${me} changed=${found.reload} />`}<//>
-    ${agent && html`<${Proposals} agent=${agent} me=${me} decided=${found.reload} />`}</div>`;
+      <${Graph} network=${network} scope=${scope} chosen=${query.get("entity")} all=${all} me=${me} changed=${found.reload} />`}<//>
+    <${Proposals} owner=${scope.owner} me=${me} decided=${found.reload} /></div>`;
 }

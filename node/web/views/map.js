@@ -2,8 +2,8 @@
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
 import { COLOURS, Drawing, Legend, palette } from "../drawing.js";
-import { Memory } from "../memory.js";
-import { Answer, Choice, Fault, go, useAnswer } from "../parts.js";
+import { useMemory } from "../memory.js";
+import { Answer, Choice, go, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 const DAYS = [1, 7, 30];
@@ -59,12 +59,13 @@ function Lasso({ done }) {
   </svg>`;
 }
 
-function Points({ found, kind, agent, me, reload }) {
+function Points({ found, kind, scope, me, reload }) {
   const renderer = useRef(null);
   const button = useRef();
   const [selecting, select] = useState(false);
   const [chosen, choose] = useState([]);
-  const [opened, open] = useState("");
+  const [dialog, openRow] = useMemory(scope, me, reload);
+  const open = (id) => openRow(id ? { id } : null);
   const colours = useMemo(() => palette(found.nodes.map((each) => groupOf(each, kind))), [found, kind]);
   const nodes = useMemo(
     () =>
@@ -99,21 +100,15 @@ function Points({ found, kind, agent, me, reload }) {
         )}</ul>
       </aside>
     </div>
-    ${opened && html`<${Memory} id=${opened} agent=${agent} me=${me} close=${(forgotten) => {
-      open("");
-      if (forgotten) reload();
-    }} />`}`;
+    ${dialog}`;
 }
 
-export default function MapView({ query, me }) {
-  const agents = useAnswer(() => get("/api/agents"), []);
-  const names = agents.data?.agents.map((each) => each.name) || [];
-  const agent = query.get("agent") || names[0];
+export default function MapView({ query, scope, me }) {
   const kind = query.get("colour") || "type";
   const others = kind === "agent";
   const found = useAnswer(
-    async () => agent && get("/api/embeddings/projection", { agent_id: agent, others, limit: 5000 }),
-    [agent, others],
+    () => get("/api/embeddings/projection", { ...scope.owner, include_general: !scope.user, others, limit: 5000 }),
+    [others],
   );
   const computing = found.data?.status === "computing";
   useEffect(() => {
@@ -121,17 +116,14 @@ export default function MapView({ query, me }) {
     const timer = setTimeout(found.reload, AGAIN_S * 1000);
     return () => clearTimeout(timer);
   }, [found.data]);
-  if (agents.fault) return html`<div><h1>${T.map.title}</h1><${Fault} fault=${agents.fault} /></div>`;
   return html`<div><h1>${T.map.title}</h1>
-    ${agents.data && !names.length && html`<p class="quiet">${T.noAgents}</p>`}
+    ${scope.everybody && html`<p class="quiet">${T.scope.general}</p>`}
     <div class="row">
-      <${Choice} label=${T.agent} value=${agent} options=${names.map((name) => [name, name])}
-        change=${(name) => go("map", { agent: name, colour: kind })} />
       <${Choice} label=${T.map.colour} value=${kind} options=${Object.entries(T.map.kinds)}
-        change=${(colour) => go("map", { agent, colour })} />
+        change=${(colour) => go("map", { agent: scope.agent, colour })} />
     </div>
     <${Answer} of=${found}>${(answer) =>
       computing
         ? html`<p class="quiet" role="status">${T.map.computing}</p>`
-        : html`<${Points} found=${answer} kind=${kind} agent=${agent} me=${me} reload=${found.reload} />`}<//></div>`;
+        : html`<${Points} found=${answer} kind=${kind} scope=${scope} me=${me} reload=${found.reload} />`}<//></div>`;
 }

@@ -1,8 +1,9 @@
-/** What is wrong with the node and what to do, its state, and rates since the page was opened. */
+/** What needs attention, what is stored, the state of the node, and rates since the page was opened. */
 import { html, useEffect, useRef, useState } from "../vendor/preact.js";
 import { get, getMetrics } from "../api.js";
 import { readMetrics, sum } from "../metrics.js";
-import { Answer, Facts, Marked, When, colour, library, number, useAnswer, useDark } from "../parts.js";
+import { Facts, Fault, Marked, When, colour, failed, isWhole, library, may, number, useAnswer, useDark } from "../parts.js";
+import { Stored } from "../stored.js";
 import { T } from "../texts.js";
 
 const EVERY_S = 5;
@@ -130,14 +131,40 @@ const Problem = ({ of }) =>
     <p><${Marked} text=${of.todo} /></p>
     <small><code>${of.code}</code> ${T.now.since} <${When} at=${of.since} /></small></li>`;
 
-export default function Now() {
-  const status = useAnswer(() => get("/api/status"), [], EVERY_S);
-  return html`<div><h1>${T.now.title}</h1>
-    <${Answer} of=${status}>${(node) => html`
-      ${!node.ready && html`<p class="fault">${T.now.notReady}</p>`}
-      ${node.problems.length
-        ? html`<h2>${T.now.problems}</h2><ul class="problems">${node.problems.map((each) => html`<${Problem} of=${each} />`)}</ul>`
-        : node.ready && !status.fault && html`<p class="good">${T.now.fine}</p>`}
+/** What waits for a person's decision, as pairs of a text and the address that shows it. */
+async function waiting(scope, me) {
+  const [proposals, requests] = await Promise.all([
+    scope.agent && get("/api/ontology/proposals", { ...scope.owner, status: "pending", limit: 1 }),
+    isWhole(me) && (may(me, "erase") || may(me, "audit")) && get("/api/requests", { limit: 1 }),
+  ]);
+  return [
+    proposals?.items?.length && [T.now.proposals, `#/graph?${new URLSearchParams({ agent: scope.agent })}`],
+    requests?.requests?.length && [T.now.requests, "#/erasures"],
+  ].filter(Boolean);
+}
+
+function Attention({ status, scope, me }) {
+  const found = useAnswer(() => waiting(scope, me), []);
+  const node = status.data;
+  const [problems, tasks] = [node?.problems || [], found.data || []];
+  return html`<div>
+    ${(status.fault || found.fault) && html`<${Fault} fault=${status.fault || found.fault} />`}
+    ${node && !node.ready && html`<p class="fault">${T.now.notReady}</p>`}
+    ${problems.length + tasks.length > 0
+      ? html`<h2>${T.now.problems}</h2><ul class="problems">
+        ${problems.map((each) => html`<${Problem} of=${each} />`)}
+        ${tasks.map(([text, address]) => html`<li class="task"><a href=${address}>${text}</a></li>`)}</ul>`
+      : node?.ready && !status.fault && found.data && html`<p class="good">${T.now.fine}</p>`}</div>`;
+}
+
+export default function Now({ scope, me }) {
+  const diagnoses = may(me, "diagnostics") && isWhole(me);
+  const status = useAnswer(async () => diagnoses && get("/api/status"), [], EVERY_S);
+  const node = status.data;
+  return html`<div><h1>${T.views.now}</h1>
+    <${Attention} status=${status} scope=${scope} me=${me} />
+    ${scope.agent && !failed(status) && html`<${Stored} scope=${scope} me=${me} />`}
+    ${node && html`<section class=${status.fault && "stale"}><h2>${T.now.title}</h2>
       <${Facts} of=${[
         [T.now.residents, `${number(node.resident)} ${T.now.of} ${number(node.ceiling)}`],
         [T.now.disk, T.now.free(node.disk)],
@@ -147,7 +174,7 @@ export default function Now() {
         [T.now.model, node.model.split("@")[0]],
         [T.now.started, html`<${When} at=${node.startedAt} />`],
         [T.now.snapshot, html`<${When} at=${node.hot.snapshot_at} />`],
-      ]} />`}<//>
-    <h2>${T.now.charts}</h2>
-    <${Charts} /></div>`;
+      ]} />
+      <h2>${T.now.charts}</h2>
+      <${Charts} /></section>`}</div>`;
 }

@@ -1,8 +1,8 @@
 /** Questions as an agent asks them, with the parts of each score and how the answer was found. */
-import { html, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
-import { get, post } from "../api.js";
-import { Memory } from "../memory.js";
-import { Answer, Choice, Fault, Table, When, go, short, useAnswer } from "../parts.js";
+import { html, useLayoutEffect, useRef } from "../vendor/preact.js";
+import { post } from "../api.js";
+import { useMemory } from "../memory.js";
+import { Answer, Table, When, go, localTime, short, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 /** Signals with a colour of their own in `page.css`; they come first in the bar. */
@@ -10,7 +10,7 @@ const PARTS = ["meaning", "words", "neighbours", "graph"];
 const REACHES = ["local", "auto", "mesh"].map((reach) => [reach, T.recall[reach]]);
 const LIMIT = 20;
 const FILTERS = Object.keys(T.recall.filters);
-const FIELDS = ["q", "agent", "reach", "around", ...FILTERS];
+const FIELDS = ["q", "reach", "around", ...FILTERS];
 /** The local times that the filters by day stand for. */
 const DAYS = { since: "T00:00", until: "T23:59:59.999", as_of: "T23:59:59.999" };
 
@@ -22,13 +22,6 @@ const filtersOf = (query) =>
       name in DAYS ? new Date(query.get(name) + DAYS[name]).toISOString() : query.get(name),
     ]),
   );
-
-/** The present with the browser's offset from UTC, so that "yesterday" is the user's. */
-function localTime() {
-  const east = -new Date().getTimezoneOffset();
-  const clock = (ms) => new Date(ms).toISOString();
-  return clock(Date.now() + east * 60000).slice(0, 19) + (east < 0 ? "-" : "+") + clock(Math.abs(east) * 60000).slice(11, 16);
-}
 
 function Filters({ query }) {
   return html`<details class="filters" open=${["around", ...FILTERS].some((name) => query.get(name))}>
@@ -60,7 +53,7 @@ function Score({ hit }) {
 }
 
 function Hit({ hit, open }) {
-  const facts = [hit.agent, hit.node, hit.type, ...hit.tags, hit.source_id].filter(Boolean);
+  const facts = [hit.user_id, hit.who, hit.agent, hit.node, hit.type, ...hit.tags, hit.type !== "turn" && hit.source_id].filter(Boolean);
   const beside = (before) =>
     (hit.around || [])
       .filter((each) => each.position < hit.position === before)
@@ -75,7 +68,7 @@ function Hit({ hit, open }) {
       ${hit.home && hit.foreign && ` · ${T.recall.foreign} ${short(hit.home)}`}
       ${hit.unconfirmed && ` · ${T.recall.unconfirmed}`}
       ${hit.verified === false && ` · ${T.recall.unverified}`}
-      ${hit.tier !== "mesh" && html` <button class="link" onClick=${() => open(hit.id)}>${T.recall.details}</button>`}
+      ${hit.tier !== "mesh" && html` <button class="link" onClick=${() => open(hit)}>${T.recall.details}</button>`}
     </p>
   </li>`;
 }
@@ -108,18 +101,14 @@ function Found({ answer, open }) {
   </div>`;
 }
 
-export default function Recall({ query, me }) {
-  const agents = useAnswer(() => get("/api/agents"), []);
-  const [asked, question, reach] = ["agent", "q", "reach"].map((name) => query.get(name) || "");
-  const names = agents.data?.agents.map((each) => each.name) || [];
-  const agent = asked || names[0];
-  const [opened, open] = useState("");
+export default function Recall({ query, scope, me }) {
+  const [question, reach] = ["q", "reach"].map((name) => query.get(name) || "");
   const found = useAnswer(
     async () =>
       question &&
-      agent &&
       post("/api/memory/recall", {
-        agent_id: agent,
+        ...scope.owner,
+        all_users: scope.everybody && (reach || "local") === "local", // other nodes answer for one user at most
         query: question,
         reach: reach || "local",
         filters: filtersOf(query),
@@ -128,8 +117,9 @@ export default function Recall({ query, me }) {
         limit: LIMIT,
         explain: true,
       }),
-    [agent, String(query)],
+    [String(query)],
   );
+  const [dialog, open] = useMemory(scope, me, found.reload);
   const form = useRef();
   useLayoutEffect(() => form.current?.reset(), [String(query)]); // to the values in the address
   const submit = (event) => {
@@ -137,16 +127,12 @@ export default function Recall({ query, me }) {
     const given = new FormData(event.target);
     const next = Object.fromEntries(FIELDS.map((name) => [name, given.get(name)]));
     if (FIELDS.every((name) => (query.get(name) || "") === next[name])) found.reload();
-    else go("recall", next);
+    else go("recall", { agent: scope.agent, ...next });
   };
-  if (agents.fault) return html`<div><h1>${T.views.recall}</h1><${Fault} fault=${agents.fault} /></div>`;
   return html`<div><h1>${T.views.recall}</h1>
-    ${agents.data && !names.length && html`<p class="quiet">${T.noAgents}</p>`}
     <form class="ask" ref=${form} onSubmit=${submit}>
       <label class="grow">${T.recall.question}
-        <input name="q" type="search" required maxlength="8000" defaultValue=${question} autofocus /></label>
-      <label>${T.agent}<select name="agent">
-        ${names.map((name) => html`<option value=${name} defaultSelected=${name === agent}>${name}</option>`)}</select></label>
+        <input name="q" type="search" required maxlength="8000" defaultValue=${question} /></label>
       <label>${T.recall.reach}<select name="reach">
         ${REACHES.map(([value, text]) => html`<option value=${value} defaultSelected=${value === reach}>${text}</option>`)}</select></label>
       <button>${T.recall.submit}</button>
@@ -155,8 +141,5 @@ export default function Recall({ query, me }) {
     ${question
       ? html`<${Answer} of=${found}>${(answer) => html`<${Found} answer=${answer} open=${open} />`}<//>`
       : html`<p class="quiet">${T.recall.start}</p>`}
-    ${opened && html`<${Memory} id=${opened} agent=${agent} me=${me} close=${(forgotten) => {
-      open("");
-      if (forgotten) found.reload();
-    }} />`}</div>`;
+    ${dialog}</div>`;
 }

@@ -97,8 +97,8 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
 
         def view(name: str) -> None:
             place = VIEWS[name] + ("&reach=mesh" if name == "recall" else "")
-            page.goto(f"{home.api.url}/ui/{place}")
-            expect(page).to_have_title(f"{name.title()} · mnemesh")
+            page.goto(f"{home.api.url}/ui/{f'#/now?agent={AGENT}' if name == 'now' else place}")
+            expect(page).to_have_title(f"{'Overview' if name == 'now' else name.title()} · mnemesh")
 
         expect(page.get_by_role("navigation")).to_be_visible()
         page.set_viewport_size({"width": 420, "height": 900})

@@ -226,7 +226,9 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
         def view(name: str) -> None:
             page.get_by_role("navigation").get_by_role("link", name=name).click()
 
-        expect(page.get_by_text("No problems.")).to_be_visible()
+        expect(page.get_by_text("Nothing needs attention.")).to_be_visible()
+        page.get_by_label("Agent").select_option("ann")
+        expect(page.locator(".problems")).to_contain_text("wait for a decision")
         assert "key" not in page.url
         expect(page.get_by_text("GiB free")).to_be_visible()
         assert loaded_bytes(page) <= FIRST_VIEW
@@ -234,7 +236,6 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
 
         view("Recall")
         page.get_by_label("Question").fill("who rows in the harbour, img src onerror?")
-        page.get_by_label("Agent").select_option("ann")
         page.get_by_role("button", name="Recall").click()
         expect(page.locator(".hits li").first).to_contain_text(SCRIPT)
         assert page.title() == "Recall · mnemesh"  # the text did not run
@@ -320,7 +321,9 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
 async def test_a_reader_sees_what_it_may_read_and_no_buttons_for_the_rest(served: Edge) -> None:
     def walk(page: Page) -> None:
         links = page.get_by_role("navigation").get_by_role("link")
-        expect(links).to_have_text(["Recall", "Memories", "Sessions", "Graph", "Map"])
+        expect(links).to_have_text(
+            ["Overview", "Memories", "Sessions", "Context", "Recall", "Graph", "Map"]
+        )
         page.goto(f"{served.url}{PREFIX}#/recall?agent=ann&q=boats")
         page.get_by_role("button", name="Details").first.click()
         expect(page.get_by_role("dialog")).to_contain_text("created")
@@ -355,7 +358,7 @@ async def test_a_session_shows_its_turns_and_what_each_prompt_received(served: E
     await append(served, "trip/1", *TALK)
 
     def walk(page: Page) -> None:
-        page.get_by_role("link", name="Sessions").click()
+        page.get_by_role("navigation").get_by_role("link", name="Sessions").click()
         page.get_by_role("button", name="trip/1").click()
         page.get_by_text("Context: 1 memory").click()
         expect(page.locator(".hits .text")).to_have_text([SCRIPT, *TALK])

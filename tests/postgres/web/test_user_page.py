@@ -1,0 +1,118 @@
+"""The web page's users in Chromium: their list, and all that a user's page does."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tests.postgres.web.test_browser_page import SCRIPT, browse, faults, needs_browser
+from tests.support.services import Edge, edge, served
+from tests.support.sessions import append
+
+__all__ = ["edge", "served"]
+
+pytestmark = [pytest.mark.postgres, needs_browser]
+
+ANN = "ann&<b>@example.org"
+ALLERGY = "I am allergic to walnuts."
+
+BROKEN_WORDS = """() => [...document.querySelectorAll("td, td *")]
+    .flatMap((cell) => [...cell.childNodes])
+    .filter((node) => node.nodeType === Node.TEXT_NODE)
+    .flatMap((node) => [...node.data.matchAll(/\\w+/g)].filter(({ 0: word, index }) => {
+        const range = new Range();
+        range.setStart(node, index);
+        range.setEnd(node, index + word.length);
+        return new Set([...range.getClientRects()].map(({ top }) => top)).size > 1;
+    }).map(([word]) => word))"""
+
+
+async def test_a_user_is_found_read_exported_and_erased(served: Edge) -> None:
+    await served.world.agent("idle")
+    await served.world.agent("shop")
+    for user, text, day in (
+        (None, "The shop opens at nine", "2020-01-10"),
+        ("marta", "Marta returned a kettle because it leaked. " * 9, "2020-02-10"),
+        (ANN, SCRIPT, "2020-03-10"),
+    ):
+        body = {"agent_id": "shop", "user_id": user, "content": text, "created_at": day}
+        stored = await served.post("/api/memory/remember", body, headers=served.admitted)
+        assert stored.is_success, stored.text
+    await append(served, f"chat of {ANN}", ALLERGY, "Noted", agent_id="shop", user_id=ANN)
+
+    def walk(page: Page) -> None:
+        def follow(navigation: str, name: str) -> None:
+            page.get_by_role("navigation", name=navigation).get_by_role("link", name=name).click()
+
+        def search(label: str, value: str, found: list[str]) -> None:
+            page.get_by_label(label, exact=True).fill(value)
+            page.get_by_role("button", name="Search").click()
+            expect(texts).to_have_text(found)
+            page.get_by_label(label, exact=True).clear()
+
+        texts = page.locator("td .text")
+        expect(page.get_by_label("Agent")).to_have_value("shop")  # the one that stored last
+        expect(page.locator(".tiles a")).to_have_text(["Memories5", "Users2", "Sessions1"])
+        for width in (390, 800, 1280):
+            page.set_viewport_size({"width": width, "height": 900})
+            assert page.evaluate(BROKEN_WORDS) == []
+            assert page.evaluate("document.documentElement.scrollWidth") == width
+
+        follow("Views", "Users")
+        page.get_by_label("Find by ID").fill("ANN")
+        expect(page.locator("td.number")).to_have_text(["3", "1"])
+        page.get_by_role("button", name=ANN).click()
+        expect(page.get_by_role("region", name="Profile")).to_contain_text(ALLERGY)
+
+        follow("This user", "Try a prompt")
+        page.get_by_label("Prompt").fill("When does the shop open?")
+        page.keyboard.press("Enter")
+        expect(page.locator(".context")).to_contain_text(ALLERGY)
+        expect(page.locator(".context")).to_contain_text("opens at nine")
+
+        follow("This user", "Memories")
+        search("Speaker", "assistant", ["Noted"])
+        search("Text contains", "WALNUT", [ALLERGY])
+        search("To", "2020-03-20", [SCRIPT])
+        with page.expect_download() as saved:
+            page.get_by_role("button", name="Export").click()
+        lines = [json.loads(line) for line in saved.value.path().read_text("utf-8").splitlines()]
+        assert {each.get("content") for each in lines} == {SCRIPT, ALLERGY, "Noted", None}
+        page.get_by_role("button", name="Details").click()
+        page.get_by_role("button", name="Forget …").click()
+        page.get_by_role("button", name="Forget it").click()
+        expect(page.get_by_text("2 memories · 1 session")).to_be_visible()
+
+        follow("This user", "Sessions")
+        page.get_by_role("button", name="chat of").click()
+        expect(page.locator(".hits .text")).to_have_text([ALLERGY, "Noted"])
+        page.get_by_role("button", name="Forget this session").click()
+        page.get_by_role("button", name="Forget it").click()
+        expect(page.get_by_text("This user has no sessions.")).to_be_visible()
+
+        page.get_by_role("button", name="Erase this user").click()
+        expect(page.get_by_text("data for the agent shop")).to_contain_text("other agents store")
+        page.get_by_label("Erase for").select_option("all agents on this node")
+        erase = page.get_by_role("button", name="Erase", exact=True)
+        expect(erase).to_be_disabled()
+        page.get_by_label("Type the user's ID").fill(ANN)
+        assert faults(page) == []
+        erase.click()
+        page.get_by_role("link", name="Show the evidence").click()
+        expect(page.locator(".state")).to_have_text("closed")
+        kept = page.evaluate(
+            "[...navigation.entries().map((e) => e.url), ...Object.values(sessionStorage)]"
+        )
+        assert [each for each in kept if "example.org" in each] == []
+
+        follow("Views", "Memories")
+        expect(texts).to_have_count(2)
+        page.get_by_label("User", exact=True).fill("marta")
+        page.keyboard.press("Enter")
+        expect(texts).to_have_count(1)
+
+    await browse(served, walk)
+    left = await served.world.rows("SELECT user_id FROM memories WHERE user_id IS NOT NULL")
+    assert [row[0] for row in left] == ["marta"]

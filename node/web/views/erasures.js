@@ -72,7 +72,7 @@ function Registers() {
     ]} />`}<//>
     <h2>${E.retention}</h2>
     <${Answer} of=${retention}>${(found) => html`<${Table} name=${E.retention} rows=${found.retention} none="" columns=${[
-      [E.category, (row) => row.category],
+      [E.category, (row) => row.category, "lead"],
       [E.purpose, (row) => row.purpose],
       [E.kept, (row) => `${row.kept}${row.note && row.note !== "-" ? `, ${row.note}` : ""}`],
       [E.due_now, (row) => row.due],
@@ -85,7 +85,7 @@ export default function Erasures({ query, me }) {
   const erasures = useAnswer(() => get("/api/erasures"), [], EVERY_S);
   return html`<div><h1>${E.title}</h1>
     <${Answer} of=${erasures}>${(found) => html`<${Table} name=${E.title} rows=${found.erasures} none=${E.none} columns=${[
-      [E.scope, (row) => `${row.kind || ""} ${row.name || ""}`.trim() || "–"],
+      [E.scope, (row) => `${row.kind || ""} ${row.name || ""}`.trim() || "–", "lead"],
       [E.state, (row) => html`<span class=${`state ${row.state}`}>${row.state}</span>`],
       [E.asked, (row) => html`<${When} at=${row.requested_at} />`],
       [E.due, (row) => html`<${When} at=${row.due_by} />`],

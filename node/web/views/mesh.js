@@ -56,7 +56,7 @@ export default function Mesh({ query }) {
       rows=${rows}
       none=${T.mesh.none}
       columns=${[
-        [T.mesh.node, (row) => html`<${NodeName} mesh=${mesh} id=${row.node_id} />`],
+        [T.mesh.node, (row) => html`<${NodeName} mesh=${mesh} id=${row.node_id} />`, "lead"],
         [T.mesh.status, (row) => html`<span class=${`state ${row.status}`}>${row.status}</span>`],
         [T.mesh.link, (row) => (row.relay ? html`${T.mesh.via} <${NodeName} mesh=${mesh} id=${row.relay} />` : row.connection || (row.status === "alive" ? T.mesh.drawing.routes.onDemand : "–"))],
         [T.mesh.backlog, (row) => number(row.backlog)],
@@ -76,7 +76,7 @@ export default function Mesh({ query }) {
       rows=${rows}
       none=${T.mesh.nothing}
       columns=${[
-        [T.mesh.what, (row) => row.what],
+        [T.mesh.what, (row) => row.what, "lead"],
         [T.mesh.kind, (row) => row.kind.replaceAll("_", " ")],
         [T.mesh.count, (row) => number(row.value)],
       ]} />`}<//>

@@ -115,7 +115,7 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
                 points = home.api.get("/api/embeddings/projection", agent_id=AGENT)["nodes"]
                 assert {each["project"] for each in points} == {PROJECT}
             if name == "mesh":
-                nearness = page.get_by_role("cell", name=re.compile(r"^[01]\.\d\d$"))
+                nearness = page.get_by_role("cell", name=re.compile(r"^Similarity [01]\.\d\d$"))
                 expect(nearness.first).to_be_visible()
                 links = page.get_by_role("figure", name="Links of this node")
                 expect(links.locator(".edge.direct")).to_have_count(2)

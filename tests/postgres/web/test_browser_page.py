@@ -226,6 +226,7 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
         def view(name: str) -> None:
             page.get_by_role("navigation").get_by_role("link", name=name).click()
 
+        page.get_by_label("Agent").select_option("cleo")
         expect(page.get_by_text("Nothing needs attention.")).to_be_visible()
         page.get_by_label("Agent").select_option("ann")
         expect(page.locator(".problems")).to_contain_text("wait for a decision")

@@ -106,7 +106,7 @@ def services(graph: HotGraph, alpha: float = 0.7, degraded: str | None = None) -
         memory=SimpleNamespace(
             settings=SimpleNamespace(alpha=alpha, min_score=0.0),
             residency=SimpleNamespace(
-                degraded=degraded,
+                state=SimpleNamespace(degraded=degraded),
                 graph=graph,
                 removing=None,
                 was_removed=lambda memory_id: False,

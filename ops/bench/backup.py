@@ -45,12 +45,14 @@ def _measure(
     restored, figures, keyring = [], result.figures, root / "keyring"
     for kind in ("plain", "encrypted"):
         folder, place = root / f"{kind}-backup", root / kind
-        if options := ["--keyring", keyring] if kind == "encrypted" else []:
+        options: list[str | Path] = ["--keyring", keyring] if kind == "encrypted" else []
+        if options:
             node.write_config({"backup": {"keyring": str(keyring)}})
-        for verb, arguments in (
-            ("backup", ["--path", node.workspace]),
-            ("restore", ["--path", place, "--alone", *options]),
-        ):
+        commands: dict[str, list[str | Path]] = {
+            "backup": ["--path", node.workspace],
+            "restore": ["--path", place, "--alone", *options],
+        }
+        for verb, arguments in commands.items():
             seconds, mib = _command(node, verb, folder, *arguments)
             figures[f"{kind}_{verb}_s"], figures[f"{kind}_{verb}_peak_mib"] = round(seconds, 2), mib
             console.print(f"{kind} {verb}: {seconds:.1f} s, {mib} MiB of memory")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -26,6 +26,8 @@ _LITERAL: Final = re.compile(
     re.MULTILINE,
 )
 """A value that YAML would misread: `Issue #4`, `#todo`, `[[Link]]` or a placeholder."""
+_BLOCK: Final = re.compile(r"( *+(?:- ++)*+)(?:([^#\n]*?): ++)?[|>][-+\d]{0,2}(?: ++#.*| *+)")
+"""A line such as `summary: |`, after which the indented lines are one text."""
 _PLACEHOLDER: Final = re.compile(r"\{[{%]|<%")
 _FOR_PROGRAMS: Final = re.compile(
     r"layout|template|slug|permalink|draft|publish(?:ed)?|weight|toc|comments|lang|u?u?id|image"
@@ -117,9 +119,7 @@ def _parse_yaml(source: str) -> dict[str, Any]:
 
     Raises YamlProblem for other errors.
     """
-    source = _LITERAL.sub(
-        lambda line: line[1] + json.dumps(line[2].strip(), ensure_ascii=False), source
-    )
+    source = "\n".join(_with_quoted_literals(source.split("\n")))
     try:
         return parse_yaml_text(source, as_typed=True)
     except YamlProblem:
@@ -127,6 +127,22 @@ def _parse_yaml(source: str) -> dict[str, Any]:
         if quoted == source:
             raise
         return parse_yaml_text(quoted, as_typed=True)
+
+
+def _with_quoted_literals(lines: list[str]) -> Iterator[str]:
+    """Quote the values that YAML would misread; the lines of a block of text stay as they are."""
+    block_indent = None
+    for line in lines:
+        indent = len(line) - len(line.lstrip(" "))
+        if block_indent is not None and (indent > block_indent or not line.strip()):
+            yield line
+        elif block := _BLOCK.fullmatch(line):
+            block_indent = len(block[1]) if block[2] else indent
+            yield line
+        else:
+            block_indent = None
+            value = _LITERAL.match(line)
+            yield value[1] + json.dumps(value[2].strip(), ensure_ascii=False) if value else line
 
 
 def _quoted_if_invalid(line: re.Match[str]) -> str:

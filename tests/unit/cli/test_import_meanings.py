@@ -89,6 +89,15 @@ def test_properties_are_searched_with_the_first_section() -> None:
     ]
 
 
+@pytest.mark.parametrize("head", ["|", "|-", "|2", "| # a comment", "\n  - |"])
+def test_a_block_of_text_in_the_properties_is_not_changed(head: str) -> None:
+    block = "    fixed: bug #4\n\n    - [[Mill]]"
+    (text,) = Read("a.md", f"---\nnotes: {head}\n{block}\nsee: bug #5\n---\nText").texts
+    assert "fixed: bug #4\n" in text
+    assert "- [[Mill]]" in text
+    assert text.endswith("see: bug #5")
+
+
 @pytest.mark.parametrize(
     "line",
     [

@@ -34,10 +34,6 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 UPKEEP_S: Final = 60.0
-CREATED: Final = (
-    "created the keyring {}. Losing it loses all encrypted backups, so keep it on storage that "
-    "outlasts this machine, and apart from the backups."
-)
 _GIVE_UP: Final = "if it is lost or no longer wanted, set backup.keyring to none"
 _TAG_LABEL: Final = b"mnemesh/backup/user-tags/v1"
 
@@ -83,7 +79,7 @@ async def adopt(workspace: Workspace, db: Database, keys: KeyStore, path: Path) 
             last = datetime.fromtimestamp(mark.stat().st_mtime, UTC)
         node_id = keys.node().node_id.hex()
         await trio.to_thread.run_sync(create_keyring, path, node_id, datetime.now(UTC), last)
-        log.warning(CREATED.format(path))
+        log.warning("created the keyring %s", path)
     with open_keyring(path) as keyring:
         if (await db.read(binding.position, keyring) or 0) < keyring.pruned_to():
             await db.transact(node_state.put, node_state.UNKNOWN_DELETIONS, b"")

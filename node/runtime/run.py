@@ -336,7 +336,11 @@ async def _serve(
                     return
                 await stack.enter_async_context(standby.take_over(services))
             if (keyring := services.erasure.keyring) is not None and keyring.is_new:
-                announce(f"warning: {keyring_start.CREATED.format(keyring.path)}")
+                announce(
+                    f"warning: created the keyring {keyring.path}. Losing it loses all encrypted "
+                    "backups, so keep it on storage that outlasts this machine, and apart from "
+                    "the backups."
+                )
             await active.prepare(services)
             down_ms = await _resume(services)
             _start_workers(workers, services, signals)

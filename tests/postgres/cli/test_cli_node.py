@@ -343,8 +343,10 @@ async def test_an_import_begins_anew_when_what_it_did_no_longer_holds(
         default = served.world.context.agents.resolve(None)
         await ending.forget(served.world.context, default, [bytes(row[0]) for row in rows])
     told = await done(served, "import", str(file), *["--restart"] * (change == "asked to"))
-    wanted = {"the file": (21, 200), "the node": (220, 0), "asked to": (20, 200)}[change]
+    wanted = {"the file": (21, 200), "the node": (20, 0), "asked to": (20, 200)}[change]
     assert (told["stored"], told["deduped"], told["resumed"]) == (*wanted, 0)
+    left_out = sum(each["count"] for each in told["notes"] if "forgotten" in each["note"])
+    assert left_out == (200 if change == "the node" else 0)
 
 
 async def memories(edge: Edge) -> tuple[int, int | None]:

@@ -87,6 +87,8 @@ def other_value(key: str, default: Any) -> dict[str, Any]:
         others = (True,)
     elif key in ("language_model.agents", "language_model.entity_types"):
         others = (["walker"],)
+    elif key == "search.index":
+        others = ("graph",)
     elif key == "search.weights":
         others = ({"recency": 0},)
     elif isinstance(default, int | float):

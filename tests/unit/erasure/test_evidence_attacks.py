@@ -132,6 +132,16 @@ ATTACKS: dict[str, tuple[int, str, Callable[[Folder], object]]] = {
         "pending.backups ends before 2027-01-30",
         backups_end("2026-12-31T00:00:00Z", "2026-12-01"),
     ),
+    "destroyed keys claimed afterwards": (
+        1,
+        "pending.destroyed_keys is not what was stated before",
+        forged(
+            "addenda/2.json",
+            "erasure_origin",
+            pending=stated("addenda/2.json")["pending"]
+            | {"destroyed_keys": {"at": stated("addenda/2.json")["at"], "copies_until": None}},
+        ),
+    ),
     "backups ended at a future time": (
         2,
         "no witnessed head is as late",

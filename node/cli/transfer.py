@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
+from itertools import groupby
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -26,6 +27,7 @@ from node.cli.user_options import user_fields
 from node.importing.check import check_import
 from node.importing.origins import Origin
 from node.importing.parsers.formats import BY_SUFFIX, FORMATS
+from node.importing.parsers.piece import is_routine
 from node.importing.parsers.times import ORDER_NAMES
 from node.importing.progress import ProgressFile
 from node.importing.run import SHOWN, Confirmed, ImportRun, Summary
@@ -263,7 +265,7 @@ def import_files(
     ]
     notes += [
         {"place": place, "note": note, "count": count}
-        for note, (place, count) in findings.notes.items()
+        for note, (place, count) in sorted(findings.notes.items(), key=lambda n: is_routine(n[0]))
     ]
     report |= {"notes": notes} | ({"dry_run": True} if dry_run else {})
     if not as_json:
@@ -358,16 +360,16 @@ def _print_report(
     if summary.skipped:
         click.echo(f"files skipped: {summary.skipped}", err=True)
         _list([(each["place"], each["reason"]) for each in summary.skipped_files], summary.skipped)
-    if notes:
-        click.echo("notes:", err=True)
+    for is_minor, group in groupby(notes, lambda each: is_routine(each["note"])):
+        click.echo("routine notes:" if is_minor else "notes:", err=True)
         lines = [
             (
                 each["place"],
                 each["note"] + (f" ({each['count']} times)" if each["count"] > 1 else ""),
             )
-            for each in notes[: 3 * SHOWN]
+            for each in group
         ]
-        _list(lines, len(notes))
+        _list(lines[: SHOWN if is_minor else 3 * SHOWN], len(lines))
 
 
 def _list(lines: Sequence[tuple[str, str]], count: int) -> None:

@@ -331,7 +331,7 @@ def _with_joined_accents(text: str) -> str:
 def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str, Any]:
     """The import line for a piece: its fields, its headings and text, and `extras`."""
     body = {name: value for name, value in piece.fields.items() if value is not None}
-    titles = piece.titles
+    titles = (*piece.titles, *piece.caption)
     if (
         piece.is_untitled
         and file_title

@@ -11,7 +11,8 @@ from urllib.parse import unquote
 
 from selectolax.lexbor import LexborHTMLParser, LexborNode
 
-from node.importing.parsers.outline import Outline, fenced
+from node.importing.parsers.grid import Cell
+from node.importing.parsers.outline import Outline, fenced, raised
 from node.importing.parsers.piece import SourceFile
 from node.text_files import TextError
 
@@ -25,7 +26,7 @@ _BLOCKS: Final = frozenset(
     figure footer form header hgroup hr legend main optgroup option p section summary tbody td
     textarea tfoot th thead tr table""".split()  # noqa: SIM905
 )
-_SPACED: Final = frozenset({"button", "label", "select", "svg", "text", "title", "desc", "mtd"})
+_SPACED: Final = frozenset({"button", "label", "svg", "text", "title", "desc", "mtd", "mn"})
 _MARKS: Final = {
     "b": "**",
     "strong": "**",
@@ -48,6 +49,8 @@ _TAG: Final = re.compile(
     r"<!--.*?(?:-->|\Z)|<(script|style)\b.*?(?:</\1|\Z)|<(/?)([a-z][^\s/<>]*+)([^<>]*+)",
     re.DOTALL | re.IGNORECASE,
 )
+_UNSEEN: Final = re.compile(r"display\s*:\s*none|visibility\s*:\s*hidden", re.IGNORECASE)
+_STYLED: Final = re.compile(r"line-through|vertical-align\s*:\s*(?:super|sub)")
 _BLANKS: Final = re.compile(r"[ \t\r\n\f]+")
 _LANGUAGE: Final = re.compile(r"(?:language|lang|highlight)-([\w+#-]{1,30})")
 _Step: TypeAlias = Callable[[], None]
@@ -104,7 +107,7 @@ class _Converter:
         self._marker = ""  # of a list item that has no text yet
         self._quotes = 0
         self._marks: set[str] = set()
-        self._rows: list[list[str]] | None = None  # of the open table
+        self._rows: list[list[Cell]] | None = None  # of the open table
         self._layout = _layout_tables(page)
 
     def run(self) -> Outline:
@@ -132,8 +135,12 @@ class _Converter:
         if tag in _INVISIBLE:
             return False
         is_hidden = "hidden" in given and given["hidden"] != "until-found"
-        if tag == "nav" or is_hidden or given.get("role") in ("navigation", "search"):
-            self._file.note("left out: navigation and hidden elements")
+        if is_hidden or _UNSEEN.search(given.get("style") or ""):
+            if node.text().strip():
+                self._file.note("left out: hidden text")
+            return False
+        if tag == "nav" or given.get("role") in ("navigation", "search"):
+            self._file.note("left out: navigation")
             return False
         if tag == "a" and {"headerlink", "anchor"} & {*(given.get("class") or "").split()}:
             return any(map(str.isalnum, node.text()))  # not a permalink sign
@@ -153,6 +160,11 @@ class _Converter:
                 self._text.append("[x] " if "checked" in given else "[ ] ")
             elif kind not in ("hidden", "password"):
                 self._text.append(f" {given.get('value') or given.get('placeholder') or ''} ")
+        elif tag == "select":
+            chosen = node.css("option[selected]") or node.css("option")[:1]
+            self._text.append(f" {', '.join(each.text(strip=True) for each in chosen)} ")
+        elif tag == "math" and (formula := node.css_first("annotation[encoding*=tex]")):
+            self._text.append(f"${formula.text().strip()}$")
         elif tag == "pre" and not self._flat:
             self._code(node)
         else:
@@ -178,6 +190,12 @@ class _Converter:
 
     def _enter(self, node: LexborNode) -> _Step | None:
         tag = node.tag or ""
+        if tag == "math":
+            self._file.note("a formula lost its layout, such as fractions and powers")
+        if tag in ("span", "font") and (
+            style := _STYLED.search(node.attributes.get("style") or "")
+        ):
+            tag = {"gh": "s", "er": "sup", "ub": "sub"}[style[0][-2:]]
         if tag in _MARKS or tag in ("a", "sup", "sub", "rt", "q"):
             return self._enter_inline(node, tag)
         is_structure = tag in _HEADINGS or tag in _LISTS or tag in ("li", "blockquote", "pre")
@@ -207,8 +225,14 @@ class _Converter:
         elif tag == "tr" and self._rows is not None:
             self._rows.append([])
         elif tag in ("td", "th") and self._rows:
-            row, spanned = self._rows[-1], min(_integer(node, "colspan", 1), 20) - 1
-            return self._capture(lambda text: row.extend([text, *[""] * spanned]))
+            row, columns = self._rows[-1], _integer(node, "colspan", 1)
+            rows = _integer(node, "rowspan", 1)
+            if rows != 1:  # a span ends with its group of rows, and 0 means all of them
+                below, count = node.parent, 0
+                while below is not None and count < (rows or MAX_DEPTH):
+                    below, count = below.next, count + (below.tag == "tr")
+                rows = count
+            return self._capture(lambda text: row.append(Cell(text, columns, rows)))
         return self._flush
 
     def _enter_inline(self, node: LexborNode, tag: str) -> _Step | None:
@@ -275,11 +299,7 @@ def _marked(node: LexborNode, tag: str, text: str, before: str) -> str:
     if tag in _MARKS:
         return f"{_MARKS[tag]}{text}{_MARKS[tag]}"
     if tag == "sup":
-        return (
-            text
-            if text in ("st", "nd", "rd", "th") or (not text[0].isalnum() and text[0] not in "-−+")
-            else f"^{text}"
-        )
+        return raised(text)
     if tag == "sub":
         return f"_{text}" if before.isdigit() else text
     if tag != "a":

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from node.importing.parsers.grid import Cell, Table
 from node.importing.parsers.piece import Piece
 from node.importing.parsers.splitter import Block, Heading, Kind, has_title, split
 
@@ -17,6 +18,12 @@ def fenced(code: str, language: str = "") -> list[str]:
     """The lines of a code block, in a fence longer than any run of backticks in the code."""
     fence = "`" * max(3, 1 + max(map(len, _TICKS.findall(code)), default=0))
     return [f"{fence}{language}", *code.split("\n"), fence]
+
+
+def raised(text: str) -> str:
+    """A superscript, marked so that it cannot be read as further digits of a number."""
+    is_plain = text in ("st", "nd", "rd", "th") or not (text[:1].isalnum() or text[:1] in "-−+")
+    return text if is_plain or not text else f"^{text}"
 
 
 class Outline:
@@ -60,14 +67,16 @@ class Outline:
             self._parts.append(Block(0, self._items, kind=Kind.LIST, cuts=self._cuts))
             self._items, self._cuts = [], []
 
-    def table(self, rows: Sequence[Sequence[str]]) -> None:
-        """Add a table; its first row is repeated if it has to be split."""
-        rows = [row for row in rows if any(cell.strip() for cell in row)]
-        if rows:
-            cells = ([" ".join(cell.split()).replace("|", "\\|") for cell in row] for row in rows)
-            lines = [f"| {' | '.join(row)} |" for row in cells]
-            lines.insert(1, f"|{' --- |' * len(rows[0])}")
-            self.parts.append(Block(0, lines, kind=Kind.LIST, cuts=range(2, len(lines)), head=2))
+    def table(self, cells: Sequence[Sequence[Cell]]) -> None:
+        """Add a table; its title and header are repeated if it has to be split."""
+        table = Table.of(cells)
+        if table.header:
+            rows = (table.header, ["---"] * len(table.header), *table.rows)
+            escaped = ([cell.replace("|", "\\|") for cell in row] for row in rows)
+            lines = [*filter(None, [table.title]), *(f"| {' | '.join(row)} |" for row in escaped)]
+            head = len(lines) - len(table.rows)
+            cuts = range(head, len(lines))
+            self.parts.append(Block(0, lines, kind=Kind.LIST, cuts=cuts, head=head))
 
     def pieces(self, titles: tuple[str, ...] = (), at: str = "") -> Iterator[Piece]:
         """The sections, below `titles`."""

@@ -27,6 +27,12 @@ _EMBEDDED: Final = re.compile(
 )
 
 
+def is_routine(note: str) -> bool:
+    """Whether a note is one that most files of a format get, and so is listed last."""
+    omissions = ("images", "navigation", "page numbers", "chapters without", "embedded images")
+    return note.startswith(("guessed: this row is", *(f"left out: {each}" for each in omissions)))
+
+
 @dataclass(frozen=True, slots=True)
 class Piece:
     """A part of a file that becomes one memory."""
@@ -41,6 +47,7 @@ class Piece:
     is_message: bool = False  # its type defaults to `turn`
     other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
     whole: str | None = None  # stored instead of `text`, which still identifies it
+    caption: tuple[str, ...] = ()  # the sheet and title of a row; unlike titles, not its id
     raw: str | None = None  # the text that the first release stored for it, if that differs
 
 

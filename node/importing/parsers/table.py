@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import chain, islice
+from itertools import chain, compress, groupby, islice
 from typing import Final, TypeAlias
 
+from node.importing.parsers.grid import VALUE, is_value, joined_header
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
     EXPORTED,
@@ -29,8 +30,8 @@ Row: TypeAlias = tuple[str, list[str]]
 """A row's location and its cells, of which at least one is not blank."""
 _MAX_NAME: Final = 500
 _KNOWN: Final = frozenset({*SPEAKER, *TIME, *RESTRICTING, "id", "tags", "type", "title"})
-_VALUE: Final = re.compile(r"[-+$€£(]?\d[\d\s.,:/T%+Z)-]*|\S+@\S+\.\w+|https?://\S+")
-_YEAR: Final = re.compile(r"(?:19|20)\d\d")
+_DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
+_MISSING: Final = ("", "-", "–", "?", "N/A", "NA", "NONE", "NULL", "TBD", "UNKNOWN", "PENDING")
 _TOTAL: Final = re.compile(r"(?:grand |sub)?totals?:?", re.IGNORECASE)
 _EFFECTS: Final = {
     "user_id": "gives each row to that user, so that only `recall --user` finds the row",
@@ -40,8 +41,64 @@ _EFFECTS: Final = {
 _OVERRIDE: Final = "--header-row overrides this"
 
 
+class Bold(list[str]):
+    """The cells of a row that is set in bold, as headers are."""
+
+
 def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
     """One memory per row: its text column, or else all its cells with their column names."""
+    if file.header_row is not None:
+        yield from _read_table(rows, file)
+        return
+    for number, table in groupby(_by_table(iter(rows)), lambda each: each[0]):
+        first = next(table)[1]
+        if number and not isinstance(first, Fault):
+            file.note(f"another table seems to start here; {_OVERRIDE}", first[0])
+        yield from _read_table(chain([first], (row for _, row in table)), file)  # noqa: B031
+
+
+def _by_table(rows: Iterator[Row | Fault]) -> Iterator[tuple[int, Row | Fault]]:
+    """Each row with the number of its table. A header below an empty row starts a new table."""
+    ahead, number, full = [*islice(rows, 3)], 0, 0
+    last: Row = ("0", [])
+    body: Sequence[str] = []
+    while ahead:
+        row = ahead[0]
+        if not isinstance(row, Fault):
+            end = _number(last[0]) + sum(cell.count("\n") for cell in last[1]) * (last[0][0] == ":")
+            if full > 1 and _number(row[0]) > end + 1 and _starts_table(ahead, body):
+                number, full = number + 1, 0
+            last = row
+            if _filled(row[1])[1:] and (full or not _filled(row[1])[0].endswith(":")):
+                body, full = row[1], full + 1
+        yield number, row
+        ahead = [*ahead[1:], *islice(rows, 1)]
+
+
+def _starts_table(ahead: Sequence[Row | Fault], body: Sequence[str]) -> bool:
+    """Whether a header comes next: bold, or with names where the last row had values."""
+    rows = [row[1] for row in ahead if not isinstance(row, Fault) and _filled(row[1])[1:]]
+    if len(rows) < 2 or not _can_be_header(_filled(rows[0])):
+        return False
+    # A word in a column of numbers, such as `pending`, is not enough without a second sign.
+    kinds = [[is_value(cell.strip()) for cell in row] for row in (body, rows[1])]
+    has_title = isinstance(ahead[0], tuple) and ahead[0][1] is not rows[0]  # it has a title
+    over = {cell for kind in kinds for cell in compress(rows[0], kind)}
+    is_named = bool(over) and all(
+        not cell.islower() and cell.upper() not in _MISSING for cell in over
+    )
+    return isinstance(rows[0], Bold) or is_named or (has_title and any(chain(*kinds)))
+
+
+def _number(at: str) -> int:
+    return int(at.rpartition(":")[2])
+
+
+def _filled(cells: Sequence[str]) -> list[str]:
+    return [cell.strip() for cell in cells if cell.strip()]
+
+
+def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
     rows = iter(rows)
     first = [*islice(rows, TOP + (file.header_row or 0))]
     top = [row for row in first if not isinstance(row, Fault)]
@@ -49,19 +106,33 @@ def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadRes
     if not top:
         return
     index = _header_index(top, file)
-    header = [] if index is None else top[index][1]
-    above = {at for at, _ in top[: 0 if index is None else index + 1]}
-    title = " ".join(
-        cell.strip() for _, cells in top[: index or 0] for cell in cells if cell.strip()
-    )
-    if title:
-        shown = title if len(title) <= 200 else f"{title[:200]}…"
-        file.note(f"left out: the rows above the header, {shown!r}", top[0][0], index or 0)
+    start, end = (0, 0) if index is None else (index, index + 1)
+    header = top[start][1] if end else []
+    if end and file.header_row is None and not text_field({*map(field_name, header)}):
+        while end + 1 < len(top) and (joined := joined_header(header, top[end][1])):
+            header, end = joined, end + 1
+        upper = top[start - 1][1] if start else []
+        if (
+            any(upper[1:])
+            and not upper[0].endswith(":")
+            and (joined := joined_header(upper, header))
+        ):
+            header, start = joined, start - 1
+    if re.search("nn-+nn", shape := "".join("n" if name.strip() else "-" for name in header)):
+        gap = shape.index("n-") + 1
+        if not any(_filled(cells[gap : gap + 1]) for _, cells in top):
+            file.note("tables that stand side by side are read as one table", top[start][0])
+    above = {at for at, _ in top[:end]}
+    title = " ".join(cell for _, cells in top[:start] for cell in _filled(cells))
     names = _columns([" ".join(name.split()) for name in header])
     has_text = _has_text_column(names, [cells for at, cells in top if at not in above])
     for name in names:
         if (effect := _EFFECTS.get(field_name(name))) and name != field_name(name):
             file.note(f"guessed: the column {name!r} {effect}; rename the column to prevent this")
+    if title and (has_text or len(title) > _MAX_NAME):
+        shown = title if len(title) <= 200 else f"{title[:200]}…"
+        file.note(f"left out: the rows above the header, {shown!r}", top[0][0], start)
+        title = ""
     count = 0
     for row in chain(first, rows):
         if isinstance(row, Fault):
@@ -71,7 +142,8 @@ def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadRes
             if has_text and _is_total(row[1]):
                 file.note("left out: rows of totals", row[0])
                 continue
-            yield _piece(row, names, file, has_text=has_text)
+            found = _piece(row, names, file, has_text=has_text)
+            yield replace(found, caption=(title,)) if title and isinstance(found, Piece) else found
     if not count:
         file.note(f"left out: the header, which has no rows below it; {_OVERRIDE}", top[0][0])
 
@@ -91,17 +163,17 @@ def _has_text_column(names: Sequence[str], rows: Sequence[Sequence[str]]) -> boo
 
 
 def _is_total(cells: Sequence[str]) -> bool:
-    first, *others = (cell.strip() for cell in cells if cell.strip())
-    return bool(_TOTAL.fullmatch(first) and others) and all(map(_VALUE.fullmatch, others))
+    first, *others = _filled(cells)
+    return bool(_TOTAL.fullmatch(first) and others) and all(map(VALUE.fullmatch, others))
 
 
 def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
     """The index of the header among the first rows; None if there is none."""
     if file.header_row is not None:
-        numbers = (int(re.findall(r"\d+", at)[-1]) for at, _ in top)
+        numbers = (_number(at) for at, _ in top)
         found = (index for index, number in enumerate(numbers) if number >= file.header_row)
         return next(found, None) if file.header_row else None
-    filled = [[cell.strip() for cell in cells if cell.strip()] for _, cells in top]
+    filled = [_filled(cells) for _, cells in top]
     width = sorted(map(len, filled))[len(filled) * 2 // 3]
     named = [
         (len(names & _KNOWN), -index)
@@ -120,12 +192,13 @@ def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
             file.note(f"guessed: this row is the header; {_OVERRIDE}", top[index][0])
         return index
     index = next(at for at, cells in enumerate(filled) if not _is_title(cells, width))
-    if not _can_be_header(filled[index]) or (width == 1 and len(filled[index][0].split()) > 2):
+    is_header = _can_be_header(filled[index]) or isinstance(top[index][1], Bold)
+    if not is_header or (width == 1 and len(filled[index][0].split()) > 2):
         file.note(f"guessed: the table has no header; {_OVERRIDE}", top[0][0])
         return None
-    if index or len({field_name(cell) for cell in filled[index]} & _KNOWN) < 2:
-        shown = ", ".join(filled[index])[:80]
-        file.note(f"guessed: this row is the header ({shown}); {_OVERRIDE}", top[index][0])
+    is_evident = isinstance(top[index][1], Bold) or any(map(is_value, chain(*filled[index + 1 :])))
+    if not is_evident and (index or len({*map(field_name, filled[index])} & _KNOWN) < 2):
+        file.note(f"guessed: this row is the header; {_OVERRIDE}", top[index][0])
     return index
 
 
@@ -145,7 +218,10 @@ def _can_be_header(cells: Sequence[str]) -> bool:
     """Numbers, dates and addresses are values, but a header may have some, such as years."""
     if max(map(len, cells)) > _MAX_NAME:
         return False
-    values = [cell for cell in cells if _VALUE.fullmatch(cell) and not _YEAR.fullmatch(cell)]
+    values = [cell for cell in cells if is_value(cell)]
+    # A name, and then only dates in their order: the columns are periods.
+    if len(values) > 1 and values == sorted({*cells[1:]}) and all(map(_DAY.fullmatch, values)):
+        return len(values) > 2 or all(day.endswith("-01") for day in values)
     return not values or not {field_name(cell) for cell in cells}.isdisjoint(
         {*_KNOWN, "content", "text"}
     )

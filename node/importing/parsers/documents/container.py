@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import warnings
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import wraps
+from io import BytesIO
 from typing import Any, Final, TypeAlias
 from zipfile import ZipFile
 
@@ -21,6 +23,8 @@ MAX_MEMBERS: Final = 20_000
 IMAGES: Final = "left out: images, charts and embedded objects"
 _MARKUP: Final = (".xml", ".rels", ".xhtml", ".html", ".htm", ".opf")
 _ENCRYPTED: Final = b"\xd0\xcf\x11\xe0"
+_STRICT: Final = re.compile(rb"http://purl.oclc.org/ooxml/(\w+)/")
+_ORDINARY: Final = rb"http://schemas.openxmlformats.org/\1/2006/"
 Parser: TypeAlias = Callable[[SourceFile], Iterator[ReadResult]]
 
 
@@ -70,6 +74,24 @@ def located(piece: Piece, unit: str, value: Any) -> Piece:
     """A piece with its page, slide or chapter in its location, source id and metadata."""
     place = f"{unit} {value}"
     return replace(piece, at=f" {place}", key=place, fields={"metadata": {unit: value}})
+
+
+def linked(text: str, target: str) -> str:
+    """A text with the web or mail address that it links to, unless the text shows the address."""
+    target = target.removeprefix("mailto:")
+    is_shown = target.rstrip("/") in text or not (target.startswith("http") or "@" in target)
+    return text if is_shown else f"{text} ({target})"
+
+
+def transitional(file: SourceFile) -> BytesIO:
+    """An Office file, with the ordinary namespaces in place of those of Strict Open XML."""
+    with ZipFile(file.path) as archive:
+        if b"purl.oclc.org" not in archive.read("_rels/.rels"):
+            return BytesIO(file.path.read_bytes())
+        with ZipFile(data := BytesIO(), "w") as copy:
+            for name in archive.namelist():
+                copy.writestr(name, _STRICT.sub(_ORDINARY, archive.read(name)))
+    return data
 
 
 # openpyxl warns of styles and extensions that it would lose on saving; nothing is saved here.

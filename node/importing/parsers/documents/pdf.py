@@ -14,8 +14,8 @@ from typing import Any, Final
 import pypdfium2
 from pypdfium2 import raw
 
+from node.importing.parsers.documents import pdf_layout
 from node.importing.parsers.documents.container import document_parser, located
-from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
 from node.text_files import MIB, TextError
 
@@ -25,9 +25,6 @@ MAX_STREAM: Final = 16 * MIB
 SCAN: Final = "has no text: it is probably a scan, which needs OCR first (for example ocrmypdf)"
 _STREAM: Final = re.compile(rb">>\s{0,4}stream\r?\n")
 _NOT_DRAWING: Final = re.compile(rb"/(?:Image|EmbeddedFile|Length1|Metadata|XRef)\b")
-_WRAPPED: Final = re.compile(r"(?<=[\w,;])[ ]?\n(?=[a-zà-ÿа-я])")
-_CONTROLS: Final = re.compile("[\x00-\x08\x0b-\x1f\ufffe]")
-"""Includes PDFium's marks for a hyphen at the end of a line."""
 _PDFIUM: Final = Lock()
 """PDFium is not thread-safe, and an import that restarts reads in a second thread."""
 
@@ -38,20 +35,25 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     _check_streams(file)
     try:
         with _PDFIUM:
-            pages = _pages(file)
+            pages, remarks = _pages(file)
     except pypdfium2.PdfiumError as error:
         if getattr(error, "err_code", None) != raw.FPDF_ERR_PASSWORD:
             raise
         yield Fault("", "is password-protected; save a copy without the password")
         return
-    if not any(pages):
+    if not any(pages) and not any(remarks):
         yield Skipped(SCAN)
         return
-    for number, text in enumerate(pages, 1):
-        if not text:
+    for number, (lines, more) in enumerate(zip(pages, remarks, strict=True), 1):
+        if not lines and not more:
             file.note("left out: pages without text, which may be scans", f" page {number}")
-        outline = Outline()
-        outline.paragraph(text)
+    pdf_layout.drop_margins(pages, file)
+    pdf_layout.join_sentences(pages)
+    texts = (span.text.lower() for page in pages for line in page for span in line)
+    words = {word for text in texts if "-" in text for word in re.findall(r"\b\w+-\w+", text)}
+    for number, (lines, more) in enumerate(zip(pages, remarks, strict=True), 1):
+        outline = pdf_layout.outline_of(lines, words, file, f" page {number}")
+        outline.paragraph("\n".join(more.replace("\0", "").splitlines()))
         yield from (located(piece, "page", number) for piece in outline.pieces())
 
 
@@ -71,19 +73,19 @@ def _check_streams(file: SourceFile) -> None:
                 raise TextError(f"has a page larger than the limit of {MAX_STREAM // MIB} MiB")
 
 
-def _pages(file: SourceFile) -> list[str]:
+def _pages(file: SourceFile) -> tuple[list[list[pdf_layout.Line]], list[str]]:
+    """The lines of each page, and its comments and form values."""
     with file.path.open("rb") as stream, closing(pypdfium2.PdfDocument(stream)) as document:
         if len(document) > MAX_PAGES:
             raise TextError(f"has more than the limit of {MAX_PAGES:,} pages")
-        texts = []
+        pages, remarks = [], []
         for number in range(len(document)):
             with closing(document[number]) as page, closing(page.get_textpage()) as layer:
-                text = "\n".join([layer.get_text_bounded(), *_annotations(page)])
+                pages.append(pdf_layout.lines_of(layer))
+                remarks.append("\n".join(_annotations(page)))
                 if next(page.get_objects([raw.FPDF_PAGEOBJ_IMAGE]), None) is not None:
                     file.note("left out: images, and any text in them", f" page {number + 1}")
-            text = _CONTROLS.sub("", text.replace("\r\n", "\n").replace("\r", "\n"))
-            texts.append(_WRAPPED.sub(" ", text).strip())
-        return texts
+        return pages, remarks
 
 
 def _annotations(page: Any) -> Iterator[str]:

@@ -7,7 +7,7 @@ omit tracked insertions, content controls, text boxes and equations.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any, Final
 
 import docx
@@ -15,7 +15,15 @@ from docx.opc.constants import RELATIONSHIP_TYPE as RELATIONS
 from docx.oxml import parse_xml
 from docx.oxml.ns import qn
 
-from node.importing.parsers.documents.container import IMAGES, check_archive, document_parser
+from node.importing.parsers.documents.container import (
+    IMAGES,
+    check_archive,
+    document_parser,
+    transitional,
+)
+from node.importing.parsers.documents.numbering import Numbering, setting
+from node.importing.parsers.documents.office_text import SKIPPED, OfficeText, name_of
+from node.importing.parsers.grid import Cell, shortened
 from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import ReadResult, SourceFile
 
@@ -26,11 +34,7 @@ _OTHER_PARTS: Final = {
     RELATIONS.HEADER: "Page headers",
     RELATIONS.FOOTER: "Page footers",
 }
-_SIGNS: Final = {"tab": "\t", "ptab": "\t", "br": "\n", "cr": "\n", "noBreakHyphen": "-"}
-_SKIPPED: Final = frozenset({"pPr", "rPr", "del", "moveFrom", "Fallback"})
-"""Formatting, tracked deletions, and the second copy of a drawing for older programs."""
 _HEADING: Final = re.compile(r"heading ?([1-9])|title", re.IGNORECASE)
-_VALUE: Final = qn("w:val")
 
 
 @document_parser("Word")
@@ -39,89 +43,74 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     names = check_archive(file)
     if any(re.search("/(media|charts|embeddings|diagrams)/|afchunk", name) for name in names):
         file.note(IMAGES)
-    with file.path.open("rb") as stream:
-        document = docx.Document(stream)
-    styles = {style.style_id: style.name or "" for style in document.styles}
+    document = docx.Document(transitional(file))
     relations = document.part.rels.values()
+    parts = {
+        kind: [parse_xml(each.target_part.blob) for each in relations if each.reltype == kind]
+        for kind in (*_OTHER_PARTS, RELATIONS.NUMBERING)
+    }
+    styles = {setting(each, "", "styleId"): each for each in document.styles.element}
     links = {each.rId: each.target_ref for each in relations if each.is_external}
+    text = OfficeText(file, links, styles, Numbering(parts[RELATIONS.NUMBERING], styles))
     outline = Outline()
-    _add_blocks(document.element.body, outline, styles, links)
+    _add_blocks(document.element.body, outline, text)
     for kind, title in _OTHER_PARTS.items():
-        parts = (each.target_part for each in relations if each.reltype == kind)
-        texts = (_text(child, {}) for part in parts for child in _numbered(parse_xml(part.blob)))
-        if found := [*dict.fromkeys(filter(str.strip, texts))]:
+        texts = (_note(child, text) for part in parts[kind] for child in part)
+        if found := [*dict.fromkeys(filter(None, texts))]:
             outline.heading(2, title)
-            for text in found:
-                outline.paragraph(text)
+            for each in found:
+                outline.paragraph(each)
     yield from outline.pieces()
 
 
-def _numbered(root: Any) -> Iterator[Any]:
-    """The notes of a part, each starting with the number that the body refers to."""
-    for child in root:
-        for mark in child.iter(qn("w:footnoteRef"), qn("w:endnoteRef")):
-            mark.set(qn("w:id"), child.get(qn("w:id"), ""))
-        yield child
+def _note(element: Any, text: OfficeText) -> str:
+    """A footnote with its number, or a comment with its author and the text that it is about."""
+    own, name, number = text(element).strip(), name_of(element), element.get(qn("w:id"))
+    if own and name == "comment":
+        about = shortened(text.commented.get(number, ""))
+        return f"{element.get(qn('w:author')) or 'Comment'}{about and f' on “{about}”'}: {own}"
+    return f"[{number}] {own}" if own and name in ("footnote", "endnote") else own
 
 
-def _name(element: Any) -> str:
-    return str(element.tag).rpartition("}")[2]
-
-
-def _add_blocks(
-    parent: Any, outline: Outline, styles: Mapping[str, str], links: Mapping[str, str]
-) -> None:
+def _add_blocks(parent: Any, outline: Outline, text: OfficeText) -> None:
     for element in parent:
-        name = _name(element)
+        name = name_of(element)
         if name == "tbl":
-            rows = (
-                [_text(cell, links) for cell in _inner(row, "tc")] for row in _inner(element, "tr")
-            )
-            outline.table([*rows])
+            outline.table(_cells(element, text))
         elif name == "p":
-            style_id = _setting(element, "w:pPr", "w:pStyle") or ""
-            style, text = styles.get(style_id, style_id), _text(element, links).strip()
-            depth = _setting(element, "w:pPr", "w:numPr", "w:ilvl")
+            style_id = setting(element, "pPr/pStyle") or ""
+            style = setting(text.styles.get(style_id), "name") or style_id
+            depth, marker, own = text.paragraph(element)
             if heading := _HEADING.fullmatch(style):
-                outline.heading(int(heading[1] or 0), text)
-            elif depth is not None or style.startswith("List"):
-                outline.item(int(depth or 0), "-", text)
+                outline.heading(int(heading[1] or 0), own and f"{marker.strip('-')} {own}")
+            elif marker or style.startswith("List"):
+                outline.item(depth, marker or "-", own)
             else:
-                outline.paragraph(text)
-        elif name not in _SKIPPED:
-            _add_blocks(element, outline, styles, links)
+                outline.paragraph(own)
+        elif name not in SKIPPED:
+            _add_blocks(element, outline, text)
+
+
+def _cells(table: Any, text: OfficeText) -> list[list[Cell]]:
+    """Word has a cell in each row of a vertical merge, and none before an indented row."""
+    rows: list[list[Cell]] = []
+    above: dict[int, str] = {}
+    for row in _inner(table, "tr"):
+        column = int(setting(row, "trPr/gridBefore") or 0)
+        rows.append([Cell("", column)] if column else [])
+        for cell in _inner(row, "tc"):
+            own, width = text(cell), int(setting(cell, "tcPr/gridSpan") or 1)
+            if setting(cell, "tcPr/vMerge") in ("", "continue") and not own.strip():
+                own = shortened(above.get(column, ""))
+            rows[-1].append(Cell(own, width))
+            above[column], column = own, column + width
+    return rows
 
 
 def _inner(parent: Any, name: str) -> Iterator[Any]:
     """The rows of a table or the cells of a row, which content controls may wrap."""
     for element in parent:
-        if _name(element) == name:
+        if name_of(element) == name:
             yield element
         else:
             yield from _inner(element, name)
-
-
-def _setting(element: Any, *path: str) -> str | None:
-    found = element.find("/".join(map(qn, path)))
-    return None if found is None else str(found.get(_VALUE))
-
-
-def _text(element: Any, links: Mapping[str, str]) -> str:
-    name = _name(element)
-    if name == "t":
-        return element.text or ""
-    if name in _SKIPPED or name in _SIGNS:
-        return _SIGNS.get(name, "")
-    if name in ("footnoteReference", "endnoteReference", "footnoteRef", "endnoteRef"):
-        return f"[{element.get(qn('w:id'))}]"
-    text = "".join([_text(child, links) for child in element])
-    if name == "r" and len(element) > 1 and text[:1].isdigit():
-        is_raised = _setting(element, "w:rPr", "w:vertAlign") == "superscript"
-        return f"^{text}" if is_raised else text
-    if name == "hyperlink":
-        target = links.get(element.get(qn("r:id")), "").removeprefix("mailto:")
-        is_shown = target in text or not (target.startswith("http") or "@" in target)
-        return text if is_shown else f"{text} ({target})"
-    return {"p": f"{text}\n", "txbxContent": f"\n{text}", "sup": f"^{text}", "den": f"/{text}"}.get(
-        name, text
-    )

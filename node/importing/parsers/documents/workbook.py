@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import html
 import re
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
-from datetime import datetime, time
 from typing import Any, Final
 from zipfile import ZipFile
 
 import openpyxl
+from defusedxml.ElementTree import fromstring
+from openpyxl.packaging.relationship import get_dependents, get_rels_path
+from openpyxl.utils import range_boundaries
 
 from node.importing.parsers import table
-from node.importing.parsers.documents.container import IMAGES, check_archive, document_parser
+from node.importing.parsers.documents.cell_format import shown
+from node.importing.parsers.documents.container import (
+    IMAGES,
+    check_archive,
+    document_parser,
+    linked,
+)
+from node.importing.parsers.grid import MAX_REPEATED
 from node.importing.parsers.piece import Piece, ReadResult, SourceFile
 from node.text_files import MIB, TextError
 
@@ -22,6 +32,15 @@ MAX_ROWS: Final = 1_048_576
 MAX_STRINGS: Final = 64 * MIB
 """Maximum bytes of the shared strings, the only part that is not streamed."""
 _NO_RESULT: Final = re.compile(rb"</f>(?:<v ?/>|<v></v>)?</c>")
+_LAYOUT: Final = re.compile(
+    rb"<(?:\w+:)?(mergeCell|hyperlink|(?:row|col)(?=[^<>]* hidden=.[1t]))\s([^<>]*)>"
+)
+_LINK_FORMULA: Final = re.compile(
+    rb'<c r="(\w+)"[^<>]*><f[^<>]*>HYPERLINK\((?:"|&quot;)(http[^"<]*?)(?:"|&quot;)[,)]'
+)
+_UNNAMED: Final = re.compile(
+    r"(?:sheet|tabelle|feuille?|hoja|foglio|blad|planilha|лист) ?\d*", re.I
+)
 
 
 @document_parser("Excel")
@@ -36,7 +55,7 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
             if sheet.sheet_state != "visible":
                 file.note("left out: hidden sheets", f" sheet {sheet.title}")
                 continue
-            for found in table.read_rows(_rows(sheet), file):
+            for found in table.read_rows(_rows(sheet, _Layout(sheet, file), file), file):
                 yield _on_sheet(found, sheet.title) if isinstance(found, Piece) else found
 
 
@@ -57,32 +76,73 @@ def _note_omissions(names: list[str], file: SourceFile) -> None:
 def _on_sheet(piece: Piece, name: str) -> Piece:
     metadata = {"sheet": name} | piece.fields.get("metadata", {})
     fields = {**piece.fields, "metadata": metadata}
-    return replace(piece, fields=fields, conversation=f"#sheet {name}")
+    is_subject = not piece.is_message and not _UNNAMED.fullmatch(name)
+    caption = (name, *piece.caption) if is_subject else piece.caption
+    return replace(piece, fields=fields, conversation=f"#sheet {name}", caption=caption)
 
 
-def _rows(sheet: Any) -> Iterator[table.Row]:
+class _Layout:
+    """What openpyxl omits when it streams a sheet: merged cells, links and hidden parts."""
+
+    def __init__(self, sheet: Any, file: SourceFile) -> None:
+        self.hidden_rows: set[int] = set()
+        self.hidden_columns: set[int] = set()
+        self.merged: dict[int, list[tuple[int, int, int]]] = {}  # by top row: left, right, bottom
+        path = sheet._worksheet_path
+        with ZipFile(file.path) as archive:
+            data, related = archive.read(path), get_rels_path(path)
+            relations = get_dependents(archive, related) if related in archive.namelist() else ()
+        targets = {each.id: each.Target for each in relations}
+        self.links = {  # by column and row
+            range_boundaries(place.decode())[:2]: html.unescape(target.decode())
+            for place, target in _LINK_FORMULA.findall(data)
+        }
+        for name, rest in _LAYOUT.findall(data):
+            given = fromstring(
+                b"<a %b/>" % re.sub(rb"(^|\s)\w+:(?=\w+=)", rb" _", rest.rstrip(b"/"))
+            )
+            if name == b"row":
+                self.hidden_rows.add(int(given.get("r", 0)))
+            elif name == b"col":
+                last = min(int(given.get("max")), table.MAX_COLUMNS)
+                self.hidden_columns.update(range(int(given.get("min")), last + 1))
+            else:
+                left, top, right, bottom = range_boundaries(given.get("ref"))
+                if name == b"mergeCell":
+                    self.merged.setdefault(top, []).append((left, right, bottom))
+                elif target := targets.get(given.get("_id")):
+                    self.links[left, top] = target
+
+
+def _rows(sheet: Any, layout: _Layout, file: SourceFile) -> Iterator[table.Row]:
     sheet.reset_dimensions()  # some programs declare wrong ones
+    spans: list[tuple[int, int, int, str]] = []
     for number, row in enumerate(sheet.iter_rows(), 1):
         if number > MAX_ROWS:
             raise TextError(f"has more than the limit of {MAX_ROWS:,} rows on a sheet")
-        cells = ["" if cell.value is None else _shown(cell) for cell in row]
-        if any(map(str.strip, cells)):
-            yield f" sheet {sheet.title}:{number}", cells
+        at = f" sheet {sheet.title}:{number}"
+        full = [cell for cell in row if cell.value is not None and str(cell.value).strip()]
+        texts = {cell.column: _text(cell, layout) for cell in full}
+        spans = [span for span in spans if span[2] >= number]
+        spans += [(*span, texts.get(span[0], "")) for span in layout.merged.get(number, ())]
+        for left, right, _, text in spans if texts else ():
+            if len(text) <= MAX_REPEATED:  # a title, which is alone in its row, is not repeated
+                last = min(right, left + 100) if len(full) > 1 or left > 1 else left
+                texts |= dict.fromkeys(range(left, last + 1), text)
+        hidden = {*texts} if number in layout.hidden_rows else layout.hidden_columns & {*texts}
+        if hidden:
+            file.note("left out: hidden rows and columns; unhide them to import them", at)
+        if any(text for column, text in texts.items() if column not in hidden):
+            columns = (
+                each for each in range(1, max(texts) + 1) if each not in layout.hidden_columns
+            )
+            cells = [texts.get(column, "") for column in columns]
+            is_bold = len(full) > 1 and all(cell.has_style and cell.font.b for cell in full)
+            yield at, table.Bold(cells) if is_bold else cells
 
 
-def _shown(cell: Any) -> str:
-    """A value as text, with the formatting that changes its meaning."""
-    value = cell.value
-    if isinstance(value, datetime):
-        return value.date().isoformat() if value.time() == time() else value.isoformat(" ")
-    if isinstance(value, bool):
-        return str(value).lower()
-    if not isinstance(value, int | float):
-        return str(value)
-    form = cell.number_format or ""
-    if form.endswith("%"):
-        return f"{value * 100:.12g}%"
-    text = str(value) if isinstance(value, int) else f"{value:.15g}"
-    if currency := re.search(r"(?<!\[)[$€£¥₹]", form):
-        return f"{currency[0]}{text}"
-    return text.zfill(len(form)) if set(form) == {"0"} else text  # postal codes
+def _text(cell: Any, layout: _Layout) -> str:
+    text = shown(cell.value, cell.number_format or "")
+    if cell.has_style and cell.font.strike:
+        text = f"~~{text}~~"
+    return linked(text, layout.links.get((cell.column, cell.row), ""))

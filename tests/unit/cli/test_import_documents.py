@@ -1,0 +1,210 @@
+"""Documents keep their numbers and columns, and their hidden parts stay out."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from zipfile import ZipFile
+
+import docx
+import openpyxl
+import pptx
+import pytest
+from docx.oxml import parse_xml
+from docx.oxml.ns import nsdecls
+from openpyxl.styles import Font
+
+from node.importing.parsers.documents.cell_format import shown
+from ops import samples
+from ops.compare_numbers import numbers
+from tests.unit.cli.test_import_readers import Read, in_a_folder_in_utc  # noqa: F401
+
+
+@pytest.mark.parametrize(
+    ("value", "form", "wanted"),
+    [
+        (7, '0" %"', "7 %"),
+        (0.075, "0.0%;[Red]-0.0%", "7.5%"),
+        (-12.345, "_-* #,##0.00\\ [$€-407]_-;\\-* #,##0.00", "-12.345 €"),
+        (80, "[$SEK-41D]\\ #,##0", "SEK 80"),
+        (2_500_000, '0.0,," m"', "2.5 m"),
+        (2_500_000, "#,##0,", "2500000"),
+        (42, '"No. "0000', "No. 0042"),
+        (5550123, "000\\-0000", "555-0123"),
+        (1500, '[>999999]0,,"M";0', "1500"),
+        (1.5, "# ?/?", "1.5"),
+        (12345, "0.00E+00", "12345"),
+        (timedelta(hours=37.5), "[h]:mm", "37:30:00"),
+        (datetime(2025, 6, 1), "mmm yy", "2025-06"),
+    ],
+)
+def test_a_cell_keeps_its_value_and_unit(value, form, wanted):
+    assert shown(value, form) == wanted
+
+
+def test_a_sheet_has_its_title_merged_cells_links_and_second_table():
+    book = openpyxl.Workbook()
+    sheet = book.active
+    sheet.title = "Orchard"
+    for row in (
+        ["Yield in tonnes"],
+        ["Field", "Spring", None, "Margin"],
+        [None, "Pears", "Plums"],
+        ["East", 4, 6, 77],
+        [None, 5, 7, 78],
+        ["Secret", 1, 2, 79],
+        [],
+        ["Picker", "Village"],
+        ["Ida", "Holm"],
+    ):
+        sheet.append(row)
+    for cells in ("A1:D1", "A2:A3", "B2:C2", "A4:A5"):
+        sheet.merge_cells(cells)
+    sheet.column_dimensions["D"].hidden = sheet.row_dimensions[6].hidden = True
+    sheet["A8"].font = sheet["B8"].font = Font(bold=True)
+    sheet["B9"].hyperlink = "https://example.org/holm"
+    book.save("a.xlsx")
+    read = Read("a.xlsx")
+    assert read.texts == [
+        "Orchard > Yield in tonnes\n\nField: East\nSpring Pears: 4\nSpring Plums: 6",
+        "Orchard > Yield in tonnes\n\nField: East\nSpring Pears: 5\nSpring Plums: 7",
+        "Orchard\n\nPicker: Ida\nVillage: Holm (https://example.org/holm)",
+    ]
+    assert "hidden rows" in read.notes
+    assert "guessed" not in read.notes
+
+
+def test_an_empty_row_or_a_missing_number_does_not_start_a_table():
+    read = Read("a.csv", "Fruit,Crates\nPear,4\nPlum,5\n\nQuince,pending\nFig,6\n")
+    assert read.texts[2:] == ["Fruit: Quince\nCrates: pending", "Fruit: Fig\nCrates: 6"]
+
+
+@pytest.mark.parametrize(
+    ("page", "wanted"),
+    [
+        (
+            "<table><tr><th rowspan=2>Field<th colspan=2>May<tr><th>In<th>Out"
+            "<tbody><tr><td rowspan=0>East<td>1<td>2<tr><td>3<td>4<tbody><tr><td>West<td>5<td>6",
+            "| Field | May In | May Out |\n| --- | --- | --- |\n"
+            "| East | 1 | 2 |\n| East | 3 | 4 |\n| West | 5 | 6 |",
+        ),
+        ('<span style="text-decoration: line-through">8</span>6', "~~8~~6"),
+        ('1<b style="display:none">99</b>2 pears', "12 pears"),
+        ("Size <select><option>4<option selected>6</select>", "Size 6"),
+    ],
+)
+def test_a_page_keeps_its_columns_and_numbers(page, wanted):
+    assert Read("a.html", page).texts == [f"a\n\n{wanted}"]
+
+
+def run(text, style=""):
+    return f'<w:r><w:rPr>{style}</w:rPr><w:t xml:space="preserve">{text}</w:t></w:r>'
+
+
+def math(name, *parts):
+    inner = "".join(f"<m:{part}><m:r><m:t>{text}</m:t></m:r></m:{part}>" for part, text in parts)
+    return f"<m:oMath {nsdecls('m')}><m:{name}>{inner}</m:{name}></m:oMath>"
+
+
+UP = '<w:vertAlign w:val="superscript"/>'
+
+
+@pytest.mark.parametrize(
+    ("content", "wanted"),
+    [
+        (run("3 ") + run("W", '<w:rFonts w:ascii="Symbol"/>'), "3 Ω"),
+        ('<w:r><w:sym w:font="Symbol" w:char="F0B1"/></w:r>' + run("2"), "±2"),
+        (run("10") + run("-", UP) + run("3", UP) + run("5"), "10^-3 5"),
+        (run("8", "<w:dstrike/>") + run("6", '<w:strike w:val="0"/>'), "~~8~~6"),
+        (run("Pears") + run(" rot", "<w:vanish/>"), "Pears"),
+        (math("f", ("num", "1+2"), ("den", "3")), "(1+2)/3"),
+        (math("rad", ("deg", "3"), ("e", "27")), "root(3, 27)"),
+        (
+            '<w:r><w:checkBox><w:default w:val="1"/><w:checked w:val="0"/></w:checkBox></w:r>'
+            + run("Ripe"),
+            "[ ] Ripe",
+        ),
+    ],
+)
+def test_formatting_in_word_keeps_its_meaning(content, wanted):
+    assert Read("a.docx", samples.docx_of(f"<w:p>{content}</w:p>")).texts == [f"a\n\n{wanted}"]
+
+
+def test_a_strict_word_file_has_its_clause_numbers_merged_cells_and_comments():
+    document = docx.Document()
+    levels = "".join(
+        f'<w:lvl w:ilvl="{at}"><w:start w:val="4"/><w:numFmt w:val="{form}"/>'
+        f'<w:lvlText w:val="{text}"/></w:lvl>'
+        for at, (form, text) in enumerate([("upperRoman", "%1."), ("lowerLetter", "%1(%2)")])
+    )
+    kind = f'<w:abstractNum {nsdecls("w")} w:abstractNumId="90">{levels}</w:abstractNum>'
+    numbering = document.part.numbering_part.element
+    numbering.insert(0, parse_xml(kind))
+    number = numbering.add_num(90).numId
+    for depth, text in [(0, "Pick"), (1, "Pears"), (1, "Plums"), (0, "Sell"), (1, "Figs")]:
+        paragraph = document.add_paragraph(text)
+        place = paragraph._p.get_or_add_pPr().get_or_add_numPr()
+        place.get_or_add_ilvl().val, place.get_or_add_numId().val = depth, number
+    document.add_comment(paragraph.runs, "Too soft", author="Ida")
+    table = document.add_table(3, 2)
+    table.cell(1, 0).merge(table.cell(2, 0)).text = "East"
+    for place, text in {(0, 0): "Field", (0, 1): "Crates", (1, 1): "4", (2, 1): "5"}.items():
+        table.cell(*place).text = text
+    document.save("a.docx")
+    with ZipFile("a.docx") as ordinary, ZipFile("b.docx", "w") as strict:
+        for name in ordinary.namelist():
+            data = ordinary.read(name)
+            for part in (b"officeDocument", b"wordprocessingml"):
+                old = b"schemas.openxmlformats.org/%b/2006" % part
+                data = data.replace(old, b"purl.oclc.org/ooxml/" + part)
+            strict.writestr(name, data)
+    body, comment = Read("b.docx").texts
+    assert "IV. Pick\n  IV(d) Pears\n  IV(e) Plums\nV. Sell\n  V(d) Figs" in body
+    assert body.endswith("| East | 4 |\n| East | 5 |")
+    assert comment.endswith("Ida on “Figs”: Too soft")
+
+
+def test_slides_are_read_by_position_and_hidden_ones_are_left_out():
+    deck = pptx.Presentation()
+    first, hidden = (deck.slides.add_slide(deck.slide_layouts[6]) for _ in range(2))
+    for left, top, text in [(500, 200, "9"), (0, 0, "Pears"), (0, 200, "4"), (500, 9, "Figs")]:
+        first.shapes.add_textbox(left, top, 400, 100).text = text
+    hidden.shapes.add_textbox(0, 0, 9, 9).text = "Secret"
+    hidden.element.set("show", "0")
+    deck.save("a.pptx")
+    read = Read("a.pptx")
+    assert [text.split() for text in read.texts] == [["a", "Pears", "4", "Figs", "9"]]
+    assert "hidden slides" in read.notes
+
+
+def page(*texts):
+    """Drawing commands for texts with their x, y and size."""
+    return " ".join(f"BT /F {s} Tf {x} {y} Td ({t}) Tj ET" for t, x, y, s in texts).encode()
+
+
+def test_a_pdf_table_keeps_its_columns_and_a_raised_digit_is_marked():
+    rows = [("Fruit", "In", "Out"), ("Pears", "", "1.25"), ("Figs", "7", "")]
+    cells = [
+        (t, 50 + 90 * x, 700 - 14 * y, 10)
+        for y, row in enumerate(rows)
+        for x, t in enumerate(row)
+        if t
+    ]
+    read = Read("a.pdf", samples.pdf_of([page(*cells, ("120", 50, 600, 10), ("3", 66.7, 604, 6))]))
+    assert read.texts[0].endswith("| Pears |  | 1.25 |\n| Figs | 7 |  |\n\n120^3")
+    assert "table" in read.notes
+
+
+def test_a_pdf_loses_its_margins_and_keeps_its_sentences_and_hyphens():
+    bodies = [("Crates of type B-", "52 are sold in the"), ("autumn only.", "Figs keep well.")]
+    pages = [
+        page(*((t, 50, 700 - 14 * y, 10) for y, t in enumerate(["Orchard news", *body, n])))
+        for n, body in enumerate(bodies, 7)
+    ]
+    assert Read("a.pdf", samples.pdf_of(pages)).texts == [
+        "a\n\nOrchard news\nCrates of type B-52 are sold in the autumn only.",
+        "a\n\nFigs keep well.",
+    ]
+
+
+def test_the_comparison_reads_numbers_by_value():
+    assert numbers("1,200.50 and 007, 10²") == {"1200.5", "7", "10", "2"}

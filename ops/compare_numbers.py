@@ -21,7 +21,7 @@ from node.importing.sources import Findings, ImportItem, read_items
 
 _PANDOC: Final = ("pandoc", "--to=gfm", "--wrap=none", "--track-changes=all", "--standalone", "{}")
 _PDF: Final = [("pdftotext", *mode, "{}", "-") for mode in ((), ("-layout",), ("-raw",))]
-COMMANDS: Final[dict[str, Sequence[Sequence[str]]]] = {".pdf": _PDF} | {
+COMMANDS: Final = {".pdf": _PDF} | {
     suffix: [_PANDOC] for suffix in (".docx", ".html", ".htm", ".epub")
 }
 _CSV: Final = "csv:Text - txt - csv (StarCalc):9,34,76,1,,0,false,true,{},false,false,-1"

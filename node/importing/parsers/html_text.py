@@ -230,7 +230,8 @@ class _Converter:
             if rows != 1:  # a span ends with its group of rows, and 0 means all of them
                 below, count = node.parent, 0
                 while below is not None and count < (rows or MAX_DEPTH):
-                    below, count = below.next, count + (below.tag == "tr")
+                    count += below.tag == "tr"
+                    below = below.next
                 rows = count
             return self._capture(lambda text: row.append(Cell(text, columns, rows)))
         return self._flush

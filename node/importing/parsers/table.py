@@ -198,7 +198,8 @@ def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
         return None
     is_evident = isinstance(top[index][1], Bold) or any(map(is_value, chain(*filled[index + 1 :])))
     if not is_evident and (index or len({*map(field_name, filled[index])} & _KNOWN) < 2):
-        file.note(f"guessed: this row is the header; {_OVERRIDE}", top[index][0])
+        shown = ", ".join(filled[index])[:80]
+        file.note(f"guessed: this row is the header ({shown}); {_OVERRIDE}", top[index][0])
     return index
 
 

@@ -93,7 +93,7 @@ def test_an_empty_row_or_a_missing_number_does_not_start_a_table():
     ],
 )
 def test_a_page_keeps_its_columns_and_numbers(page, wanted):
-    assert Read("a.html", page).texts == [f"a\n\n{wanted}"]
+    assert Read("a.html", page).texts == [wanted]
 
 
 def run(text, style=""):
@@ -126,7 +126,7 @@ UP = '<w:vertAlign w:val="superscript"/>'
     ],
 )
 def test_formatting_in_word_keeps_its_meaning(content, wanted):
-    assert Read("a.docx", samples.docx_of(f"<w:p>{content}</w:p>")).texts == [f"a\n\n{wanted}"]
+    assert Read("a.docx", samples.docx_of(f"<w:p>{content}</w:p>")).texts == [wanted]
 
 
 def test_a_strict_word_file_has_its_clause_numbers_merged_cells_and_comments():
@@ -172,7 +172,7 @@ def test_slides_are_read_by_position_and_hidden_ones_are_left_out():
     hidden.element.set("show", "0")
     deck.save("a.pptx")
     read = Read("a.pptx")
-    assert [text.split() for text in read.texts] == [["a", "Pears", "4", "Figs", "9"]]
+    assert [text.split() for text in read.texts] == [["Pears", "4", "Figs", "9"]]
     assert "hidden slides" in read.notes
 
 
@@ -201,8 +201,8 @@ def test_a_pdf_loses_its_margins_and_keeps_its_sentences_and_hyphens():
         for n, body in enumerate(bodies, 7)
     ]
     assert Read("a.pdf", samples.pdf_of(pages)).texts == [
-        "a\n\nOrchard news\nCrates of type B-52 are sold in the autumn only.",
-        "a\n\nFigs keep well.",
+        "Orchard news\nCrates of type B-52 are sold in the autumn only.",
+        "Figs keep well.",
     ]
 
 

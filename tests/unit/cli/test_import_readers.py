@@ -317,7 +317,7 @@ def test_a_word_file_has_its_headings_lists_tables_and_margins() -> None:
     document.save("a.docx")
     assert Read("a.docx").texts == [
         "Roof\n\nMend it.\n\n- Tiles\n\n| A | B |\n| --- | --- |",
-        "Roof > Comments\n\nSoon",
+        "Roof > Comments\n\nComment on “Mend it.”: Soon",
         "Roof > Page footers\n\nDraft",
     ]
     changes = "<w:ins><w:r><w:t>new</w:t></w:r></w:ins>"
@@ -338,7 +338,7 @@ def test_a_workbook_is_read_by_sheet_with_values_as_shown() -> None:
     sheet["A3"].number_format, sheet["B3"].number_format = "00000", "0%"
     book.save("a.xlsx")
     found = Read("a.xlsx")
-    assert found.texts == ["Zip: 01234\nShare: 25%\nDay: 2024-03-04"]
+    assert found.texts == ["Costs > Costs of 2024\n\nZip: 01234\nShare: 25%\nDay: 2024-03-04"]
     assert "a.xlsx#sheet Costs#" in found.bodies[0]["source_id"]
     assert ("Costs of 2024" in found.notes, "formulas" in found.notes) == (True, True)
 

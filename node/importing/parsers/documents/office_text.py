@@ -107,7 +107,7 @@ class OfficeText:
         word = {
             name_of(each): each for owner in owners[::-1] for each in owner.iterfind("{*}rPr/*")
         }
-        slide = next(run.iterchildren("{*}rPr"), {})
+        slide: Any = next(run.iterchildren("{*}rPr"), {})
         if setting(word.get("vanish"), "") not in _OFF:
             self.file.note("left out: hidden text")
             return ""

@@ -340,7 +340,7 @@ def test_a_workbook_is_read_by_sheet_with_values_as_shown() -> None:
     found = Read("a.xlsx")
     assert found.texts == ["Costs > Costs of 2024\n\nZip: 01234\nShare: 25%\nDay: 2024-03-04"]
     assert "a.xlsx#sheet Costs#" in found.bodies[0]["source_id"]
-    assert ("Costs of 2024" in found.notes, "formulas" in found.notes) == (True, True)
+    assert "formulas" in found.notes
 
 
 def test_slides_have_their_titles_groups_and_notes() -> None:

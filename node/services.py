@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-import logging
-import secrets
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
-from datetime import datetime
-
-import trio
+from dataclasses import dataclass, field
 
 from erasure.erasure_context import ErasureContext
 from erasure.physical_schedule import PhysicalSchedule
@@ -20,7 +15,8 @@ from node.agents.interests import AgentInterests
 from node.agents.projects import ProjectDirectory
 from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
-from node.config.reload import Reloader, ReloadResult
+from node.config.reload import Reloader
+from node.config.reloads import Reloads
 from node.embed.calibration import Calibration
 from node.embed.embedder_health import MonitoredEmbedder
 from node.index.eviction import Eviction
@@ -31,17 +27,14 @@ from node.memory.delivery.local import LocalDelivery
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.privacy.finder import SubjectFinder
-from node.process import service_manager
 from node.process.barrier import Barrier
 from node.process.clock_reserve import ClockReserveKeeper
-from node.process.failover_state import Failover
-from node.process.roles import Role
+from node.process.lifecycle import Lifecycle
 from node.process.workspace import Workspace
 from node.search.recall_log import RecallLog
 from node.sessions.spool import Spool
 from node.sessions.store import Sessions
 from node.telemetry.call_times import CallClock
-from node.telemetry.logs import set_level
 from node.telemetry.metrics import Metrics
 from node.telemetry.problem_list import ProblemList
 from node.workers.consolidation import Consolidation
@@ -53,18 +46,44 @@ from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database
 from storage.rows.node_files import SealedFiles
-from storage.rows.node_state import ClockStart
 from storage.rows.registry import LiveAccess
 
-log = logging.getLogger(__name__)
+
+@dataclass(frozen=True, slots=True)
+class Workers:
+    """The parts that work in the background of the active node."""
+
+    clock_reserve: ClockReserveKeeper
+    physical: PhysicalSchedule  # rewrites the database files after erasures
+    retention: Retention
+    eviction: Eviction  # of idle memories from the in-memory vector index
+    snapshots: Snapshots
+    consolidation: Consolidation  # summarises clusters of similar memories
+    pipeline: Pipeline  # compares new memories with earlier ones
+    model_worker: ModelWorker  # of the optional language model
+    model_switch: ModelSwitch  # of the embedding model
+    maps: MapMaker  # 2D and 3D layouts of memories
+    summary: MemorySummary  # writes `MEMORY.md`
 
 
 @dataclass(slots=True)
+class ReaderTies:
+    """How requests to the active node reach its readers; `node/readers/` sets both fields."""
+
+    barrier: Barrier | None = None
+    """Waits for readers; None unless this is the active node and may have some."""
+    hand_over: Callable[[int, bool], bool] | None = None
+    """Offers a socket of the agent port, and whether it is TLS, to the readers beside the node."""
+
+
+@dataclass(frozen=True, slots=True)
 class Services:
-    """Every part that a request or a worker may call."""
+    """Every part that a request or a worker may call. Each part owns the state that it changes."""
 
     workspace: Workspace  # the node's folder
+    lifecycle: Lifecycle
     reloader: Reloader
+    reloads: Reloads
     authority: Authority  # checks credentials
     asyncio_thread: AsyncioThread
     db: Database
@@ -77,103 +96,28 @@ class Services:
     tickets: Tickets
     memory: MemoryContext
     erasure: ErasureContext
-    physical: PhysicalSchedule
     mesh: GossipContext
     metrics: Metrics
-    retention: Retention
-    eviction: Eviction  # of idle memories from the in-memory vector index
-    snapshots: Snapshots
-    consolidation: Consolidation  # summarises clusters of similar memories
-    pipeline: Pipeline  # compares new memories with earlier ones
-    model_worker: ModelWorker  # of the optional language model
-    model_switch: ModelSwitch  # of the embedding model
-    maps: MapMaker  # 2D and 3D layouts of memories
-    summary: MemorySummary  # writes `MEMORY.md`
+    workers: Workers
     recall_log: RecallLog
     sessions: Sessions
     spool: Spool  # stores what hooks have recorded
     embedders: tuple[MonitoredEmbedder, MonitoredEmbedder]  # of documents and of queries
     subjects: SubjectFinder  # searches for a person's data
     calibration: Calibration  # search and gossip defaults for the embedding model
-    clock_start: ClockStart
-    """The first timestamp of this run, and when the node last ran."""
-    started_at: datetime
-    clock_reserve: ClockReserveKeeper = field(init=False)
-    roster_due: trio.Event = field(default_factory=trio.Event)
-    """Set when `agents.roster`, the configured list of agents, may have changed."""
-    restart_due: trio.Event = field(default_factory=trio.Event)
-    """Set when the node must load itself again, to join its first mesh."""
-    not_ready: str | None = "starting"
-    """Why requests are refused; None while the node serves."""
-    last_reload: tuple[datetime, ReloadResult] | None = None
-    """Time and result of the last reload since the start."""
+    database_target: Target | None
+    shared: SealedFiles | None
+    """The keys and files in the database; None without a cluster key."""
     approvals: Approvals = field(default_factory=Approvals)
     """Erasures of projects that wait for a second credential."""
     problems: ProblemList = field(default_factory=ProblemList)
-    failover: Failover | None = None
-    """None with the embedded database."""
     call_clock: CallClock = field(default_factory=CallClock)
-    role: Role = Role.ACTIVE
-    shared: SealedFiles | None = None
-    """The keys and files in the database; None without a cluster key."""
-
-    database_target: Target | None = None
-    barrier: Barrier | None = None
-    """Waits for readers; None unless this is the active node and may have some."""
-    hand_over: Callable[[int, bool], bool] | None = None
-    """Offers a socket of the agent port, and whether it is TLS, to the readers beside the node."""
-    reader_refusal: Callable[[], str | None] = lambda: None
-    """Why a reader answers nothing itself."""
-
-    def __post_init__(self) -> None:
-        self.clock_reserve = ClockReserveKeeper(self.db, self.local, self.workspace.ledger)
-        self.set_role(self.role)
-
-    def set_role(self, role: Role) -> None:
-        """Change the role and its metric."""
-        self.role = role
-        for each in Role:
-            self.metrics.node.role.labels(each.value).set(each is role)
-
-    async def reload(self) -> ReloadResult:
-        """Apply the configuration file atomically; logs keys, never values."""
-        if self.not_ready is None:
-            with service_manager.reloading():
-                result = await self.reloader.reload()
-        else:
-            result = await self.reloader.reload()
-        if result.status == "rejected" and self.last_reload is not None:
-            result = replace(result, restart=self.last_reload[1].restart)  # still pending
-        self.metrics.reload.reloads_total.labels(result.status).inc()
-        self.metrics.reload.restart_pending.set(len(result.restart))
-        if result.status == "applied":
-            self.metrics.reload.last_applied_timestamp_seconds.set_to_current_time()
-        if "log.level" in result.changed:
-            set_level(self.reloader.current.log.level)
-        self.last_reload = self.local.wall(), result
-        named = {
-            "changed": result.changed,
-            "restart": result.restart,
-            "warning": result.warnings,
-            "problem": result.problems,
-        }
-        data = {"request": secrets.token_hex(4)} | {
-            key: each for key, each in named.items() if each
-        }
-        if result.status == "rejected":
-            log.error("agent.yaml was rejected, the node keeps its settings", extra={"data": data})
-        else:
-            log.info("agent.yaml was read again", extra={"data": data})
-        return result
+    readers: ReaderTies = field(default_factory=ReaderTies)
 
     async def probe_embedders(self) -> None:
         """Check an embedder again whose last call failed."""
         for embedder in self.embedders:
             await embedder.probe()
-
-    async def sweep(self) -> dict[str, object]:
-        """Run all steps of retention now."""
-        return await self.retention.sweep()
 
     async def update_recipients(self) -> None:
         """Update which local agents are sent new memories that match their interests."""

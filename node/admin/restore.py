@@ -310,8 +310,8 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
         return True
     while missing := _without_deletions(services):
         reason = WAITING.format(", ".join(missing))
-        if services.not_ready != reason:
-            services.not_ready = reason
+        if services.lifecycle.not_ready != reason:
+            services.lifecycle.wait(reason)
             announce(reason)
         if stop.is_set():
             return False

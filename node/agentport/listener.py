@@ -117,7 +117,7 @@ class Connections:
 
     def _hands_over(self, stream: trio.SocketStream, *, is_tls: bool) -> bool:
         """Whether a reader takes the connection; `trio.serve_listeners` closes this end of it."""
-        hand_over = self._services.hand_over
+        hand_over = self._services.readers.hand_over
         return hand_over is not None and hand_over(stream.socket.fileno(), is_tls)
 
     async def _serve(

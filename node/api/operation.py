@@ -235,14 +235,14 @@ class Call(msgspec.Struct, frozen=True):
         not ready, AccessDenied, TooManyRequests.
         """
         # An OPEN operation needs no credential.
-        if self.operation.need != OPEN and self.services.not_ready is not None:
-            if self.services.role is not Role.STANDBY:
-                raise Unavailable(self.services.not_ready)
+        if self.operation.need != OPEN and self.services.lifecycle.not_ready is not None:
+            if self.services.lifecycle.role is not Role.STANDBY:
+                raise Unavailable(self.services.lifecycle.not_ready)
             if not self.operation.about_process:
                 raise NotActive("this process is a standby; send the request to the active node")
         self.check_lease()
         authorize(self.credential, self.operation)
-        if self.services.role is Role.READER and not self.operation.runs_on_reader:
+        if self.services.lifecycle.role is Role.READER and not self.operation.runs_on_reader:
             raise NotActive("this process is a reader; send the request to the active node")
         if self.operation.rate is not None:
             self.spend(self.operation.rate, calls, size)
@@ -261,7 +261,7 @@ class Call(msgspec.Struct, frozen=True):
             return await self._handle(given)
 
     async def _handle(self, given: Any) -> Any:
-        barrier = self.services.barrier
+        barrier = self.services.readers.barrier
         if barrier is not None and self.operation.may_remove:
             return await self._handle_removal(barrier, given)
         result = await self.operation.handler(self._for_input(given), given)

@@ -167,7 +167,7 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
             "install this version of mnemesh on that node and restart it",
             peer=member.node_id.hex(),
         )
-    if services.local.wall() - services.started_at > FIRST_CONTACT:
+    if services.local.wall() - services.lifecycle.started_at > FIRST_CONTACT:
         silent = [each for each in members(mesh) if each.status == PeerState.DEAD]
         silent = [each for each in silent if each.address and not _is_cut_off(mesh, each.node_id)]
         for member in [each for each in silent if each.node_id not in outdated][:MAX_LISTED]:
@@ -211,7 +211,11 @@ def _unreachable(services: Services, member: MemberView) -> NodeProblem:
             "compare `mnemesh project list` on both"
         )
     return NodeProblem(
-        "peer_unreachable", text, todo, seen or services.started_at, peer=member.node_id.hex()
+        "peer_unreachable",
+        text,
+        todo,
+        seen or services.lifecycle.started_at,
+        peer=member.node_id.hex(),
     )
 
 

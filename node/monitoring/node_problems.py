@@ -77,7 +77,7 @@ async def database_problems(services: Services) -> AsyncIterator[NodeProblem]:
             erasure=erasure_id,
         )
     is_scheduled = services.erasure.settings.physical != MANUAL
-    left = await services.physical.backlog() if is_scheduled else None
+    left = await services.workers.physical.backlog() if is_scheduled else None
     if left is not None and (left.due is None or left.due < now):
         yield NodeProblem(
             "physical_overdue",
@@ -136,7 +136,7 @@ async def register_problems(services: Services) -> AsyncIterator[NodeProblem]:
 
 async def profile_problems(services: Services) -> AsyncIterator[NodeProblem]:
     """A language model that the settings keep from the profiles of users."""
-    if cause := await services.model_worker.held_back_by():
+    if cause := await services.workers.model_worker.held_back_by():
         yield NodeProblem(
             "profiles_held_back",
             f"the language model does not update profiles: {cause}",
@@ -222,9 +222,9 @@ def certificate_problems(services: Services) -> Iterator[NodeProblem]:
 
 def configuration_problems(services: Services) -> Iterator[NodeProblem]:
     """What the last reload rejected or left for a restart."""
-    if services.last_reload is None:
+    if services.reloads.last is None:
         return
-    at, result = services.last_reload
+    at, result = services.reloads.last
     if result.problems:
         yield NodeProblem(
             "reload_rejected",
@@ -244,10 +244,10 @@ def configuration_problems(services: Services) -> Iterator[NodeProblem]:
 
 def start_problems(services: Services) -> Iterator[NodeProblem]:
     """A node that is not serving yet, or no longer."""
-    if services.not_ready is not None:
+    if services.lifecycle.not_ready is not None:
         yield NodeProblem(
             "not_ready",
-            f"the node is {services.not_ready}",
+            f"the node is {services.lifecycle.not_ready}",
             "wait, for example with `mnemesh status --wait`",
         )
 

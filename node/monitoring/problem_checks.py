@@ -28,7 +28,7 @@ async def check_problems(services: Services) -> list[NodeProblem]:
 
 
 async def _find(services: Services) -> list[NodeProblem]:
-    if services.role is Role.STANDBY:
+    if services.lifecycle.role is Role.STANDBY:
         return await _find_on_standby(services)
     mesh = services.mesh
     found = [

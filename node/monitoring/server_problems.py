@@ -67,7 +67,7 @@ async def setup_problems(
 
 def rollback_problems(services: Services) -> Iterator[NodeProblem]:
     """A database that went back in time within the last day."""
-    rollback = services.failover.rollback if services.failover else None
+    rollback = services.lifecycle.failover.rollback if services.lifecycle.failover else None
     if rollback is not None and services.local.wall() - rollback.at < ROLLBACK_SHOWN:
         yield NodeProblem(
             "database_went_back",

@@ -7,17 +7,31 @@ from pathlib import Path
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
 from storage.postgres.pool import Database
-from storage.rows.node_state import ClockReserve, extend_reserve, lower_reserve
+from storage.rows.node_state import (
+    ClockReserve,
+    ClockStart,
+    extend_reserve,
+    lower_reserve,
+    read_reserve,
+)
 
 
 class ClockReserveKeeper:
     """The only writer of the bound, which is stored in the database and in `folder`."""
 
-    def __init__(self, db: Database, node: LocalNode, folder: Path) -> None:
+    def __init__(self, db: Database, node: LocalNode, folder: Path, start: ClockStart) -> None:
+        self.last_seen_ms = start.last_seen_ms
+        """When an active process of this node last ran before this one, if that is known."""
         self._db = db
         self._node = node
         self._folder = folder
         self._stored = ClockReserve(0, 0)
+
+    async def take_over(self) -> None:
+        """Advance the clock of a standby beyond the bound of the process that was active."""
+        start = await read_reserve(self._db, self._folder)
+        self._node.clock.advance_to(start.start)
+        self.last_seen_ms = start.last_seen_ms
 
     async def keep(self) -> None:
         """Extend the bound when that is due; called each second.

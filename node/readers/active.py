@@ -33,7 +33,7 @@ async def prepare(services: Services) -> None:
     known = await db.read(followers.all_followers)
     if not (config.database.dsn or config.readers.count or known):
         return
-    services.barrier = barrier = Barrier(db)
+    services.readers.barrier = barrier = Barrier(db)
     services.erasure.confirm_elsewhere = barrier.confirm_erasure
     if services.shared is not None:  # its files outlast its turn as the active node
         name = follower_name(services.workspace.hot.parent)
@@ -43,7 +43,7 @@ async def prepare(services: Services) -> None:
 
 async def serve(services: Services, port: int) -> None:
     """Serve the readers of a node that is ready at this HTTP port, until cancelled."""
-    health, barrier = services.local.health, services.barrier
+    health, barrier = services.local.health, services.readers.barrier
 
     async def drop_topics() -> None:
         await services.db.transact(followers.drop_topics)

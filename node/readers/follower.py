@@ -82,7 +82,10 @@ class Follower:
         self.run_id = secrets.token_bytes(16)
         self.fault: str | None = "starting"
         """Why the last beat failed; names no server."""
-        self._role, self._name = services.role, follower_name(services.workspace.hot.parent)
+        self._role, self._name = (
+            services.lifecycle.role,
+            follower_name(services.workspace.hot.parent),
+        )
         self._lease_ms = services.reloader.current.readers.lease
         self._mirror = Mirror(services, self.run_id)
         self._call = services.asyncio_thread.call
@@ -187,12 +190,14 @@ class Follower:
 
     def _commit_marks(self, commit: Callable[[], Awaitable[Mark]] | None) -> None:
         """Choose how the saved indexes get their marks; a standby's own connections only read."""
-        self.services.snapshots.marks.commit = self.services.memory.cold.marks.commit = commit
+        self.services.workers.snapshots.marks.commit = self.services.memory.cold.marks.commit = (
+            commit
+        )
 
     async def load(self) -> None:
         """Load the indexes from their files, and catch up with the rows."""
         await app.load_indexes(self.services)
-        self.services.snapshots.skip_loading()  # only the mirror may add rows
+        self.services.workers.snapshots.skip_loading()  # only the mirror may add rows
         await self._mirror.advance()
 
     async def wait_ready(self) -> None:
@@ -222,7 +227,7 @@ class Follower:
                     interval = partial(float, seconds)
                     nursery.start_soon(partial(repeat, interval, tick, name=name, first_after=0.0))
                 with services.local.in_background():
-                    nursery.start_soon(services.eviction.run)
+                    nursery.start_soon(services.workers.eviction.run)
                 nursery.start_soon(self._clear_erasures)
                 nursery.start_soon(self._pass_when_due)
                 await self._keep_beating()
@@ -326,7 +331,7 @@ class Follower:
             raise
         if renewal is None or renewal.previous < self._committed:
             self._lease_end = -math.inf
-            snapshots = self.services.snapshots
+            snapshots = self.services.workers.snapshots
             await trio.to_thread.run_sync(snapshots.drop, snapshots.folder.file_names())
             raise StartAgain("the database has gone back in time")
         self._committed = self._beat
@@ -364,7 +369,7 @@ class Follower:
 
     async def _save(self) -> None:
         """Write a snapshot if one is due. Its stamp is from before a beat, so it is all applied."""
-        snapshots = self.services.snapshots
+        snapshots = self.services.workers.snapshots
         stamp = await snapshots.stamp()
         for _ in range(2):  # the first may have begun before the stamp
             await self._renewed.event.wait()

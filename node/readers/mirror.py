@@ -235,7 +235,7 @@ async def clear_erasure(services: Services, erasure_id: str) -> None:
     Uses the tiers of the active node's own erasures. Raises ResidueFound and OSError.
     """
     target, rebuilds = await services.db.read(_target, erasure_id)
-    residency, snapshots = services.memory.residency, services.snapshots
+    residency, snapshots = services.memory.residency, services.workers.snapshots
     graph, check = residency.graph, trio.from_thread.check_cancelled
 
     def clear() -> None:

@@ -76,14 +76,14 @@ class ReaderPool:
     async def run(self) -> None:
         """Keep the readers running until cancelled."""
         services = self._services
-        services.hand_over = self._hand_over
+        services.readers.hand_over = self._hand_over
         services.reloader.on_change(lambda _: self._reload())
         try:
             async with trio.open_nursery() as nursery:
                 for number in range(services.reloader.current.readers.count):
                     nursery.start_soon(self._keep, number + 1)
         finally:
-            services.hand_over = None
+            services.readers.hand_over = None
 
     def _reload(self) -> None:
         for process in self._processes:

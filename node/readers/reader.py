@@ -25,7 +25,6 @@ from node.embed.reranker import load_reranker
 from node.http import server
 from node.monitoring.durations import record_durations
 from node.process.periodic import every
-from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.readers import link, pool
 from node.readers.connections import open_reader_database
@@ -140,11 +139,11 @@ async def open_reader(
             shared=shared,
             shared_tiers=(cluster.files.tier,) if cluster else (),
         )
-        services.set_role(Role.READER)
+        services.lifecycle.become_reader()
         record_durations(services)
         reloader.on_change(partial(app.apply_config, services))
         follower = await stack.enter_async_context(open_follower(services, primary))
-        services.reader_refusal = lambda: follower.refusal
+        services.lifecycle.follow(lambda: follower.refusal)
         db.has_lease = lambda: follower.has_lease
         services.memory.is_catching_up = lambda _: follower.active.is_catching_up
         services.memory.lacks_copies = lambda _: follower.active.lacks_copies
@@ -186,7 +185,7 @@ async def serve_reader(
                 nursery.start_soon(partial(repeat, partial(float, seconds), tick, name=name))
             if parent is not None:  # nothing tells its clients to go elsewhere
                 await follower.wait_ready()
-                services.not_ready = None
+                services.lifecycle.serve()
             url = await nursery.start(server.serve, services, port, application)
             announce(f"http: {url}")
             if parent is None:
@@ -197,7 +196,7 @@ async def serve_reader(
                 connections = listener.Connections(services, settings, session)
                 nursery.start_soon(_take_connections, parent.control, connections)
                 nursery.start_soon(_report, parent.control, follower)
-            services.not_ready = None
+            services.lifecycle.serve()
             task_status.started(url)
     finally:
         with trio.move_on_after(FLUSH_S, shield=True):

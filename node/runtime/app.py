@@ -176,20 +176,20 @@ async def open_node(
             reranker,
             shared=shared,
             shared_tiers=(cluster.files.tier,) if cluster else (),
+            database_target=target,
         )
-        services.failover, services.database_target = failover, target
+        services.lifecycle.guard(failover)
         services.erasure.keyring = keyring
         if has_switched:  # clients are waiting, and the cold index can answer them
-            services.snapshots.most_loaded = FEW_ROWS
+            services.workers.snapshots.most_loaded = FEW_ROWS
         if is_active:
             await load(services)
         else:
-            services.set_role(Role.STANDBY)
-            services.not_ready = "a standby"
+            services.lifecycle.stand_by()
             record_durations(services)
             await load_state(services)
         after_pool.push_async_callback(finish_switch, services, handover)
-        reloader.add_check(services.retention.check_reload)
+        reloader.add_check(services.workers.retention.check_reload)
         reloader.on_change(partial(apply_config, services))
         yield services
 
@@ -236,7 +236,7 @@ async def load_state(services: Services) -> None:
     revoked = await services.db.read(issued_tokens.revoked, services.local.wall())
     services.authority.revoke(revoked)
     await services.access.reload(services.db)
-    if services.role is not Role.ACTIVE:
+    if services.lifecycle.role is not Role.ACTIVE:
         await services.registry.read()
     services.memory.graph_owners |= await services.db.read(graphs.owners)
 
@@ -244,13 +244,13 @@ async def load_state(services: Services) -> None:
 async def settle_state(services: Services) -> None:
     """Load the agents of an active node, and finish the changes that its last run left undone."""
     await services.registry.load()
-    await services.model_switch.load()
+    await services.workers.model_switch.load()
     # Stops hosting agents whose card (signed record of their host node) shows that they have moved.
     await follow_cards(services.memory)
     if await replace_future_stamps(services.memory):  # timestamps of a clock that ran ahead
-        await services.clock_reserve.lower()
+        await services.workers.clock_reserve.lower()
     if not await sync_roster(services):  # such as a name whose interrupted erasure resumes first
-        services.roster_due.set()
+        services.reloads.roster_due.set()
     await services.update_recipients()  # the local agents to which new memories are delivered
 
 
@@ -261,7 +261,7 @@ async def load_indexes(services: Services) -> None:
             model = services.memory.embedder.model_id
             nursery.start_soon(services.memory.clusters.refresh, services.db, model)
             nursery.start_soon(services.memory.cold.open)
-            await services.snapshots.load()
+            await services.workers.snapshots.load()
 
 
 async def sync_roster(services: Services) -> bool:
@@ -302,8 +302,8 @@ def apply_config(services: Services, config: Config) -> None:
     services.mesh.configure(
         config.gossip, kept.diff_grace_h, kept.tomb_min_retention_d, config.ask.settings()
     )
-    services.model_worker.configure(config.language_model)
-    services.roster_due.set()
+    services.workers.model_worker.configure(config.language_model)
+    services.reloads.roster_due.set()
 
 
 async def _database(

@@ -31,6 +31,7 @@ from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
 from node.config.load import Config
 from node.config.reload import Reloader
+from node.config.reloads import Reloads
 from node.embed.calibration import Calibration
 from node.embed.embedder import Embedder
 from node.embed.embedder_health import MonitoredEmbedder
@@ -55,15 +56,18 @@ from node.memory.superseding import corrections
 from node.monitoring.alert_series import create_alert_series
 from node.privacy.finder import SubjectFinder
 from node.privacy.tiers import build_tiers, drop_scope
+from node.process.clock_reserve import ClockReserveKeeper
+from node.process.lifecycle import Lifecycle
+from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.search.mesh.shared_search import search_shared
 from node.search.query_batcher import QueryBatcher
 from node.search.ranking.scoring import WEIGHTS
 from node.search.recall_log import RecallLog
-from node.services import Services, update_recipients
+from node.services import Services, Workers, update_recipients
 from node.sessions.spool import Spool, spool_tier
 from node.sessions.store import Sessions
-from node.telemetry.metrics import build_metrics
+from node.telemetry.metrics import Metrics, build_metrics
 from node.version import VERSION, commit
 from node.workers.consolidation import Consolidation
 from node.workers.memory_summary import MemorySummary, SummaryFile
@@ -79,6 +83,7 @@ from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode, Notifier
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres import migrate
+from storage.postgres.connector import Target
 from storage.postgres.pool import Database
 from storage.rows import issued_tokens
 from storage.rows.memories import StoredMemory
@@ -100,6 +105,7 @@ def compose(
     reranker: Reranker | None = None,
     shared: SealedFiles | None = None,
     shared_tiers: Sequence[ExternalTier] = (),
+    database_target: Target | None = None,
 ) -> Services:
     """Build all components of a node; reads nothing and starts nothing."""
     parts = _Parts(workspace, reloader, db, node, embedder, calibration, hot, reranker)
@@ -110,24 +116,9 @@ def compose(
     model_worker = ModelWorker(model)
     feedback = partial(learn_from, parts.memory, lambda: reloader.current.knowledge.feedback)
     parts.sessions.on_end += [feedback, model_worker.session_ended]
-    return Services(
-        workspace=workspace,
-        reloader=reloader,
-        authority=parts.authority,
-        asyncio_thread=db.asyncio_thread,
-        db=db,
-        local=node,
-        access=parts.access,
-        agents=parts.agents,
-        registry=parts.registry,
-        interests=parts.interests,
-        projects=parts.projects,
-        tickets=parts.tickets,
-        memory=parts.memory,
-        erasure=parts.erasure,
+    workers = Workers(
+        clock_reserve=ClockReserveKeeper(db, node, workspace.ledger, clock_start),
         physical=PhysicalSchedule(parts.erasure, workspace.pg.parent),
-        mesh=parts.mesh,
-        metrics=parts.metrics,
         retention=Retention(
             node,
             db,
@@ -151,16 +142,42 @@ def compose(
         model_switch=ModelSwitch(db, node, workspace, reloader, embedder, parts.next_cold),
         maps=MapMaker(parts.memory, parts.residency.maps, workspace.daemon / "numba"),
         summary=MemorySummary(parts.memory, parts.summary_file),
+    )
+    lifecycle = Lifecycle(node.wall(), partial(_publish_role, parts.metrics))
+    return Services(
+        workspace=workspace,
+        lifecycle=lifecycle,
+        reloader=reloader,
+        reloads=Reloads(reloader, lifecycle, parts.metrics, node.wall),
+        authority=parts.authority,
+        asyncio_thread=db.asyncio_thread,
+        db=db,
+        local=node,
+        access=parts.access,
+        agents=parts.agents,
+        registry=parts.registry,
+        interests=parts.interests,
+        projects=parts.projects,
+        tickets=parts.tickets,
+        memory=parts.memory,
+        erasure=parts.erasure,
+        mesh=parts.mesh,
+        metrics=parts.metrics,
+        workers=workers,
         recall_log=parts.recall_log,
         sessions=parts.sessions,
         spool=parts.spool,
         embedders=(parts.embedder, parts.query_embedder),
         subjects=parts.subjects,
         calibration=calibration,  # of the embedding model's cosine scale
-        clock_start=clock_start,
-        started_at=node.wall(),
+        database_target=database_target,
         shared=shared,
     )
+
+
+def _publish_role(metrics: Metrics, role: Role) -> None:
+    for each in Role:
+        metrics.node.role.labels(each.value).set(each is role)
 
 
 class _Parts:

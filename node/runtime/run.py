@@ -32,6 +32,7 @@ from node.agentport import listener
 from node.config.load import Config, load_config
 from node.config.ports import check_ports
 from node.config.reload import Reloader
+from node.config.reloads import Reloads
 from node.embed.embedder_health import PROBE_INTERVAL_S
 from node.http.server import serve
 from node.import_guard import check_imports
@@ -39,7 +40,9 @@ from node.index import compiler
 from node.memory.superseding import corrections
 from node.monitoring.gauges import measure
 from node.process import heap_trim, service_manager
+from node.process.clock_reserve import ClockReserveKeeper
 from node.process.failover_state import Failover
+from node.process.lifecycle import Lifecycle
 from node.process.periodic import every
 from node.process.roles import Role
 from node.process.signals import Signals, receive_signals
@@ -286,7 +289,7 @@ async def _run_reader(
         http.port = urlsplit(url).port or 0
         _become_ready(services, signals, announce)
         await signals.stop.wait()
-        _begin_stop(services, announce)
+        _begin_stop(services.lifecycle, announce)
         nursery.cancel_scope.cancel()
 
 
@@ -326,7 +329,7 @@ async def _serve(
     """Serve until a signal; `stack` takes what must stay open until the workers have ended."""
     authority = services.authority
     http.credential = authority.local_credential = http.credential or authority.local_credential
-    was_standby = services.role is Role.STANDBY
+    was_standby = services.lifecycle.role is Role.STANDBY
     async with trio.open_nursery() as workers:
         async with trio.open_nursery() as listeners:
             if was_standby:
@@ -358,17 +361,17 @@ async def _serve(
                 _become_ready(services, signals, announce)
                 listeners.start_soon(active.serve, services, http.port)
             await signals.stop.wait()
-            _begin_stop(services, announce)
+            _begin_stop(services.lifecycle, announce)
             listeners.cancel_scope.cancel()
         workers.cancel_scope.cancel()
-    if services.role is Role.ACTIVE:
-        await services.snapshots.last_write()
-        await _save_clock_reserve(services)
+    if services.lifecycle.role is Role.ACTIVE:
+        await services.workers.snapshots.last_write()
+        await _save_clock_reserve(services.workers.clock_reserve)
 
 
 async def _resume(services: Services) -> int:
     """Go on with the deletions that the last run began; returns how long no node ran, in ms."""
-    await services.clock_reserve.extend()  # the stored upper bound of issued timestamps
+    await services.workers.clock_reserve.extend()  # the stored upper bound of issued timestamps
     await driver.resume(services.erasure)
     # A notice asks a peer to erase its copies.
     # Lost erasures are in the audit log but missing from a restored database.
@@ -377,7 +380,7 @@ async def _resume(services: Services) -> int:
     await late_replay.finish(services)
     await _finish_forgets(services)
     await restore.finish_replay(services)
-    last_seen = services.clock_start.last_seen_ms
+    last_seen = services.workers.clock_reserve.last_seen_ms
     # A clock that was set back hides how long the node was down.
     down_ms = abs(wall_ms(services.local.wall) - last_seen) if last_seen is not None else 0
     await restore.quarantine_content(services)  # after a restore: no content until deletions sync
@@ -388,8 +391,8 @@ async def _start_physical(nursery: trio.Nursery, services: Services) -> None:
     """Do an overdue rewrite of the database files, then leave the later ones to the schedule."""
     name, health = "physical erasure", services.local.health
     with health.attempt(name):
-        await services.physical.catch_up()
-    interval, tick = physical_schedule.INTERVAL_S, services.physical.tick
+        await services.workers.physical.catch_up()
+    interval, tick = physical_schedule.INTERVAL_S, services.workers.physical.tick
     nursery.start_soon(partial(every, lambda: interval, tick, name=name, health=health))
 
 
@@ -418,13 +421,13 @@ async def _stand_by(services: Services, signals: Signals, announce: Announce) ->
         announce(f"standby: node {services.local.node_id.hex()}, waiting for the database lock")
         signals.serving = True
         await signals.stop.wait()
-        _begin_stop(services, announce)
+        _begin_stop(services.lifecycle, announce)
         nursery.cancel_scope.cancel()
     return not signals.stop.is_set()
 
 
-def _begin_stop(services: Services, announce: Announce) -> None:
-    services.not_ready = "stopping"
+def _begin_stop(lifecycle: Lifecycle, announce: Announce) -> None:
+    lifecycle.end("stopping")
     service_manager.notify("STOPPING=1")
     announce("stopping")
 
@@ -432,7 +435,7 @@ def _begin_stop(services: Services, announce: Announce) -> None:
 def _become_ready(services: Services, signals: Signals, announce: Announce) -> None:
     gc.collect()
     gc.freeze()  # collecting over all loaded memories would block the loop
-    services.not_ready = None
+    services.lifecycle.serve()
     services.workspace.write_pid()
     service_manager.notify("READY=1")
     announce(f"ready: node {services.local.node_id.hex()}")
@@ -444,7 +447,7 @@ def _become_ready(services: Services, signals: Signals, announce: Announce) -> N
 def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) -> None:
     repeat = partial(every, health=services.local.health)
     nursery.start_soon(
-        partial(repeat, lambda: 1.0, services.clock_reserve.keep, name="clock reserve")
+        partial(repeat, lambda: 1.0, services.workers.clock_reserve.keep, name="clock reserve")
     )
     own_server = None if services.reloader.current.database.dsn else services.workspace.pg
     space = partial(check_free_space, services.db, own_server)
@@ -456,13 +459,13 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     agent = services.registry.keep_default  # owns the node's own writes
     nursery.start_soon(partial(repeat, lambda: 1.0, agent, name="default agent"))
     nursery.start_soon(corrections.run, services.memory)
-    nursery.start_soon(services.retention.run)
-    nursery.start_soon(services.model_worker.run)
+    nursery.start_soon(services.workers.retention.run)
+    nursery.start_soon(services.workers.model_worker.run)
     scan, hourly = partial(statement_scan.scan, services.db), lambda: statement_scan.INTERVAL_S
     nursery.start_soon(partial(repeat, hourly, scan, name="statements", first_after=0.0))
     with services.local.in_background():
-        nursery.start_soon(services.eviction.run)
-    nursery.start_soon(services.snapshots.run)
+        nursery.start_soon(services.workers.eviction.run)
+    nursery.start_soon(services.workers.snapshots.run)
     residency = services.memory.residency  # the in-memory index; "cold" memories are outside it
     words, wanted = residency.keep_words, partial(residency.load_wanted, services.db)
     # `words` maintains the full-text index; `wanted` loads queued cold memories.
@@ -474,10 +477,10 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(partial(repeat, lambda: compiler.INTERVAL_S, speed_up, name="compiler"))
     trim = heap_trim.HeapTrim().tick
     nursery.start_soon(partial(repeat, lambda: heap_trim.INTERVAL_S, trim, name="heap"))
-    nursery.start_soon(services.consolidation.run)  # summarises clusters of memories
-    nursery.start_soon(services.pipeline.run)  # compares new memories with earlier ones
-    nursery.start_soon(services.maps.run)  # UMAP projections
-    nursery.start_soon(services.summary.run)  # writes MEMORY.md
+    nursery.start_soon(services.workers.consolidation.run)  # summarises clusters of memories
+    nursery.start_soon(services.workers.pipeline.run)  # compares new memories with earlier ones
+    nursery.start_soon(services.workers.maps.run)  # UMAP projections
+    nursery.start_soon(services.workers.summary.run)  # writes MEMORY.md
     nursery.start_soon(services.recall_log.run)
     nursery.start_soon(services.spool.run, services.local.health)
     sessions = services.sessions
@@ -489,9 +492,9 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     )
     probe = services.probe_embedders
     nursery.start_soon(partial(repeat, lambda: PROBE_INTERVAL_S, probe, name="embedder probe"))
-    if services.failover is not None:
-        nursery.start_soon(failover.watch, services, services.failover)
-        prune = partial(_prune_deletions, services, services.failover)
+    if services.lifecycle.failover is not None:
+        nursery.start_soon(failover.watch, services, services.lifecycle.failover)
+        prune = partial(_prune_deletions, services, services.lifecycle.failover)
         nursery.start_soon(partial(repeat, lambda: UNPURGED_S, prune, name="deletion log"))
     if services.erasure.keyring is not None:
         upkeep, pause = partial(keyring_start.upkeep, services), lambda: keyring_start.UPKEEP_S
@@ -501,13 +504,13 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
         nursery.start_soon(partial(repeat, lambda: 1.0, share, name="shared files"))
     _start_supervision(nursery, services, signals)
     nursery.start_soon(_follow_roster, services)
-    nursery.start_soon(_restart_when_due, services)
+    nursery.start_soon(_restart_when_due, services.lifecycle)
     nursery.start_soon(_switch_model, services)
 
 
 def _start_supervision(nursery: trio.Nursery, services: Services, signals: Signals) -> None:
     """Start what SIGHUP and the service manager's watchdog need."""
-    nursery.start_soon(_reload_on_signal, services, signals)
+    nursery.start_soon(_reload_on_signal, services.reloads, signals)
     if (interval := service_manager.watchdog_s()) is not None:
         beat = partial(service_manager.beat, services.asyncio_thread)
         repeat = partial(every, health=services.local.health)
@@ -522,16 +525,16 @@ async def _share_files(workspace: Workspace, shared: SealedFiles) -> None:
         await shared.on_change()
 
 
-async def _restart_when_due(services: Services) -> None:
-    await services.restart_due.wait()
-    services.not_ready = "joining a mesh"
+async def _restart_when_due(lifecycle: Lifecycle) -> None:
+    await lifecycle.restart_due.wait()
+    lifecycle.end("joining a mesh")
     await trio.sleep(REPLY_S)
     raise failover.StartAgain("it has joined a mesh, which changes the pseudonyms of its agents")
 
 
 async def _switch_model(services: Services) -> None:
-    await services.model_switch.run()
-    services.not_ready = "switching its embedding model"
+    await services.workers.model_switch.run()
+    services.lifecycle.end("switching its embedding model")
     await trio.sleep(REPLY_S)
     raise failover.StartAgain("it switches its embedding model")
 
@@ -541,18 +544,17 @@ async def _prune_deletions(services: Services, state: Failover) -> None:
     await trio.to_thread.run_sync(state.deletions.prune, keep_s)
 
 
-async def _reload_on_signal(services: Services, signals: Signals) -> None:
+async def _reload_on_signal(reloads: Reloads, signals: Signals) -> None:
     while True:
         await signals.wait_reload()
-        await services.reload()
+        await reloads.run()
 
 
 async def _follow_roster(services: Services) -> None:
     while True:
-        await services.roster_due.wait()
-        services.roster_due = trio.Event()
+        await services.reloads.wait_for_roster()
         if not await sync_roster(services):
-            services.roster_due.set()
+            services.reloads.roster_due.set()
             await trio.sleep(ROSTER_RETRY_S)
 
 
@@ -565,10 +567,10 @@ async def _finish_forgets(services: Services) -> None:
             return
 
 
-async def _save_clock_reserve(services: Services) -> None:
+async def _save_clock_reserve(reserve: ClockReserveKeeper) -> None:
     """Raise the reserve at a stop; if that fails, the next start is as after a crash."""
     try:
         with trio.move_on_after(1.0, shield=True):
-            await services.clock_reserve.extend()
+            await reserve.extend()
     except (MnemeshError, OSError) as error:
         log.warning("the clock reserve was not raised at the stop: %s", error)

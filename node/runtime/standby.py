@@ -18,7 +18,6 @@ import trio
 from erasure import journal
 from node.admin import keyring_start
 from node.process.periodic import every
-from node.process.roles import Role
 from node.readers.follower import open_follower
 from node.runtime import app, failover
 from node.runtime.cluster_start import has_same_history, note_active, was_active
@@ -28,7 +27,7 @@ from storage.errors import Unavailable, ungrouped
 from storage.postgres import migrate
 from storage.postgres.cluster_lock import ClusterLock
 from storage.postgres.database_errors import DatabaseUnavailable
-from storage.rows import deletion_log, memories, node_state
+from storage.rows import deletion_log, memories
 from storage.rows.deletion_log import open_deletion_log
 
 log = logging.getLogger(__name__)
@@ -60,16 +59,14 @@ async def take_over(services: Services) -> AsyncIterator[None]:
     db, node, workspace, shared = services.db, services.local, services.workspace, services.shared
     assert shared is not None
     log.warning("this standby takes over")
-    services.set_role(Role.ACTIVE)
-    services.not_ready = "taking over"
+    services.lifecycle.take_over()
     await shared.refresh(anew=True)
     await _check_same_node(services)
     if await failover.mark_if_behind(workspace, db) or await _has_lost_deletions(services):
         raise StartAgain("the database went back in time")
     await services.registry.read()
     await failover.check_index(services)
-    services.clock_start = await node_state.read_reserve(db, workspace.ledger)
-    node.clock.advance_to(services.clock_start.start)
+    await services.workers.clock_reserve.take_over()
     await note_active(workspace, db)
     await app.note_provider(db, services.reloader.current)
     config = services.reloader.current
@@ -77,7 +74,8 @@ async def take_over(services: Services) -> AsyncIterator[None]:
         keyring_start.open_for_node(workspace, config, db, node.keys) as keyring,
         failover.open_failover(workspace, db, node, keyring) as state,
     ):
-        services.failover, services.erasure.keyring = state, keyring
+        services.lifecycle.guard(state)
+        services.erasure.keyring = keyring
         await app.load_state(services)
         await app.settle_state(services)
         yield

@@ -47,14 +47,14 @@ async def finish_switch(services: Services, handover: Handover) -> None:
     model, and while the node has the database lock, so that no standby takes over before.
     """
     target = services.database_target
-    if not services.model_switch.due.is_set() or target is None:
+    if not services.workers.model_switch.due.is_set() or target is None:
         return
     try:
         async with open_database(services.asyncio_thread, target, lock=services.db.lock) as db:
-            embedder = await services.model_switch.finish(db)
+            embedder = await services.workers.model_switch.finish(db)
             record = await db.read(reembed_rows.switched)
             assert record is not None
-            snapshots = services.snapshots
+            snapshots = services.workers.snapshots
             await trio.to_thread.run_sync(snapshots.drop, snapshots.folder.file_names())
             keys = ModelKeys.from_json(record.settings)
             is_written = configure(services.workspace, services.reloader, keys)

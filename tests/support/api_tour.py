@@ -53,7 +53,7 @@ async def take_tour(edge: Edge, folder: Path) -> dict[str, list[httpx.Response]]
         "telemetry": {"recall_qa_enabled": True},
     }
     edge.configure(**settings)
-    await edge.services.pipeline.tick()
+    await edge.services.workers.pipeline.tick()
     edge.world.pass_time(seconds=1)
     ask = Tour(edge)
     peer = await _agents(ask, folder)
@@ -128,7 +128,7 @@ async def _memories(ask: Tour) -> None:
         await ask(route, filters={"who": "nobody"})
     await ask("POST /api/memory/forget", id=tea["id"])
 
-    await ask.edge.services.pipeline.tick()
+    await ask.edge.services.workers.pipeline.tick()
     await ask("GET /api/pipeline")
     await ask("POST /api/pipeline/retry")
     await ask("GET /api/pipeline/decisions")

@@ -198,10 +198,10 @@ class History:
         self.recent.add(row.id)
 
     async def consolidate(self, _: int) -> None:
-        await self.home.services.consolidation.tick()
+        await self.home.services.workers.consolidation.tick()
 
     async def snapshot(self, _: int) -> None:
-        await self.home.services.snapshots.write()
+        await self.home.services.workers.snapshots.write()
 
     async def restart(self, n: int) -> None:
         await pick((self.home, self.peer), n).restart()

@@ -283,7 +283,7 @@ async def open_services(
     calibration = Calibration(alpha=0.5) if isinstance(embedder, BundledEmbedder) else Calibration()
     services = compose(workspace, reloader, db, node, embedder, calibration, clock_start, hot)
     await app.load(services)
-    services.not_ready = None
+    services.lifecycle.serve()
     return services
 
 

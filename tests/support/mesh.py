@@ -233,7 +233,7 @@ class MeshNode(Opened):
         )
         self.mesh.hellos.features = self.features
         self.counted.follow(self.services)
-        await self.services.clock_reserve.extend()
+        await self.services.workers.clock_reserve.extend()
 
     # What a user does
 

@@ -114,8 +114,8 @@ class RollbackHistory:
         services = self.edge.services
         await services.memory.cold.tick()
         await services.memory.cold.save()
-        stamp = await services.snapshots.stamp()
-        await trio.to_thread.run_sync(lambda: services.snapshots.write_now(stamp=stamp))
+        stamp = await services.workers.snapshots.stamp()
+        await trio.to_thread.run_sync(lambda: services.workers.snapshots.write_now(stamp=stamp))
 
     # Protection
 

@@ -108,12 +108,13 @@ class Site:
                 app.open_node(workspace, self._reloader(workspace), nursery, candidate) as services,
             ):
                 await run._resume(services)
-                services.not_ready, services.authority.local_credential = None, LOCAL
+                services.lifecycle.serve()
+                services.authority.local_credential = LOCAL
                 application = Application(services, services.authority, PORT)
                 yield Edge(
                     as_world(services), services.authority, application, services.asyncio_thread
                 )
-                await services.clock_reserve.extend()
+                await services.workers.clock_reserve.extend()
 
     @asynccontextmanager
     async def reader(self, name: str = "reader") -> AsyncIterator[Follower]:

@@ -137,7 +137,7 @@ async def seed(edge: Edge) -> Seeded:
         network={"port": 0},
     )
     services = edge.services
-    await services.pipeline.tick()
+    await services.workers.pipeline.tick()
     edge.world.pass_time(seconds=1)
     texts: list[str] = []
 
@@ -168,7 +168,7 @@ async def seed(edge: Edge) -> Seeded:
     await remember("hurts, so I avoid loud music")  # a standing statement, for the profile
     await remember("The rent of the flat is 900")
     corrected = await remember("The rent of the flat is 950")
-    await services.pipeline.tick()
+    await services.workers.pipeline.tick()
     deleted, forgotten = await remember("was deleted"), await remember("was forgotten")
     await ask("POST", "/api/memory/delete", id=deleted["id"])
     await ask("POST", "/api/memory/forget", id=forgotten["id"], reason=SECRET)

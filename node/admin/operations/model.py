@@ -69,19 +69,19 @@ async def use_model(call: Call, given: ModelInput) -> ModelState:
     if given.model not in names and not Path(given.model).is_absolute():
         raise InvalidInput(f"model must be {', '.join(names)}, or the absolute path of a folder")
     keys = ModelKeys.of(given.model, given.query_prefix, given.document_prefix)
-    await call.services.model_switch.start(keys)
+    await call.services.workers.model_switch.start(keys)
     return await get_model(call, Nothing())
 
 
 async def cancel_model_switch(call: Call, given: Nothing) -> CancelledSwitch:
     """Cancel a switch of the embedding model, and delete the vectors that it has made."""
-    cancelled = await call.services.model_switch.cancel()
+    cancelled = await call.services.workers.model_switch.cancel()
     return CancelledSwitch(call.services.memory.embedder.model_id, cancelled)
 
 
 def switch_info(call: Call) -> SwitchInfo | None:
     """The progress of the node's switch, if one runs."""
-    found = call.services.model_switch.progress
+    found = call.services.workers.model_switch.progress
     if found is None:
         return None
     return SwitchInfo(found.model, found.done, found.total, found.seconds_left, found.error)

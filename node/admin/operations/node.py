@@ -307,7 +307,7 @@ def _model_of(mesh: GossipContext, peer: NodeId) -> str | None:
 
 async def reload(call: Call, given: Nothing) -> Reply[Reloaded]:
     """Reload the configuration file; a file with an error changes nothing."""
-    done = msgspec.convert((await call.services.reload()).as_dict(), Reloaded)
+    done = msgspec.convert((await call.services.reloads.run()).as_dict(), Reloaded)
     if done.status != "rejected":
         return Reply(done)
     done.error, done.code = "; ".join(done.problems), ConfigError.code
@@ -388,12 +388,12 @@ async def revoke_token(call: Call, given: TokenId) -> Revoked:
 
 async def sweep(call: Call, given: Nothing) -> SweepReport:
     """Run the retention steps now."""
-    return msgspec.convert(await call.services.sweep(), SweepReport)
+    return msgspec.convert(await call.services.workers.retention.sweep(), SweepReport)
 
 
 async def show_retention(call: Call, given: Nothing) -> RetentionList:
     """How long each category of data is kept and why, and the rows due for deletion."""
-    states = await call.services.retention.states()
+    states = await call.services.workers.retention.states()
     rows = msgspec.convert(retention_periods(call.services.reloader.current), list[RetentionState])
     for row in rows:
         if (state := states.get(row.category)) is not None:

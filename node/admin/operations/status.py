@@ -178,7 +178,7 @@ class NodeStatus(Result, rename={"started_at": "startedAt"}):
 
 async def health(call: Call, given: Nothing) -> Health:
     """Liveness: the uptime in seconds; does not use the database."""
-    uptime = call.services.local.wall() - call.services.started_at
+    uptime = call.services.local.wall() - call.services.lifecycle.started_at
     return Health("ok", round(uptime.total_seconds(), 3), VERSION)
 
 
@@ -187,18 +187,22 @@ async def ready(call: Call, given: ReadyInput) -> str | None:
     services = call.services
     if not {*given.role} <= {*Role}:
         raise InvalidInput(f"role must be one or more of {', '.join(Role)}")
-    if services.role not in (given.role or (Role.ACTIVE, Role.READER)):
-        return f"its role is {services.role}"
-    if services.role is Role.READER:
-        return services.not_ready or services.reader_refusal()
-    if services.role is Role.STANDBY:
+    if services.lifecycle.role not in (given.role or (Role.ACTIVE, Role.READER)):
+        return f"its role is {services.lifecycle.role}"
+    if services.lifecycle.role is Role.READER:
+        return services.lifecycle.not_ready or services.lifecycle.reader_refusal()
+    if services.lifecycle.role is Role.STANDBY:
         return await _database_fault(call, writes=False)
-    return services.not_ready or await _database_fault(call)
+    return services.lifecycle.not_ready or await _database_fault(call)
 
 
 def _readiness(call: Call, given: ReadyInput, reason: str | None) -> Reply[Readiness]:
     services = call.services
-    role = UNSET if services.shared is None and services.role is Role.ACTIVE else services.role
+    role = (
+        UNSET
+        if services.shared is None and services.lifecycle.role is Role.ACTIVE
+        else services.lifecycle.role
+    )
     if reason is None:
         return Reply(Readiness(ready=True, role=role))
     code = NotActive.code if role is Role.STANDBY else "unavailable"
@@ -250,13 +254,13 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
     return NodeStatus(
         node_id=services.local.node_id.hex(),
         mesh_id=services.local.mesh_id,
-        started_at=iso_time(services.started_at),
-        ready=services.not_ready is None and services.db.fault is None,
+        started_at=iso_time(services.lifecycle.started_at),
+        ready=services.lifecycle.not_ready is None and services.db.fault is None,
         model=services.memory.embedder.model_id,
         resident=graph.resident,
         ceiling=graph.ceiling,
         cold=services.memory.residency.has_cold,
-        hot=msgspec.convert(services.snapshots.status(), IndexStatus),
+        hot=msgspec.convert(services.workers.snapshots.status(), IndexStatus),
         disk=DiskSpace(disk.free, disk.total),
         agents=[agent.name for agent in services.agents.all()],
         projects=sorted(project.name for project in services.access.current.projects.values()),
@@ -266,7 +270,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         warnings=[
             *map(_problem, (*key_warnings(services.mesh), *await sharing_warnings(services)))
         ],
-        role=services.role,
+        role=services.lifecycle.role,
         version=VERSION,
         model_switch=switch_info(call) or UNSET,
         erased_bytes=await _erased_bytes(call),
@@ -275,7 +279,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
 
 async def _erased_bytes(call: Call) -> Omittable[ErasedBytes]:
     try:
-        found = await call.services.physical.backlog()
+        found = await call.services.workers.physical.backlog()
     except MnemeshError:  # the list of problems says why the database cannot be read
         return UNSET
     if found is None:

@@ -141,7 +141,7 @@ async def redeem_ticket(call: Call, given: RedeemInput) -> Redeemed:
     ticket = parse_ticket(given.ticket)
     offer, project_id, is_pending = await call.services.tickets.redeem(ticket)
     if is_pending:
-        call.services.restart_due.set()
+        call.services.lifecycle.restart_due.set()
     return Redeemed(
         offer.project,
         id_text(project_id),

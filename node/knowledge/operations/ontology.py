@@ -395,7 +395,7 @@ def _request(call: Call, given: ChangeItem) -> ChangeRequest:
 
 
 def _model(call: Call) -> LanguageModel:
-    model = call.services.model_worker.model
+    model = call.services.workers.model_worker.model
     model.check_on()
     return model
 

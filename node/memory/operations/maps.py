@@ -103,7 +103,7 @@ async def map_memories(call: Call, given: MapInput) -> Reply[MapPage | MapPendin
     """The memories of an agent as points, similar ones close together; poll until computed."""
     agent = call.agent(given.agent_id)
     filters = resolve_filters(call, agent, given)
-    made = call.services.maps.find(
+    made = call.services.workers.maps.find(
         agent, given.dimensions, first_page=not given.offset, others=given.others
     )
     if made is None:

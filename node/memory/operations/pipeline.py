@@ -117,7 +117,7 @@ async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
         FailedJob(id_text(each.memory_id), each.error, each.attempts, iso_time(each.failed_at))
         for each in await db.read(memory_jobs.dead, MAX_DEAD)
     ]
-    model, state = call.services.model_worker.model, None
+    model, state = call.services.workers.model_worker.model, None
     if (chosen := model.settings()).is_on:
         waiting = await db.read(model_jobs.waiting)
         state = ModelState(chosen.model, waiting, await model.spent_today(), chosen.daily_tokens)

@@ -321,7 +321,7 @@ async def test_a_subscription_outlives_the_process_and_ends_after_seven_days_wit
     assert found["status"]["state"] == "TASK_STATE_WORKING"
     for days, state in ((7, "TASK_STATE_WORKING"), (1, "TASK_STATE_FAILED")):
         edge.world.pass_time(days=days)
-        await edge.services.retention.sweep()
+        await edge.services.workers.retention.sweep()
         found = await rpc(edge, "GetTask", {"id": watched["id"]})
         assert found["status"]["state"] == state
 

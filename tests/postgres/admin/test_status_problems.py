@@ -102,7 +102,7 @@ def loading(services: Services) -> None:
 
 def rejected_reload(services: Services) -> None:
     result = ReloadResult("rejected", problems=("search.alpha: expected a number (line 3)",))
-    services.last_reload = services.local.wall(), result
+    services.reloads.last = services.local.wall(), result
 
 
 def failed_erasure(services: Services) -> None:
@@ -110,7 +110,10 @@ def failed_erasure(services: Services) -> None:
 
 
 def changed_port(services: Services) -> None:
-    services.last_reload = services.local.wall(), ReloadResult("applied", restart=("network.port",))
+    services.reloads.last = (
+        services.local.wall(),
+        ReloadResult("applied", restart=("network.port",)),
+    )
 
 
 @pytest.mark.parametrize(
@@ -139,7 +142,7 @@ async def test_each_cause_is_named(
 async def test_a_restart_is_still_needed_after_a_rejected_reload(edge: Edge) -> None:
     changed_port(edge.services)
     write_config(edge.services.workspace.root, unknown=1)
-    await edge.services.reload()
+    await edge.services.reloads.run()
     assert sorted(await problems(edge)) == ["reload_rejected", "restart_needed"]
 
 

@@ -94,7 +94,7 @@ async def test_calls_and_errors_are_counted_for_operators(edge: Edge) -> None:
 
 
 async def test_memory_md_names_no_memory_that_was_forgotten(edge: Edge) -> None:
-    world, summary_worker = edge.world, edge.services.summary
+    world, summary_worker = edge.world, edge.services.workers.summary
     agent, path = world.context.agents.resolve(None), edge.services.workspace.memory_summary
     stored = await world.store(agent, CANARY, pinned=True)
     await world.store(agent, "tea is green", importance=0.9)
@@ -135,7 +135,7 @@ async def test_a_forget_ends_although_memory_md_is_inaccessible(
 ) -> None:
     world, agent = edge.world, edge.services.agents.resolve(None)
     stored = await world.store(agent, CANARY)
-    await edge.services.summary.write()
+    await edge.services.workers.summary.write()
     deny(monkeypatch, method, edge.services.workspace.memory_summary)
     await forget(world.context, agent, [stored.id])
     assert stored.id not in world.graph
@@ -145,7 +145,7 @@ async def test_an_unreadable_memory_md_delays_only_the_certificate(edge: Edge) -
     services, alice = edge.services, await edge.world.agent("alice")
     edge.configure(agent={"name": "alice"})
     await edge.world.store(alice, CANARY)
-    await services.summary.write()
+    await services.workers.summary.write()
     with pytest.MonkeyPatch.context() as patch:
         deny(patch, "open", services.workspace.memory_summary)
         with pytest.raises(PermissionError):
@@ -162,7 +162,7 @@ async def test_an_erasure_leaves_no_trace_in_logs_and_files(edge: Edge) -> None:
     await edge.world.store(alice, CANARY)
     await edge.post("/api/memory/recall", {"query": CANARY, "agent_id": "alice"})
     await services.recall_log.store()
-    await services.summary.write()
+    await services.workers.summary.write()
     path = services.workspace.memory_summary
     assert path.read_text().startswith(HEAD)
     async with trio.open_nursery() as nursery:

@@ -663,7 +663,7 @@ async def test_the_blocking_client_does_the_same_from_threads(port: Port) -> Non
 
 
 async def test_nothing_is_served_before_the_node_is_ready(port: Port) -> None:
-    port.edge.services.not_ready = "starting"
+    port.edge.services.lifecycle.wait("starting")
     raw = await port.raw()
     await raw.say(messages.Recall(1, "x"), messages.Recall(2, "", bytes(1024), 3, True))
     codes = {getattr(await raw.hear(), "code", None) for _ in range(2)}

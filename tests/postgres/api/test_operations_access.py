@@ -444,8 +444,8 @@ async def test_a_route_without_fields_runs_nothing_for_a_body_with_some(
     def refuse(*_: object) -> None:
         raise AssertionError("the operation ran")
 
-    monkeypatch.setattr(type(edge.services), "sweep", refuse)
-    monkeypatch.setattr(type(edge.services), "reload", refuse)
+    monkeypatch.setattr(type(edge.services.workers.retention), "sweep", refuse)
+    monkeypatch.setattr(type(edge.services.reloads), "run", refuse)
     for content in (b'{"dry_run": true}', b"\x00", b"[" * 2_000):
         answer = await edge.request("POST", path, content=content)
         assert answer.status_code in (400, 413), answer.text

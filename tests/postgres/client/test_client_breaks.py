@@ -171,7 +171,7 @@ async def test_calls_and_subscriptions_wait_for_a_node_that_is_not_ready(
     monkeypatch.setattr(connection, "RESUBSCRIBE_S", 0.02)
     world = port.edge.world
     project, (ada, _) = await sailors(world, "ada", "bob")
-    port.edge.services.not_ready = "starting"
+    port.edge.services.lifecycle.wait("starting")
     found: list[str] = []
 
     async def follow(client_name: str) -> None:
@@ -190,7 +190,7 @@ async def test_calls_and_subscriptions_wait_for_a_node_that_is_not_ready(
         nursery.start_soon(ask)
         await trio.sleep(0.2)
         assert found == []
-        port.edge.services.not_ready = None
+        port.edge.services.lifecycle.serve()
         await announce(world, ada, project, SEA)
     assert sorted(found) == [SEA, "soup"]
 
@@ -199,7 +199,7 @@ async def test_a_node_that_never_gets_ready_refuses_by_name(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(connection, "RESUBSCRIBE_S", 0.02)
-    port.edge.services.not_ready = "starting"
+    port.edge.services.lifecycle.wait("starting")
     async with port.client(connect_timeout_s=0.2) as client:
         for _ in range(2):
             with pytest.raises(Refused, match="starting") as refused:
@@ -250,7 +250,7 @@ async def test_the_socket_itself_names_the_place_too(port: Port) -> None:
 
 
 async def test_calls_under_way_end_with_the_client(port: Port) -> None:
-    port.edge.services.not_ready = "starting"
+    port.edge.services.lifecycle.wait("starting")
     ended: list[type[BaseException]] = []
     async with trio.open_nursery() as nursery, port.client(connect_timeout_s=math.inf) as client:
 

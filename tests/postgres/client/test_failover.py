@@ -158,7 +158,7 @@ async def test_a_paused_process_is_left(
 
 @pytest.mark.usefixtures("in_order")
 async def test_the_error_says_what_is_wrong_with_each_address(port: Port) -> None:
-    port.edge.services.not_ready = "starting"
+    port.edge.services.lifecycle.wait("starting")
     async with open_client(["unix:/nowhere", port.path], connect_timeout_s=0) as client:
         with pytest.raises(NodeUnavailable, match=r"unix:/nowhere: No such.*agent.sock: starting"):
             await client.ping()
@@ -265,7 +265,7 @@ async def test_a_command_gives_up_with_the_fault_of_each_address(
     served: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(failover, "FAILOVER_S", 0.0)
-    served.services.not_ready = "starting"
+    served.services.lifecycle.wait("starting")
     node = Node(f"{DOWN},{served.url}", LOCAL)
     with pytest.raises(Failure, match=rf"{DOWN}: .*refused; {served.url}: starting\)$"):
         await trio.to_thread.run_sync(node.get, "/api/agents")

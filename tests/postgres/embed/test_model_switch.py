@@ -80,7 +80,7 @@ async def until(condition: Callable[[], Awaitable[object]]) -> None:
 async def test_changes_meanwhile_reach_the_new_vectors(edge: Edge) -> None:
     edited, forgotten, _ = await remember(edge, "tea at five", "a secret", "the gate is green")
     old = await begin(edge)
-    await edge.services.model_switch.run()
+    await edge.services.workers.model_switch.run()
     assert (await call(edge, "GET", "model"))["switch"]["done"] >= 3
     assert await edge.services.db.read(memories.stored_model) == old
     assert await vectors_of(edge, forgotten) == 2
@@ -89,7 +89,7 @@ async def test_changes_meanwhile_reach_the_new_vectors(edge: Edge) -> None:
     await call(edge, "POST", "memory/modify", id=edited, content="coffee at nine")
     await remember(edge, "written last")
     assert (await call(edge, "POST", "memory/recall", query="green gate"))["results"]
-    assert await edge.services.model_switch.finish(edge.services.db)
+    assert await edge.services.workers.model_switch.finish(edge.services.db)
     await assert_switched(edge)
 
 
@@ -138,7 +138,7 @@ async def test_an_erasure_clears_the_new_vectors_and_their_index(
     (erased,) = await remember(edge, "the kettle of eve is red", agent_id="eve")
     await remember(edge, "the gate is green")
     await begin(edge)
-    await edge.services.model_switch.run()
+    await edge.services.workers.model_switch.run()
     folder = edge.services.workspace.daemon / "next-cold"
     assert any(folder.iterdir())
     erasure = await call(edge, "POST", "erasures", scope={"kind": "agent", "id": "eve"})
@@ -146,7 +146,7 @@ async def test_an_erasure_clears_the_new_vectors_and_their_index(
     assert (await call(edge, "GET", f"erasures/{erasure['erasure_id']}"))["certificate"]
     assert await vectors_of(edge, erased) == 0
     assert not folder.exists()
-    assert await edge.services.model_switch.finish(edge.services.db)
+    assert await edge.services.workers.model_switch.finish(edge.services.db)
     await assert_switched(edge)
 
 
@@ -154,7 +154,7 @@ async def test_the_index_built_ahead_finds_memories_written_after_it(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(model_switch, "FEW_ROWS", 0)
-    services, switch = edge.services, edge.services.model_switch
+    services, switch = edge.services, edge.services.workers.model_switch
     build = switch._next_index.build
 
     async def build_after_a_write(*arguments) -> None:
@@ -179,7 +179,7 @@ async def test_cancelling_deletes_the_new_vectors(edge: Edge, nursery: trio.Nurs
     await embed_missing(edge.services.db, new_model(), old)
     answer = await call(edge, "DELETE", "model/switch")
     assert answer == {"model": old, "cancelled": new_model().model_id}
-    nursery.start_soon(edge.services.model_switch.run)
+    nursery.start_soon(edge.services.workers.model_switch.run)
     await until(lambda: edge.world.value("SELECT count(*) = 0 FROM reembeddings"))
     assert await vectors_of(edge, memory_id) == 1
     assert await call(edge, "GET", "model") == {"model": old, "switch": None}
@@ -191,7 +191,7 @@ async def test_a_switch_that_the_database_has_given_up_is_not_made(edge: Edge) -
     old, db = await begin(edge), edge.services.db
     await db.transact(reembed_rows.abandon)
     with pytest.raises(Conflict, match="no longer has this switch"):
-        await edge.services.model_switch.finish(db)
+        await edge.services.workers.model_switch.finish(db)
     assert await db.read(memories.stored_model) == old
 
 
@@ -200,8 +200,8 @@ async def test_another_choice_replaces_a_running_switch(edge: Edge) -> None:
     other = await call(edge, "POST", "model/switch", model="bundled", document_prefix="x ")
     await embed_missing(edge.services.db, PrefixedEmbedder(bundled(), "x "), other["model"])
     await begin(edge)
-    await edge.services.model_switch.run()
-    await edge.services.model_switch.finish(edge.services.db)
+    await edge.services.workers.model_switch.run()
+    await edge.services.workers.model_switch.finish(edge.services.db)
     await assert_switched(edge)
 
 
@@ -219,8 +219,8 @@ async def test_the_node_downloads_nothing(edge: Edge, model: str, said: str) -> 
 async def test_a_start_with_the_former_model_follows_the_switch(edge: Edge, is_alone: bool) -> None:
     services = edge.services
     await remember(edge, "tea at five")
-    await services.model_switch.start(ModelKeys.of("bundled", "", "note: "))
-    await services.model_switch.finish(services.db)  # and then a crash
+    await services.workers.model_switch.start(ModelKeys.of("bundled", "", "note: "))
+    await services.workers.model_switch.finish(services.db)  # and then a crash
     follow = partial(follow_switch, services.db, services.workspace, services.reloader)
     stranger = PrefixedEmbedder(bundled(), "x ")
     with pytest.raises(StartRefused, match="vectors of two models"):

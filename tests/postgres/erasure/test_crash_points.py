@@ -140,7 +140,7 @@ async def populate(world: World, name: str, project: ProjectId) -> AgentProfile:
         await world.store(made, f"{name} saw Tide and Moon {n}", project_id=project)
         for n in range(3)
     ]
-    await world.services.consolidation.tick()  # all in one cluster, with the rows of others
+    await world.services.workers.consolidation.tick()  # all in one cluster, with the rows of others
     changes = [ChangeRequest(operation=name, payload=given, **SOURCE) for name, given in CHANGES]
     await apply_all(world.context, made, changes)
     for kind in (MemoryKind.L1, MemoryKind.L2, MemoryKind.BEACON):
@@ -216,10 +216,10 @@ async def test_an_erasure_that_is_killed_at_every_point_ends_as_an_uninterrupted
         await add_leavers(world, project)
         whole, ctx = await populate(world, "ann", project), world.services.erasure
         ctx.settings = replace(ctx.settings, batch_rows=2)
-        await world.services.snapshots.write()
+        await world.services.workers.snapshots.write()
         expected = await requests.erase(ctx, request(agent(whole.id)))
         broken = await populate(world, "bob", project)
-        await world.services.snapshots.write()
+        await world.services.workers.snapshots.write()
         await requests.intend(ctx, request(agent(broken.id), "again"))
 
         fired = await kill_at_every_point(world, database_target)
@@ -258,7 +258,7 @@ async def test_a_peer_that_is_killed_in_every_phase_signs_the_receipt_of_an_unin
             for seed in range(3):
                 row = await remember(home, made, f"{name} {seed}", team, seed=seed, holders=[peer])
                 await copy_to(peer, row, seed)
-            await world.services.snapshots.write()
+            await world.services.workers.snapshots.write()
             done = await requests.erase(home.ctx, request(agent(made), name))
             await carry(home, peer)
             return done.erasure_id or ""
@@ -299,7 +299,7 @@ async def test_what_other_workers_write_between_the_steps_is_erased_too(world: W
         if point not in BUSY:
             return
         world.pass_time(hours=7)
-        await world.services.consolidation.tick()
+        await world.services.workers.consolidation.tick()
         await retention.sweep()
         await world.recall(eve, "Tide and Moon")
         await world.store(eve, f"Tide at {world.now[0]}", project_id=other)

@@ -73,7 +73,7 @@ async def test_a_recall_across_an_erasure_has_nothing_of_it(
 async def test_a_job_that_ends_after_the_erasure_of_its_agent_writes_nothing(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world, pipeline = edge.world, edge.services.pipeline
+    world, pipeline = edge.world, edge.services.workers.pipeline
     edge.configure(pipeline={"enabled": True})
     await pipeline.tick()
     a1 = await world.agent("a1")

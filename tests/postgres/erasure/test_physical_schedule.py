@@ -68,14 +68,14 @@ async def test_a_users_erasure_on_three_new_nodes_becomes_complete_by_itself(
     assert (len(planned), None in planned) == (3, False)
 
     for node in nodes:
-        await node.services.physical.tick()
+        await node.services.workers.physical.tick()
 
     async def is_complete() -> bool:
         report = await verified(a, erasure_id, tmp_path)
         return report.lines()[0].startswith("result: valid and complete")
 
     await until(is_complete, "the evidence is complete")
-    assert [await node.services.physical.backlog() for node in nodes] == [None] * 3
+    assert [await node.services.workers.physical.backlog() for node in nodes] == [None] * 3
 
 
 @pytest.fixture
@@ -109,7 +109,7 @@ async def after(
     world: World, work: Callable[[], Awaitable[object]] | None = None, **time: float
 ) -> None:
     world.pass_time(**time)
-    await (work or world.services.physical.tick)()
+    await (work or world.services.workers.physical.tick)()
 
 
 async def test_a_small_node_waits_for_a_quiet_moment_but_not_beyond_a_day(
@@ -126,7 +126,7 @@ async def test_a_small_node_waits_for_a_quiet_moment_but_not_beyond_a_day(
         await after(world, seconds=20)
     assert not rewrites
     await after(world, seconds=31)
-    assert (len(rewrites), await world.services.physical.backlog()) == (1, None)
+    assert (len(rewrites), await world.services.workers.physical.backlog()) == (1, None)
 
     await erased(world, physical="auto")
     for hours, count in ((22, 1), (1, 2)):
@@ -158,11 +158,11 @@ async def test_a_large_node_rewrites_only_in_its_window_and_with_room_on_the_dis
     with monkeypatch.context() as patch:
         patch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=1 << 20))
         await after(world, hours=1)
-        backlog = await world.services.physical.backlog()
+        backlog = await world.services.workers.physical.backlog()
     assert backlog is not None
     assert (rewrites, backlog.erasures, "disk space" in str(backlog.waits_for)) == ([], 2, True)
     await after(world, minutes=30)
-    assert (len(rewrites), await world.services.physical.backlog()) == (1, None)
+    assert (len(rewrites), await world.services.workers.physical.backlog()) == (1, None)
 
 
 async def test_backups_are_pending_once_the_node_has_made_one_and_until_they_expire(

@@ -118,8 +118,8 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
 
     async def publish() -> list[bytes]:
         """The forms of the centroid when the peer has it; none without a summary."""
-        await a.services.consolidation.tick()
-        await a.services.snapshots.write()
+        await a.services.workers.consolidation.tick()
+        await a.services.workers.snapshots.write()
         rows = await a.rows(
             "SELECT aggregate_id, centroid::text FROM clusters WHERE aggregate_id IS NOT NULL"
         )
@@ -237,7 +237,7 @@ async def test_hangups_in_every_phase_apply_whole_files_and_leave_the_erasure_it
         write_config(services.workspace.root, gossip={"advertise": ADDRESS}, erasure=erasure)
         os.kill(os.getpid(), signal.SIGHUP)
         await signals.wait_reload()
-        result = await services.reload()
+        result = await services.reloads.run()
         return result.status, result.restart, services.erasure.settings.batch_rows
 
     async def reload_first(ctx: ErasureContext, run: ErasureRun) -> None:

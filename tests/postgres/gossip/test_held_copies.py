@@ -99,6 +99,6 @@ async def test_a_held_private_memory_of_a_moved_agent_is_hidden_at_the_old_home(
         await a.forget(ann, held.id)
     else:
         await a.change("UPDATE memories SET deleted_at = deleted_at - interval '31 days'")
-        await a.services.retention.sweep()
+        await a.services.workers.retention.sweep()
     assert not await a.has(held.id)
     assert await tables_with(a, "she moved") == []

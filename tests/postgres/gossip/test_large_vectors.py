@@ -46,7 +46,7 @@ async def test_memories_are_shared_clustered_and_erased_at_the_largest_dimension
 
     for agent in (leaving, staying):
         await a.remember_many(agent, [f"{agent.name} note {n}" for n in range(20)])
-    await a.services.consolidation.tick()
+    await a.services.workers.consolidation.tick()
     assert await a.value("SELECT count(*) FROM clusters WHERE NOT dirty") > 0
 
     done = await requests.erase(a.services.erasure, request(Scope(ScopeKind.AGENT, leaving.id)))

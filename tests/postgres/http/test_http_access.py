@@ -245,7 +245,7 @@ async def test_a_request_without_a_body_has_no_fields(edge: Edge) -> None:
 
 
 async def test_a_starting_node_answers_its_health_alone(edge: Edge) -> None:
-    edge.services.not_ready = "starting"
+    edge.services.lifecycle.wait("starting")
     assert (await edge.get("/health")).status_code == 200
     ready = await edge.get("/ready")
     assert (ready.status_code, ready.json()["error"]) == (503, "starting")

@@ -61,7 +61,7 @@ async def turn_on(edge: Edge, chat: ChatServer, **settings: Any) -> None:
 
 async def tick(edge: Edge, seconds: float = 400) -> None:
     edge.world.pass_time(seconds=seconds)
-    await edge.services.model_worker.tick()
+    await edge.services.workers.model_worker.tick()
 
 
 async def proposals(edge: Edge, status: str = "pending", **query: Any) -> list[Any]:
@@ -172,7 +172,7 @@ async def test_a_text_that_is_forgotten_around_a_request_leaves_nothing(
     edge: Edge, chat: ChatServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await turn_on(edge, chat)
-    model, context = edge.services.model_worker.model, edge.world.context
+    model, context = edge.services.workers.model_worker.model, edge.world.context
     (memory,) = await model.read([raw(await store(edge, WORKS))])
     ask = model.ask
 
@@ -194,7 +194,7 @@ async def test_a_user_who_is_being_erased_is_not_sent(
     edge: Edge, chat: ChatServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await turn_on(edge, chat, private=True)
-    model = edge.services.model_worker.model
+    model = edge.services.workers.model_worker.model
     ids = [raw(await store(edge, WORKS, user_id=user)) for user in ("u1", "u2")]
     monkeypatch.setattr("node.privacy.operations.users.WAIT_S", 0.0)
     await post(edge, "erasures/user", user_id="u1", wait=False)  # nothing drives it yet

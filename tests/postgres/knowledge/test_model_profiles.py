@@ -101,7 +101,7 @@ async def test_a_wrong_setting_is_named_and_loses_no_job(edge: Edge, chat: ChatS
         await tick(edge)
         assert setting in await problems(edge)
         if isinstance(answer, Status):
-            assert await edge.services.model_worker.model.spent_today() == 0
+            assert await edge.services.workers.model_worker.model.spent_today() == 0
     parts = [{"type": "thinking", "text": "{}"}, {"type": "text", "text": '{"claims": '}]
     parts.append({"type": "text", "text": json.dumps([EMPLOYER]) + "}"})
     chat.script.append(Choice({"content": parts}))

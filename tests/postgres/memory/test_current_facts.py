@@ -196,7 +196,7 @@ async def test_a_new_text_of_a_replaced_source_is_current(edge: Edge) -> None:
 
 async def judge_all(edge: Edge) -> None:
     edge.world.pass_time(seconds=1)
-    while await edge.services.pipeline.tick():
+    while await edge.services.workers.pipeline.tick():
         pass
 
 

@@ -40,7 +40,7 @@ async def test_a_map_is_computed_once_and_again_after_a_change(edge: Edge) -> No
     own = {"params": {"agent_id": "alice"}}
     assert (await edge.get(PLACE, **own)).status_code == 202
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(edge.services.maps.run)
+        nursery.start_soon(edge.services.workers.maps.run)
         first = await drawn(edge, **own)
         assert (first["count"], first["total"], first["hasMore"]) == (11, 11, False)
         assert first["method"] in ("pca", "umap")
@@ -86,7 +86,7 @@ async def test_a_map_with_others_has_only_what_the_credential_may_read(edge: Edg
         return [(each["agent"], each["content"]) for each in found["nodes"]]
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(edge.services.maps.run)
+        nursery.start_soon(edge.services.workers.maps.run)
         assert await seen("ann") == []
         world.pass_time(seconds=1)
         note = await world.store(bob, "a note on tea")
@@ -107,7 +107,7 @@ async def test_a_map_tells_nothing_of_memories_that_its_agent_cannot_read(edge: 
     asked = {"agent_id": "ann", "others": "true"}
     token = edge.token("readonly", {"agent": "ann"})
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(edge.services.maps.run)
+        nursery.start_soon(edge.services.workers.maps.run)
         before = await drawn(edge, params=asked, token=token)
         nursery.cancel_scope.cancel()
     world.pass_time(seconds=1)
@@ -116,14 +116,14 @@ async def test_a_map_tells_nothing_of_memories_that_its_agent_cannot_read(edge: 
     assert (await edge.post("/api/memory/remember", secret)).is_success
     assert (await edge.get(PLACE, params=asked, token=token)).json() == before
     isolated = replace(ann, read_policy=ReadPolicy.ISOLATED)
-    assert edge.services.maps.find(isolated, 2, first_page=False, others=True) is None
+    assert edge.services.workers.maps.find(isolated, 2, first_page=False, others=True) is None
 
 
 async def test_a_page_of_a_map_links_only_its_own_points(served: Edge) -> None:
     edge = served
     agent = edge.world.context.agents.resolve(None)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(edge.services.maps.run)
+        nursery.start_soon(edge.services.workers.maps.run)
         assert (await drawn(edge))["nodes"] == []
         edge.world.pass_time(seconds=1)
         for number in range(8):

@@ -47,13 +47,13 @@ async def test_the_pipeline_costs_no_statement_while_it_is_off(
         sent.clear()
         assert (await edge.post("/api/memory/remember", {"content": text})).is_success
         assert len(sent) == 1, sent
-        await edge.services.pipeline.tick()
+        await edge.services.workers.pipeline.tick()
         assert (len(sent) > 1) is enabled, sent
         assert enabled or await jobs(edge.world) == []
 
 
 async def test_a_person_decides_whether_a_new_memory_replaces_an_earlier_one(edge: Edge) -> None:
-    world, pipeline = edge.world, edge.services.pipeline
+    world, pipeline = edge.world, edge.services.workers.pipeline
     agent = world.context.agents.resolve(None)
     before = await world.store(agent, "The cat is black")
     assert await pipeline.tick() == 0
@@ -101,7 +101,7 @@ async def test_a_person_decides_whether_a_new_memory_replaces_an_earlier_one(edg
 
 
 async def test_an_erased_memory_under_a_hold_gets_no_job(edge: Edge) -> None:
-    world, pipeline = edge.world, edge.services.pipeline
+    world, pipeline = edge.world, edge.services.workers.pipeline
     edge.configure(pipeline={"enabled": True})
     await pipeline.tick()
     memory = await world.store(world.context.agents.resolve(None), OLD)
@@ -115,7 +115,7 @@ async def test_an_erased_memory_under_a_hold_gets_no_job(edge: Edge) -> None:
 
 
 async def test_a_text_that_another_source_repeats_is_noted(edge: Edge) -> None:
-    world, pipeline = edge.world, edge.services.pipeline
+    world, pipeline = edge.world, edge.services.workers.pipeline
     agent = world.context.agents.resolve(None)
     edge.configure(pipeline={"enabled": True, "destructive": True})
     await pipeline.tick()
@@ -129,7 +129,7 @@ async def test_a_text_that_another_source_repeats_is_noted(edge: Edge) -> None:
 
 
 async def test_with_leave_the_pipeline_replaces_all_but_pinned_memories(edge: Edge) -> None:
-    world, pipeline = edge.world, edge.services.pipeline
+    world, pipeline = edge.world, edge.services.workers.pipeline
     agent = world.context.agents.resolve(None)
     edge.configure(pipeline={"enabled": True, "destructive": True})
     await pipeline.tick()
@@ -146,7 +146,7 @@ async def test_with_leave_the_pipeline_replaces_all_but_pinned_memories(edge: Ed
 async def test_a_memory_that_cannot_be_judged_is_tried_three_times(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world, pipeline = edge.world, edge.services.pipeline
+    world, pipeline = edge.world, edge.services.workers.pipeline
     edge.configure(pipeline={"enabled": True})
     await pipeline.tick()
     await world.store(world.context.agents.resolve(None), OLD)
@@ -178,8 +178,8 @@ async def test_a_pass_ends_when_many_writes_begin(
         return []
 
     edge.configure(pipeline={"enabled": True})
-    await edge.services.pipeline.tick()
+    await edge.services.workers.pipeline.tick()
     await store("early", 30)
     monkeypatch.setattr(judge_jobs, "search_only", search_beside_writes)
-    assert await edge.services.pipeline.tick() == 10
-    assert await edge.services.pipeline.tick() == 31
+    assert await edge.services.workers.pipeline.tick() == 10
+    assert await edge.services.workers.pipeline.tick() == 31

@@ -220,7 +220,7 @@ async def test_a_map_is_of_one_user(edge: Edge) -> None:
     for text, user in ((GENERAL, None), (ADAS, "ada"), (BOBS, "bob")):
         await remember(edge, text, user)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(edge.services.maps.run)
+        nursery.start_soon(edge.services.workers.maps.run)
         for given, count in (({"user_id": "ada"}, 2), ({}, 1)):
             made = await drawn(edge, params=given)
             assert (made["count"], made["total"], BOBS in str(made)) == (count, count, False)

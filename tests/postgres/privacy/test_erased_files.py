@@ -161,9 +161,9 @@ async def test_a_snapshot_with_bytes_of_the_agent_prevents_the_certificate(
     """The counter reads the file and not what the enumerator says about it."""
     bob = await world.agent("bob")
     await world.store(bob, "bob likes tea")
-    await trio.to_thread.run_sync(world.services.snapshots.write_now)
+    await trio.to_thread.run_sync(world.services.workers.snapshots.write_now)
     hidden: Any = lambda holds: []  # noqa: E731
-    monkeypatch.setattr(world.services.snapshots.folder, "holders_of", hidden)
+    monkeypatch.setattr(world.services.workers.snapshots.folder, "holders_of", hidden)
     with pytest.raises(Exception, match=r"file\.snapshot"):
         await erase(world, bob)
     monkeypatch.undo()

@@ -96,7 +96,7 @@ async def test_nothing_of_an_erased_user_remains_in_any_table_or_file(node: Edge
     issue = {"role": "agent", "scope": {"agent": "support"}, "user_id": ANN, "label": CANARY}
     token = (await ok(node, "/api/auth/token", issue))["token"]
     await node.services.recall_log.store()
-    await node.services.snapshots.write()
+    await node.services.workers.snapshots.write()
     await ok(node, "/api/memory/recall", WHOSE | {"query": f"{CANARY} is still in the buffer"})
     before = await stored_bytes(node.world)
     assert CANARY.encode() in before

@@ -302,12 +302,12 @@ async def test_a_bulk_import_is_found_before_it_is_in_the_graph(
     monkeypatch.setattr(writer, "BULK_RESIDENTS", 0)
     agent = await world.agent("a1")
     stored = await notes(world, agent, writer.BULK_ROWS)
-    await world.services.snapshots.tick()
+    await world.services.workers.snapshots.tick()
     assert not any(each.id in world.graph for each in stored)
     fast = await world.recall(agent, stored[7].content, fast=True, limit=3)
     assert (fast.hits[0].memory.id, fast.hits[0].tier, len(fast.hits)) == (stored[7].id, "cold", 3)
     monkeypatch.setattr(residency, "IMPORT_GAP_S", 0.0)
-    await world.services.snapshots.tick()
+    await world.services.workers.snapshots.tick()
     assert world.context.residency.is_complete
     assert all(each.id in world.graph for each in stored)
 
@@ -350,10 +350,10 @@ async def test_idle_memories_stay_cold_over_a_restart_until_they_are_recalled(wo
     old = await world.store(agent, "a quagga")
     world.pass_time(days=8)
     await world.store(agent, "a zebra")
-    await world.services.eviction.tick()
-    await world.services.snapshots.last_write()
+    await world.services.workers.eviction.tick()
+    await world.services.workers.snapshots.last_write()
     await world.restart()
-    await world.services.snapshots.tick()
+    await world.services.workers.snapshots.tick()
     assert old.id not in world.graph
     assert await best(world, agent, "quagga") == ("a quagga", True)
     with trio.fail_after(30):

@@ -29,10 +29,10 @@ async def test_either_index_serves_and_loads_the_snapshot_of_the_other(
     await requests.erase(world.services.erasure, request(erased_agent(bob.id)))
     assert not world.graph.occupants([erased.id])
     assert not world.graph.dead_copies({erased.id: vector})
-    await world.services.snapshots.last_write()
+    await world.services.workers.snapshots.last_write()
     await world.restart(index=second)
-    assert world.services.snapshots.start.source == "snapshot"
-    await world.services.eviction.tick()
+    assert world.services.workers.snapshots.start.source == "snapshot"
+    await world.services.workers.eviction.tick()
     await check(second)
     assert world.context.residency.evict([stored[7].id]) == 1
     await check(second)

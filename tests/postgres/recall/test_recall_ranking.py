@@ -240,7 +240,7 @@ async def test_conversations_rank_alike_after_a_restart_from_the_snapshot(world)
     agent = await world.agent("a1")
     await talk(world, agent, "chat", START, "Bo: Your dog's name?", "Ann: Rufus.", "Bo: Nice.")
     before = await texts(world, agent, "Ann's dog")
-    await world.services.snapshots.last_write()
+    await world.services.workers.snapshots.last_write()
     await world.restart()
     assert await texts(world, agent, "Ann's dog") == before
     assert "Rufus." in before

@@ -71,7 +71,7 @@ async def test_a_long_text_is_the_first_hit_for_itself_among_many_that_begin_ali
 async def test_a_snapshot_has_the_words_of_its_residents(world: World) -> None:
     agent = await world.agent("a1")
     memory, gone = [await world.store(agent, text) for text in ("the harbour opens", "a quagga")]
-    await world.services.snapshots.last_write()
+    await world.services.workers.snapshots.last_write()
     await forget.forget(world.context, agent, [gone.id])
     await world.restart()
     residency = world.context.residency
@@ -89,7 +89,7 @@ async def test_rows_are_searched_until_words_that_a_snapshot_lacks_are_indexed(
     agent = await world.agent("a1")
     memory = await world.store(agent, "the harbour opens at dawn")
     world.context.residency.words = WordIndex(world.graph.lookup)
-    await world.services.snapshots.last_write()
+    await world.services.workers.snapshots.last_write()
     await world.restart()
     residency = world.context.residency
     assert not residency.has_words
@@ -139,25 +139,25 @@ async def test_words_of_forgotten_and_erased_memories_leave_the_snapshot(world: 
 
     agents = [await world.agent(f"a{n}") for n in range(3)]
     first, *_ = [await world.store(*each) for each in zip(agents, words, strict=True)]
-    await world.services.snapshots.last_write()
+    await world.services.workers.snapshots.last_write()
     assert saved() == words
     await forget.forget(world.context, agents[0], [first.id])
     await world.restart()
-    await world.services.snapshots.last_write()
+    await world.services.workers.snapshots.last_write()
     assert saved() == words[1:]
     await world.restart()
     await driver.resume(world.services.erasure)
     done = await requests.erase(world.services.erasure, request(erased_agent(agents[1].id)))
     tiers = predicate(done.certificate)["tiers"]
     assert (tiers["mem.words"]["removed"], tiers["file.snapshot"]["removed"], saved()) == (1, 1, [])
-    await world.services.snapshots.last_write()
+    await world.services.workers.snapshots.last_write()
     assert saved() == words[2:]
 
 
 async def test_a_selection_deletes_a_snapshot_with_a_text_that_was_forgotten_before(
     world: World,
 ) -> None:
-    agent, snapshots = await world.agent("a1"), world.services.snapshots
+    agent, snapshots = await world.agent("a1"), world.services.workers.snapshots
     old = await world.store(agent, "Ada keeps a quagga")
     await snapshots.last_write()
     await forget.forget(world.context, agent, [old.id])

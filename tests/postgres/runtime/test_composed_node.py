@@ -333,7 +333,7 @@ async def test_a_start_skips_the_roster_entries_that_are_refused(
     logged = [describe(each)["data"] for each in caplog.records if each.name == "node.runtime.app"]
     assert logged == [{"source": "agents.roster[0]"}, {"source": "agents.roster[1]"}]
     assert [each.name for each in world.services.agents.all()] == ["ann", "cy", DEFAULT_AGENT]
-    assert not world.services.roster_due.is_set()
+    assert not world.services.reloads.roster_due.is_set()
 
 
 async def test_transient_failures_of_roster_entries_ask_for_a_retry(

@@ -33,8 +33,8 @@ FROM pg_proc WHERE proname ~ '^pg_(current_wal|last_wal|walfile|control)'"""
 async def save(services: Services) -> None:
     await services.memory.cold.tick()
     await services.memory.cold.save()
-    stamp = await services.snapshots.stamp()
-    await trio.to_thread.run_sync(lambda: services.snapshots.write_now(stamp=stamp))
+    stamp = await services.workers.snapshots.stamp()
+    await trio.to_thread.run_sync(lambda: services.workers.snapshots.write_now(stamp=stamp))
 
 
 async def texts(world: World, agent: AgentProfile, query: str, *, cold: bool = False) -> set[str]:
@@ -79,7 +79,7 @@ async def test_a_reader_that_was_stopped_during_a_failover_serves_the_new_state(
                 world = as_world(reader.services)
                 assert await texts(world, bob, "quagga") == {"the new quagga"}
                 assert await texts(world, bob, "new", cold=True) == {"the new quagga"}
-                assert reader.services.snapshots.status()["started_from"] == source
+                assert reader.services.workers.snapshots.status()["started_from"] == source
 
         async with site.reader() as reader:
             await edge.world.db.transact(generations.renew)
@@ -146,8 +146,8 @@ async def test_a_node_needs_no_function_that_a_managed_server_refuses(site: Site
     site.servers.primary.stop()
     site.servers.primary.start()
     async with site.node() as edge:
-        assert edge.services.snapshots.status()["started_from"] == "snapshot"
+        assert edge.services.workers.snapshots.status()["started_from"] == "snapshot"
         assert await texts(edge.world, ann, "quagga", cold=True) == {"a quagga"}
         assert segments(edge.services) == files
         with pytest.raises(Unavailable, match="has changed"):
-            await edge.services.snapshots.marks.after_reading("an earlier server")
+            await edge.services.workers.snapshots.marks.after_reading("an earlier server")

@@ -74,8 +74,8 @@ class Machines:
                 trio.open_nursery() as nursery,
                 open_node(workspace, Reloader(load().config, load), nursery, candidate) as node,
             ):
-                if node.role is Role.ACTIVE:
-                    await node.clock_reserve.extend()
+                if node.lifecycle.role is Role.ACTIVE:
+                    await node.workers.clock_reserve.extend()
                 yield node
 
     async def refusal(self, name: str, key: bytes | None, *, waits: bool = True) -> str:
@@ -144,7 +144,7 @@ async def test_a_workspace_moves_its_keys_in_and_only_the_right_key_starts(
         assert active.shared.read(".daemon/auth-secret") == bytes(32)
 
     async with machines.node("b") as second, machines.node("a", waits=False) as former:
-        assert (second.role, former.role) == (Role.ACTIVE, Role.STANDBY)
+        assert (second.lifecycle.role, former.lifecycle.role) == (Role.ACTIVE, Role.STANDBY)
         assert second.local.node_id == former.local.node_id == node_id
 
 
@@ -227,8 +227,8 @@ async def test_a_standby_with_deletions_that_a_failover_lost_takes_over_to_apply
         tx.log_deletion("sessions", [])
 
     async with machines.node("a") as first:
-        assert first.failover is not None
-        key = first.failover.deletions.key
+        assert first.lifecycle.failover is not None
+        key = first.lifecycle.failover.deletions.key
         before = await first.db.read(deletion_log.position, key) or 0
         await first.db.transact(delete)
         await first.db.transact(deletion_log.set_position, before, key)
@@ -236,7 +236,7 @@ async def test_a_standby_with_deletions_that_a_failover_lost_takes_over_to_apply
 
     async with machines.node("b") as second, machines.node("a") as former:
         assert second.db.lock is not None
-        assert former.role is Role.STANDBY
+        assert former.lifecycle.role is Role.STANDBY
         async with trio.open_nursery() as nursery:
             nursery.start_soon(standby.wait_for_lock, former)
             await second.asyncio_thread.call(second.db.lock.wait_lost)
@@ -245,9 +245,9 @@ async def test_a_standby_with_deletions_that_a_failover_lost_takes_over_to_apply
             async with AsyncExitStack() as stack:
                 await stack.enter_async_context(standby.take_over(former))
     async with machines.node("a") as again:
-        assert again.failover is not None
-        assert again.failover.rollback is not None
-        assert again.failover.rollback.deletions == 1
+        assert again.lifecycle.failover is not None
+        assert again.lifecycle.failover.rollback is not None
+        assert again.lifecycle.failover.rollback.deletions == 1
 
 
 async def shorten_lease(dsn: str) -> None:

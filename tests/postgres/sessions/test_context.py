@@ -109,9 +109,9 @@ async def test_retention_removes_old_records_unless_they_are_held(edge: Edge) ->
     hold = await post(edge, "holds", scope={"kind": "agent", "id": "bob"}, ground="law")
     await call(edge, "forget", session="empty", agent_id="bob")
     edge.world.pass_time(days=91)
-    assert (await edge.services.sweep())["sessionRecordsPurged"] == 0
+    assert (await edge.services.workers.retention.sweep())["sessionRecordsPurged"] == 0
     assert (await edge.request("DELETE", f"/api/holds/{hold['hold']}")).is_success
-    assert (await edge.services.sweep())["sessionRecordsPurged"] == 2
+    assert (await edge.services.workers.retention.sweep())["sessionRecordsPurged"] == 2
     assert await edge.world.rows(ROWS) == [(1, 0, 0)]
 
 

@@ -313,7 +313,7 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
             page.get_by_role("button", name="certificate").click()
         assert "signatures" in json.loads(saved.value.path().read_text("utf-8"))
 
-    nursery.start_soon(served.services.maps.run)
+    nursery.start_soon(served.services.workers.maps.run)
     await harbour(served)
     await browse(served, walk)
 

@@ -34,8 +34,8 @@ async def saved(world: World) -> World:
     agent = await world.agent("a")
     for n in range(30):
         await world.store(agent, f"memory number {n} about subject {n % 7}")
-    await world.services.snapshots.tick()
-    await world.services.snapshots.write()
+    await world.services.workers.snapshots.tick()
+    await world.services.workers.snapshots.write()
     return world
 
 
@@ -61,7 +61,7 @@ async def some(saved: World, number: int) -> list[MemoryId]:
 
 async def test_a_start_from_the_file_reads_few_rows_again(saved: World) -> None:
     await saved.restart()
-    start = saved.services.snapshots.start
+    start = saved.services.workers.snapshots.start
     assert start is not None
     assert (start.source, start.refused, start.gone) == ("snapshot", None, 0)
     assert start.residents == len(saved.graph) >= 30
@@ -87,7 +87,7 @@ async def test_a_graph_with_room_takes_back_what_a_failure_made_cold(saved: Worl
     residency, lost = saved.context.residency, await some(saved, 3)
     await residency.make_cold(lost)
     assert residency.has_cold
-    await saved.services.snapshots.tick()
+    await saved.services.workers.snapshots.tick()
     assert not residency.has_cold
     await equal_to_rows(saved)
 
@@ -128,7 +128,7 @@ async def test_the_most_recalled_rows_are_loaded_first_and_then_the_newest(
 async def test_what_was_evicted_stays_cold(saved: World) -> None:
     residency, idle = saved.context.residency, await some(saved, 3)
     residency.evict(idle)
-    await saved.services.snapshots.tick()
+    await saved.services.workers.snapshots.tick()
     assert residency.has_cold
     assert not any(memory_id in saved.graph for memory_id in idle)
 
@@ -139,8 +139,8 @@ async def test_memories_forgotten_after_the_snapshot_stay_forgotten(saved: World
     agent = await saved.agent("a")
     await forget(context, agent, gone)
     await saved.restart()
-    assert saved.services.snapshots.start is not None
-    assert saved.services.snapshots.start.gone == 5
+    assert saved.services.workers.snapshots.start is not None
+    assert saved.services.workers.snapshots.start.gone == 5
     assert not saved.graph.occupants(gone)
     await equal_to_rows(saved)
 
@@ -180,7 +180,7 @@ async def test_many_rows_that_changed_since_the_file_are_read_while_the_node_ser
     assert saved.context.residency.has_cold
     answer = await saved.recall(agent, "a memory that came later 2")
     assert answer.hits[0].memory.id == new[2].id
-    await nursery.start(saved.services.snapshots.run)
+    await nursery.start(saved.services.workers.snapshots.run)
     while saved.context.residency.has_cold:  # noqa: ASYNC110  # the worker has no event for tests
         await trio.sleep(0.01)
     await equal_to_rows(saved)
@@ -195,7 +195,7 @@ async def test_a_large_graph_is_listed_and_loaded_while_the_node_serves(
     monkeypatch.setattr("node.index.snapshot_schedule.FEW_COLD", 0)
     agent, (idle, gone, edited, old) = await saved.agent("a"), await some(saved, 4)
     saved.context.residency.evict([idle])
-    snapshots, accessed = saved.services.snapshots, last_access(saved, old)
+    snapshots, accessed = saved.services.workers.snapshots, last_access(saved, old)
     await trio.to_thread.run_sync(
         partial(snapshots.write_now, stamp=await saved.db.read(resident_rows.stamp, 0))
     )
@@ -210,8 +210,8 @@ async def test_a_large_graph_is_listed_and_loaded_while_the_node_serves(
     assert len(saved.graph) == 0
     answer = await saved.recall(agent, "a memory that came later")
     assert (answer.hits[0].memory.id, answer.degraded) == (new.id, ())
-    await nursery.start(saved.services.snapshots.run)
-    while saved.services.snapshots._listed:  # noqa: ASYNC110  # the worker has no event for tests
+    await nursery.start(saved.services.workers.snapshots.run)
+    while saved.services.workers.snapshots._listed:  # noqa: ASYNC110  # the worker has no event for tests
         await trio.sleep(0.01)
     assert last_access(saved, old) == accessed
     assert saved.context.residency.has_cold == (idle not in saved.graph) == evicts_idle
@@ -228,30 +228,30 @@ async def test_rows_that_were_read_while_the_node_served_are_not_read_at_the_nex
     saved: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def write_once(*_: object, **__: object) -> None:
-        await saved.services.snapshots.write()
+        await saved.services.workers.snapshots.write()
 
     monkeypatch.setattr("node.index.snapshot_schedule.MAX_RELOADED", 1)
     monkeypatch.setattr("node.index.snapshot_schedule.MAX_COMMIT_LAG_S", 0)
     monkeypatch.setattr("node.index.snapshot_schedule.every", write_once)
     await saved.restart()
-    await saved.services.snapshots.run()
+    await saved.services.workers.snapshots.run()
 
     await saved.restart()
 
-    start = saved.services.snapshots.start
+    start = saved.services.workers.snapshots.start
     assert start is not None
     assert (start.source, start.reloaded) == ("snapshot", 0)
 
 
 async def test_recalls_since_the_file_leave_no_row_to_read_again(saved: World) -> None:
     await saved.store(await saved.agent("a"), "the last one")
-    await saved.services.snapshots.last_write()
+    await saved.services.workers.snapshots.last_write()
     recalled = await some(saved, 20)
     saved.graph.touch(recalled, saved.ms())
     await saved.db.transact(memories.count_access, saved.context.residency.take_accesses())
     await saved.restart()
-    assert saved.services.snapshots.start is not None
-    assert saved.services.snapshots.start.reloaded == 0
+    assert saved.services.workers.snapshots.start is not None
+    assert saved.services.workers.snapshots.start.reloaded == 0
     assert await saved.value("SELECT sum(access_count) FROM memory_rows") == 20
 
 
@@ -273,7 +273,7 @@ async def test_a_flipped_byte_degrades_until_the_rows_have_filled_the_graph(
     image[len(image) // 2] ^= 4
     path.write_bytes(image)
     await saved.restart()
-    snapshots = saved.services.snapshots
+    snapshots = saved.services.workers.snapshots
     context = saved.context
     assert snapshots.start is not None
     assert snapshots.start.refused == "corrupt: the checksum differs"
@@ -300,14 +300,14 @@ async def test_without_a_file_a_node_with_many_rows_serves_while_they_are_read(
     assert len(saved.graph) == 0
     answer = await saved.recall(await saved.agent("a"), "memory number 3 about subject 3")
     assert answer.hits[0].memory.content == "memory number 3 about subject 3"
-    await nursery.start(saved.services.snapshots.run)
+    await nursery.start(saved.services.workers.snapshots.run)
     while saved.context.residency.has_cold:  # noqa: ASYNC110  # the worker has no event for tests
         await trio.sleep(0.01)
     await equal_to_rows(saved)
 
 
 async def test_the_database_of_another_time_refuses_the_file(saved: World) -> None:
-    folder = saved.services.snapshots.folder
+    folder = saved.services.workers.snapshots.folder
     stamp = await saved.db.read(resident_rows.stamp, saved.node.clock.last)
     image, kept = folder.read() or pytest.fail("no file")
     del image
@@ -322,10 +322,10 @@ async def test_the_database_of_another_time_refuses_the_file(saved: World) -> No
 
         folder.write(graph, replace(kept, **later))
         await saved.restart()
-        assert saved.services.snapshots.start is not None
-        assert saved.services.snapshots.start.refused is not None
+        assert saved.services.workers.snapshots.start is not None
+        assert saved.services.workers.snapshots.start.refused is not None
         await saved.context.residency.load(saved.db)
-        saved.services.snapshots.folder.write(saved.graph, stamp)
+        saved.services.workers.snapshots.folder.write(saved.graph, stamp)
 
 
 async def test_a_lower_ceiling_refuses_the_file_and_the_rows_fill_it(saved: World) -> None:
@@ -344,7 +344,7 @@ async def test_an_erasure_deletes_every_file_with_the_target_and_the_next_tick_w
     (saved.services.workspace.hot / REFUSED).write_bytes(
         (saved.services.workspace.hot / NAME).read_bytes()
     )
-    tier = _snapshot(saved.services.snapshots)
+    tier = _snapshot(saved.services.workers.snapshots)
     target = Target(None, tuple(gone))
     assert tier.enumerate(target) == [NAME, REFUSED]
     saved.graph.purge(gone, rebuild=True)
@@ -352,27 +352,27 @@ async def test_an_erasure_deletes_every_file_with_the_target_and_the_next_tick_w
     assert tier.count(target) == 2
     await trio.to_thread.run_sync(tier.remove, target, names)
     assert tier.count(target) == 0
-    assert saved.services.snapshots.folder.file_names() == []
-    assert await saved.services.snapshots.tick()
-    assert (saved.services.snapshots.folder.file_names(), tier.count(target)) == ([NAME], 0)
+    assert saved.services.workers.snapshots.folder.file_names() == []
+    assert await saved.services.workers.snapshots.tick()
+    assert (saved.services.workers.snapshots.folder.file_names(), tier.count(target)) == ([NAME], 0)
 
 
 async def test_an_erasure_of_a_scope_finds_its_file_without_any_id(saved: World) -> None:
     agent = await saved.agent("a")
-    tier = _snapshot(saved.services.snapshots)
+    tier = _snapshot(saved.services.workers.snapshots)
     assert tier.enumerate(Target(Scope(ScopeKind.AGENT, agent.id), ())) == [NAME]
     assert tier.enumerate(Target(Scope(ScopeKind.AGENT, bytes(16)), ())) == []
     assert tier.enumerate(Target(Scope(ScopeKind.AGENT, agent.id), (), whole_scope=False)) == []
 
 
 async def test_a_stop_writes_a_snapshot_only_after_a_change(saved: World) -> None:
-    before = saved.services.snapshots.last
-    await saved.services.snapshots.last_write()
-    assert saved.services.snapshots.last is before
+    before = saved.services.workers.snapshots.last
+    await saved.services.workers.snapshots.last_write()
+    assert saved.services.workers.snapshots.last is before
     agent = await saved.agent("a")
     memory = await saved.store(agent, "the last one")
-    await saved.services.snapshots.last_write()
-    assert saved.services.snapshots.last is not before
+    await saved.services.workers.snapshots.last_write()
+    assert saved.services.workers.snapshots.last is not before
     await saved.restart()
     assert memory.id in saved.graph
 
@@ -382,15 +382,15 @@ async def test_a_stop_without_the_database_writes_no_snapshot(
 ) -> None:
     await world.store(await world.agent("a"), "the last one")
     monkeypatch.setattr(resident_rows, "stamp", AsyncMock(side_effect=DatabaseUnavailable()))
-    await world.services.snapshots.last_write()
-    assert world.services.snapshots.folder.file_names() == []
+    await world.services.workers.snapshots.last_write()
+    assert world.services.workers.snapshots.folder.file_names() == []
 
 
 @pytest.mark.parametrize("error", [DatabaseUnavailable, OSError])
 async def test_the_clock_stays_monotonic_after_a_stop_that_cannot_raise_its_reserve(
     world: World, error: type[Exception]
 ) -> None:
-    await world.services.clock_reserve.extend()
+    await world.services.workers.clock_reserve.extend()
     last = world.node.clock.now()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("node.process.clock_reserve.extend_reserve", Mock(side_effect=error))
@@ -404,15 +404,15 @@ async def test_many_changes_or_enough_time_make_a_write_due(
 ) -> None:
     now = [10_000.0]
     monkeypatch.setattr("node.index.snapshot_schedule.time.monotonic", lambda: now[0])
-    await saved.services.snapshots.write()
+    await saved.services.workers.snapshots.write()
     agent = await saved.agent("a")
     await saved.store(agent, "one more")
     now[0] += 800
-    assert not await saved.services.snapshots.tick()
+    assert not await saved.services.workers.snapshots.tick()
     now[0] += 100
-    assert await saved.services.snapshots.tick()
+    assert await saved.services.workers.snapshots.tick()
     now[0] += 10_000
-    assert not await saved.services.snapshots.tick()
+    assert not await saved.services.workers.snapshots.tick()
 
 
 async def test_a_write_that_is_cancelled_gives_up_at_once_and_keeps_the_old_file(
@@ -421,6 +421,6 @@ async def test_a_write_that_is_cancelled_gives_up_at_once_and_keeps_the_old_file
     old = (saved.services.workspace.hot / NAME).read_bytes()
     monkeypatch.setattr("storage.hot.snapshot.write_image", lambda *given: time.sleep(60))
     with trio.move_on_after(0.2) as scope, trio.fail_after(60):
-        await saved.services.snapshots.write()
+        await saved.services.workers.snapshots.write()
     assert scope.cancelled_caught
     assert (saved.services.workspace.hot / NAME).read_bytes() == old

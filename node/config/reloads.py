@@ -1,0 +1,73 @@
+"""Runs the reloads of a node, and reports them to the log, the metrics and the service manager."""
+
+from __future__ import annotations
+
+import logging
+import secrets
+from collections.abc import Callable
+from contextlib import nullcontext
+from dataclasses import replace
+from datetime import datetime
+
+import trio
+
+from node.config.reload import Reloader, ReloadResult
+from node.process import service_manager
+from node.process.lifecycle import Lifecycle
+from node.telemetry.logs import set_level
+from node.telemetry.metrics import Metrics
+
+log = logging.getLogger(__name__)
+
+
+class Reloads:
+    """Keeps the result of the last reload, and whether the roster of agents must be applied."""
+
+    def __init__(
+        self,
+        reloader: Reloader,
+        lifecycle: Lifecycle,
+        metrics: Metrics,
+        wall: Callable[[], datetime],
+    ) -> None:
+        self._reloader, self._lifecycle = reloader, lifecycle
+        self._metrics, self._wall = metrics.reload, wall
+        self.last: tuple[datetime, ReloadResult] | None = None
+        """Time and result of the last reload since the start."""
+        self.roster_due = trio.Event()
+        """Set when `agents.roster`, the configured list of agents, may have changed."""
+
+    async def run(self) -> ReloadResult:
+        """Apply the configuration file atomically; logs keys, never values."""
+        with service_manager.reloading() if self._lifecycle.not_ready is None else nullcontext():
+            result = await self._reloader.reload()
+        if result.status == "rejected" and self.last is not None:
+            result = replace(result, restart=self.last[1].restart)  # still pending
+        self._metrics.reloads_total.labels(result.status).inc()
+        self._metrics.restart_pending.set(len(result.restart))
+        if result.status == "applied":
+            self._metrics.last_applied_timestamp_seconds.set_to_current_time()
+        if "log.level" in result.changed:
+            set_level(self._reloader.current.log.level)
+        self.last = self._wall(), result
+        _log(result)
+        return result
+
+    async def wait_for_roster(self) -> None:
+        """Return when the roster is due, and clear that mark."""
+        await self.roster_due.wait()
+        self.roster_due = trio.Event()
+
+
+def _log(result: ReloadResult) -> None:
+    named = {
+        "changed": result.changed,
+        "restart": result.restart,
+        "warning": result.warnings,
+        "problem": result.problems,
+    }
+    data = {"request": secrets.token_hex(4)} | {key: each for key, each in named.items() if each}
+    if result.status == "rejected":
+        log.error("agent.yaml was rejected, the node keeps its settings", extra={"data": data})
+    else:
+        log.info("agent.yaml was read again", extra={"data": data})

@@ -204,7 +204,7 @@ async def test_a_reload_changes_every_part_that_a_restart_would(
         async with restarted.node() as node:
             before = held(node)
             restarted.write(changed)
-            result = await node.reload()
+            result = await node.reloads.run()
             await sync_roster(node)
             reloaded = held(node)
         async with restarted.node() as node:
@@ -355,6 +355,6 @@ async def test_a_ceiling_in_bytes_applies_at_the_start_and_on_reload(
         async with restarted.node() as node:
             ceilings = [node.memory.residency.graph.stats().ceiling]
             restarted.write({"eviction": {"ceiling": "2MiB"}})
-            await node.reload()
+            await node.reloads.run()
             ceilings.append(node.memory.residency.graph.stats().ceiling)
     assert ceilings == [845, 1_691]

@@ -16,7 +16,7 @@ from node.agentport import views
 from node.agentport.message_table import memory_input
 from node.api.operation import Call
 from node.memory.operations.writes import RememberInput, remember_group
-from node.memory.writer import RememberResult
+from node.memory.writing.writer import RememberResult
 from storage.errors import MnemeshError
 
 GroupReply: TypeAlias = messages.Remembered | messages.Failed

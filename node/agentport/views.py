@@ -19,8 +19,8 @@ from node.memory.delivery.feed import Feed
 from node.memory.operations.deletion import Deletion, DeletionResult
 from node.memory.operations.reads import FoundMemories, HistoryPage, MemoryPage, write_cursor
 from node.memory.operations.writes import Outcome, Stored
-from node.memory.remember import Conversation
-from node.memory.writer import RememberResult
+from node.memory.writing.remember import Conversation
+from node.memory.writing.writer import RememberResult
 from node.search.hits import RecallHit
 from node.search.recall import RecallResult
 from node.services import Services

@@ -30,7 +30,7 @@ from pydantic import (
 from pydantic_core import CoreSchema
 from pydantic_core.core_schema import no_info_after_validator_function
 
-from node.memory.drafts import MAX_LABEL, MAX_TAG
+from node.memory.writing.drafts import MAX_LABEL, MAX_TAG
 from node.validation import expected, field_error, one_of, printable_name, validation_message
 from storage.content import UNPRINTABLE
 from storage.errors import InvalidInput

@@ -17,7 +17,7 @@ from node.knowledge.entity_names import canonical, key_form
 from node.knowledge.payload import Payload
 from node.memory.context import MemoryContext
 from node.memory.soft_delete import supersede_rows
-from node.memory.writer import insert_rows
+from node.memory.writing.writer import insert_rows
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.rows import memories

@@ -22,7 +22,7 @@ from node.knowledge.proper_names import (
     read_sentence,
     split_sentences,
 )
-from node.knowledge.relations import Relation, RelationReader
+from node.knowledge.relations import Relation, RelationParser
 from node.search.ranking.dates import find_periods
 from storage.model import EPOCH, iso_time, to_ms
 
@@ -58,15 +58,15 @@ def find_facts(
     """
     parts = [each for each in split_sentences(text) if len(each) <= MAX_SENTENCE]
     sentences = [*map(read_sentence, parts[:MAX_SENTENCES])]
-    reader = RelationReader(speaker)
-    relations = [each for sentence in sentences for each in reader.read(sentence)]
+    parser = RelationParser(speaker)
+    relations = [each for sentence in sentences for each in parser.read(sentence)]
     stated = {each.sentence for each in relations if each.kind.claim}
     claims = [
         *(_relation_claim(each, said_at) for each in relations if each.kind.claim),
-        *_sentence_claims((each for each in sentences if each.text not in stated), reader),
+        *_sentence_claims((each for each in sentences if each.text not in stated), parser),
     ]
     links = [_link(each) for each in relations if each.kind.link_type]
-    entities = [*_wikilinks(text), *_names(sentences, relations, reader, [*claims, *links])]
+    entities = [*_wikilinks(text), *_names(sentences, relations, parser, [*claims, *links])]
     return [
         fact
         for kind in (entities, claims, links)
@@ -102,14 +102,14 @@ def _wikilinks(text: str) -> Iterator[FoundFact]:
 def _names(
     sentences: Sequence[Sentence],
     relations: Sequence[Relation],
-    reader: RelationReader,
+    parser: RelationParser,
     others: Sequence[FoundFact],
 ) -> Iterator[FoundFact]:
     """Names with a known type, and those that no claim or link creates anyway."""
     for each in relations:
         for name in (each.subject, each.object):
-            if name in reader.types:
-                payload = {"name": name, "entity_type": reader.types[name]}
+            if name in parser.types:
+                payload = {"name": name, "entity_type": parser.types[name]}
                 yield FoundFact("create_entity", payload, 0.7, "low", each.sentence)
     fields = ("entity", "source_entity", "target_entity")
     created = {fact.payload.get(field) for fact in others for field in fields}
@@ -117,7 +117,7 @@ def _names(
         if "[[" in sentence.text or not re.search(r"\b[a-z]{2}", sentence.masked):
             continue  # marked up by its author, or a heading
         for mark in re.finditer(NAME, sentence.masked):
-            name = reader.full_name(sentence.name(mark[0]))
+            name = parser.full_name(sentence.name(mark[0]))
             is_first_word = " " not in name and not re.search(
                 rf"(?:\w|{NAME}),? $", sentence.masked[: mark.start()]
             )
@@ -141,12 +141,12 @@ def _relation_claim(found: Relation, said_at: datetime | None) -> FoundFact:
     return FoundFact("add_claim_value", payload, 0.6, "medium", found.sentence)
 
 
-def _sentence_claims(sentences: Iterable[Sentence], reader: RelationReader) -> Iterator[FoundFact]:
+def _sentence_claims(sentences: Iterable[Sentence], parser: RelationParser) -> Iterator[FoundFact]:
     for sentence in sentences:
         text, match = sentence.text, _CLAIM.match(sentence.masked)
         if match is None or len(text) not in SENTENCE or not text.endswith("."):
             continue
-        name, key = reader.full_name(sentence.name(match[1])), _key(text)
+        name, key = parser.full_name(sentence.name(match[1])), _key(text)
         if key and len(name) <= MAX_NAME and refusal_of_name(name) is None:
             # Where the claim is filed under its entity: aspect (topic), group and key.
             slot = {"aspect": "extracted", "group_key": "transcript", "claim_key": key}

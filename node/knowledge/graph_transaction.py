@@ -16,7 +16,7 @@ from node.knowledge.change_table import BATCHABLE, CHANGES
 from node.knowledge.ontology_change import OntologyChange, TouchedMemories
 from node.knowledge.payload import Payload
 from node.memory.context import MemoryContext
-from node.memory.drafts import PreparedDraft
+from node.memory.writing.drafts import PreparedDraft
 from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
 from storage.model import AgentProfile, Memory, MemoryId, find_id
 from storage.postgres.pool import Tx

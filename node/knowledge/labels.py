@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from node.memory.drafts import MAX_TAG_BYTES
+from node.memory.writing.drafts import MAX_TAG_BYTES
 from storage.identity.records import MAX_TAGS
 from storage.metadata import includes, metadata_object, metadata_text
 from storage.model import Memory

@@ -29,7 +29,7 @@ from node.knowledge.navigation import read_graph
 from node.knowledge.ontology_change import TouchedMemories
 from node.knowledge.payload import Payload, parse_payload
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft, normal_content, prepare
+from node.memory.writing.drafts import Draft, normal_content, prepare
 from storage.content import check_text
 from storage.errors import InvalidInput, MnemeshError
 from storage.model import AgentProfile, MemoryId, default_visibility, find_id

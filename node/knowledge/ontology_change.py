@@ -17,9 +17,9 @@ from node.knowledge.batch_rows import BatchRows
 from node.knowledge.entity_names import UNKNOWN, canonical, stored_name
 from node.knowledge.labels import Labels, with_source_tags
 from node.memory.context import MemoryContext
-from node.memory.drafts import PreparedDraft
 from node.memory.soft_delete import soft_delete_rows
-from node.memory.writer import (
+from node.memory.writing.drafts import PreparedDraft
+from node.memory.writing.writer import (
     CommittedBatch,
     new_row,
     publish,

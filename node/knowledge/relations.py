@@ -181,7 +181,7 @@ _SHORT_FORMS: Final = {"I'm": "I am", "I've": "I have", "he's": "he is", "He's":
 _SHORT_FORM: Final = re.compile("|".join(_SHORT_FORMS))
 
 
-class RelationReader:
+class RelationParser:
     """Reads the sentences of one text in order, and remembers whom its pronouns can mean."""
 
     def __init__(self, speaker: str | None = None) -> None:

@@ -25,9 +25,9 @@ from node.knowledge.make_changes import (
     prepare_changes,
 )
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft, prepare
-from node.memory.remember import long_text_lock, merge_equal
-from node.memory.writer import RememberResult, store_batch
+from node.memory.writing.drafts import Draft, prepare
+from node.memory.writing.remember import long_text_lock, merge_equal
+from node.memory.writing.writer import RememberResult, store_batch
 from storage.content import check_text
 from storage.errors import InvalidInput, MnemeshError
 from storage.model import AgentProfile, Memory, find_id, id_text

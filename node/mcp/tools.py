@@ -41,7 +41,7 @@ from node.memory.operations.recall_results import mesh_summary
 from node.memory.operations.results import history_event, hit_info, memory_info, stored_memory
 from node.memory.operations.search import RECALL
 from node.memory.operations.writes import MODIFY, REMEMBER, REMEMBER_BATCH, Outcome
-from node.memory.writer import RememberResult
+from node.memory.writing.writer import RememberResult
 from node.search.degraded import warnings
 from node.search.recall import RecallResult
 from node.validation import not_allowed, printable_name

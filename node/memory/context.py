@@ -19,10 +19,10 @@ from node.index.residency import Residency
 from node.knowledge.walk_report import WalkReport
 from node.memory.clusters import Clusters
 from node.memory.delivery.local import LocalDelivery
-from node.memory.fair_queue import PAUSE_FACTOR, CallerLocks, FairQueue
-from node.memory.group_commit import GroupCommit
-from node.memory.quotas import Usages
 from node.memory.settings import MemorySettings
+from node.memory.writing.fair_queue import PAUSE_FACTOR, CallerLocks, FairQueue
+from node.memory.writing.group_commit import GroupCommit
+from node.memory.writing.quotas import Usages
 from node.search.prepared_query import AccessMasks
 from node.search.query_batcher import QueryBatcher
 from storage.local_node import LocalNode

@@ -16,10 +16,10 @@ from numpy.typing import NDArray
 from erasure import tombstone
 from erasure.tombstone import ForgetResult
 from node.memory.context import MemoryContext
-from node.memory.decisions import marks_to_keep
+from node.memory.imports.decisions import marks_to_keep
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.superseding import corrections
-from node.memory.writer import revise
+from node.memory.writing.writer import revise
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
 from storage.model import AgentId, AgentProfile, Memory, MemoryId, make_memory_id

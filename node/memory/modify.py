@@ -21,7 +21,10 @@ from numpy.typing import NDArray
 from node.knowledge.edited_sources import withdraw_unsupported
 from node.knowledge.labels import with_source_tags
 from node.memory.context import MemoryContext
-from node.memory.drafts import (
+from node.memory.forget import checked_filters, missing
+from node.memory.imports.earlier_imports import Earlier, key_of
+from node.memory.soft_delete import expire_rows
+from node.memory.writing.drafts import (
     SOURCE_FIELDS,
     Draft,
     PreparedDraft,
@@ -32,10 +35,7 @@ from node.memory.drafts import (
     normal_content,
     pop_suppressed,
 )
-from node.memory.earlier_imports import Earlier, key_of
-from node.memory.forget import checked_filters, missing
-from node.memory.soft_delete import expire_rows
-from node.memory.writer import CommittedBatch, RememberResult, publish, revise
+from node.memory.writing.writer import CommittedBatch, RememberResult, publish, revise
 from storage.content import NormalContent
 from storage.errors import Conflict, InvalidInput, NotFound, StateConflict
 from storage.filters import Filters, real

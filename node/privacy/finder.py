@@ -19,7 +19,7 @@ from gossip.wire.messages import SubjectAsk
 from node.agents.directory import AgentDirectory
 from node.knowledge.entity_names import canonical
 from node.memory.context import MemoryContext
-from node.privacy.readers import find_readers
+from node.privacy.viewers import find_viewers
 from node.search.query import embed_queries
 from node.search.recall_log import RecallLog
 from node.sessions.spool import Spool
@@ -124,7 +124,7 @@ class SubjectFinder(msgspec.Struct, frozen=True):
             at=now,
             reasons=reasons,
             found=found,
-            readers=find_readers(agents, found.groups),
+            readers=find_viewers(agents, found.groups),
             retention=self.retention(),
             names=_names(agents, (each.agent_id for each in found.groups)),
         )

@@ -33,9 +33,9 @@ from node.readers.http_gateway import ReaderApplication
 from node.readers.pool import Orders
 from node.readers.port_gateway import ReaderSession
 from node.runtime import app
-from node.runtime.cluster_start import Candidate, ClusterStart
 from node.runtime.composition import compose
 from node.runtime.failover import StartAgain
+from node.runtime.failover_start import Candidate, FailoverStart
 from node.runtime.switched_model import follow_switch
 from node.services import Services
 from storage.errors import MnemeshError, StartRefused, Unavailable
@@ -97,7 +97,7 @@ async def open_reader(
                 "the database is empty or from an earlier version: start the active node first"
             )
         if candidate is not None and orders is None:
-            cluster = ClusterStart(candidate, workspace, asyncio_thread, str(primary))
+            cluster = FailoverStart(candidate, workspace, asyncio_thread, str(primary))
             await cluster.read_keys()
         db = await stack.enter_async_context(
             open_reader_database(asyncio_thread, primary, config.readers.replica)

@@ -32,9 +32,9 @@ from node.monitoring.durations import record_durations
 from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.readers.connections import CONNECTIONS
-from node.runtime.cluster_start import Candidate, ClusterStart, note_active, place_of
 from node.runtime.composition import compose, memory_settings
 from node.runtime.failover import accept_rollback, mark_if_behind, open_failover
+from node.runtime.failover_start import Candidate, FailoverStart, note_active, place_of
 from node.runtime.future_stamps import replace_future_stamps
 from node.runtime.switched_model import Handover, finish_switch, follow_switch, successor
 from node.services import Services
@@ -94,7 +94,7 @@ async def open_node(
         asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
         cluster = None
         if candidate is not None and config.database.dsn is not None:
-            cluster = ClusterStart(candidate, workspace, asyncio_thread, config.database.dsn)
+            cluster = FailoverStart(candidate, workspace, asyncio_thread, config.database.dsn)
             await cluster.read_keys()
         with ungrouped():
             async with trio.open_nursery() as starting:  # the model loads while PostgreSQL starts

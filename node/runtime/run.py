@@ -51,7 +51,7 @@ from node.readers import active
 from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
 from node.runtime import failover, late_replay, standby
 from node.runtime.app import open_node, sync_roster
-from node.runtime.cluster_start import Candidate
+from node.runtime.failover_start import Candidate
 from node.runtime.switched_model import Handover
 from node.services import Services
 from node.telemetry.logs import open_logs

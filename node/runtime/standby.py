@@ -20,13 +20,13 @@ from node.admin import keyring_start
 from node.process.periodic import every
 from node.readers.follower import open_follower
 from node.runtime import app, failover
-from node.runtime.cluster_start import has_same_history, note_active, was_active
 from node.runtime.failover import StartAgain
+from node.runtime.failover_start import has_same_history, note_active, was_active
 from node.services import Services
 from storage.errors import Unavailable, ungrouped
 from storage.postgres import migrate
-from storage.postgres.cluster_lock import ClusterLock
 from storage.postgres.database_errors import DatabaseUnavailable
+from storage.postgres.failover_lock import FailoverLock
 from storage.rows import deletion_log, memories
 from storage.rows.deletion_log import open_deletion_log
 
@@ -81,9 +81,9 @@ async def take_over(services: Services) -> AsyncIterator[None]:
         yield
 
 
-def _lock(services: Services) -> ClusterLock:
+def _lock(services: Services) -> FailoverLock:
     lock = services.db.lock
-    assert isinstance(lock, ClusterLock)
+    assert isinstance(lock, FailoverLock)
     return lock
 
 

@@ -23,8 +23,8 @@ from mnemesh.assistants import progress
 from mnemesh.hook import pieces
 from node.agents.directory import AgentDirectory
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft
-from node.memory.remember import Turn
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import Turn
 from node.process.periodic import every
 from node.process.workspace import Workspace
 from node.sessions.store import Sessions, session_key

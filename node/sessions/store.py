@@ -18,9 +18,9 @@ import msgspec
 import trio
 
 from node.memory.context import MemoryContext
-from node.memory.drafts import FIELD_DIGEST, MAX_LABEL, Draft
 from node.memory.forget import forget_matching
-from node.memory.remember import MAX_BATCH, Turn, remember, remember_conversation
+from node.memory.writing.drafts import FIELD_DIGEST, MAX_LABEL, Draft
+from node.memory.writing.remember import MAX_BATCH, Turn, remember, remember_conversation
 from node.sessions import summaries
 from node.sessions.history import known_prefix
 from storage.content import check_text, normal_label

@@ -39,7 +39,8 @@ def write_through_kill(mesh: MeshRun) -> None:
             lost,
             "==",
             0,
-            "node/memory/remember.py (commit before answer), <node>/.daemon/logs/postgresql.log",
+            "node/memory/writing/remember.py (commit before answer), "
+            "<node>/.daemon/logs/postgresql.log",
         )
         mesh.say(
             f"{sum(acknowledged)} writes were acknowledged right before the kills; "
@@ -106,7 +107,7 @@ def write_all(mesh: MeshRun) -> None:
             mesh.ledger.deduped,
             ">=",
             len(texts) - len(set(texts)),
-            "storage/content.py (normal form), node/memory/remember.py",
+            "storage/content.py (normal form), node/memory/writing/remember.py",
         )
         mesh.say(
             f"{stored:,} memories stored, {rate:,.0f} a second while the nodes gossip; "

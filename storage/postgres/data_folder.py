@@ -99,7 +99,7 @@ def own_folder(path: Path, account: Account) -> None:
     path.chmod(0o700)
 
 
-def ensure_cluster(data_dir: Path, programs: Path, account: Account, *, durable: bool) -> None:
+def ensure_data_folder(data_dir: Path, programs: Path, account: Account, *, durable: bool) -> None:
     """Create the data folder if there is none, else check it; write the authentication files.
 
     Raises StartRefused for an incomplete folder or one of another major version. The caller holds
@@ -109,7 +109,7 @@ def ensure_cluster(data_dir: Path, programs: Path, account: Account, *, durable:
     for abandoned in data_dir.parent.glob(f"{data_dir.name}.building-*"):
         shutil.rmtree(abandoned, ignore_errors=True)
     if data_dir.exists() and any(data_dir.iterdir()):
-        _check_cluster(data_dir)
+        _check_data_folder(data_dir)
         _take_over(data_dir, account)
     else:
         building = data_dir.with_name(f"{data_dir.name}.building-{secrets.token_hex(4)}")
@@ -125,7 +125,7 @@ def ensure_cluster(data_dir: Path, programs: Path, account: Account, *, durable:
     write_access_rules(data_dir)
 
 
-def _check_cluster(data_dir: Path) -> None:
+def _check_data_folder(data_dir: Path) -> None:
     version_file = data_dir / "PG_VERSION"
     if not version_file.is_file() or not (data_dir / "global" / "pg_control").is_file():
         raise StartRefused(f"{data_dir} is not a complete PostgreSQL data folder; restore a backup")

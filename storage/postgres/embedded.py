@@ -33,7 +33,7 @@ from storage.postgres.data_folder import (
     ROLE,
     SERVER_ENV,
     ServerFolder,
-    ensure_cluster,
+    ensure_data_folder,
     own_folder,
     server_folder,
     write_access_rules,
@@ -197,7 +197,7 @@ def run_embedded(
         _await_leftover(data_dir)
         account = choose_account(settings.run_as)
         programs = programs_for(account)
-        ensure_cluster(data_dir, programs, account, durable=settings.durable)
+        ensure_data_folder(data_dir, programs, account, durable=settings.durable)
         socket_dir = stack.enter_context(_socket_dir(data_dir, account))
         connection = {"host": str(socket_dir), "port": PORT, "user": ROLE, "database": DATABASE}
 

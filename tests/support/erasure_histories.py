@@ -27,7 +27,7 @@ from gossip.drivers.inbound import Inbound, trusted_diff
 from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
 from node.memory import reads
-from node.memory.exported_memory import ExportedMemory, find_copies
+from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.sessions.entries import Entries
 from node.sessions.packing import Entry
 from node.sessions.profile import profile_of, read_rows

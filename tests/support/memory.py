@@ -25,9 +25,9 @@ from node.config.reload import Reloader
 from node.embed.calibration import Calibration
 from node.embed.embedder import BundledEmbedder, Embedder
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft
-from node.memory.remember import remember
-from node.memory.writer import RememberResult
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember
+from node.memory.writing.writer import RememberResult
 from node.process.workspace import Workspace
 from node.runtime import app
 from node.runtime.composition import compose

@@ -33,10 +33,10 @@ from gossip.settings import (
 )
 from gossip.wire.hello import FEATURES
 from node.agents.projects import ProjectDirectory
-from node.memory.drafts import Draft
 from node.memory.forget import forget
-from node.memory.remember import remember, remember_batch
-from node.memory.writer import RememberResult
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember, remember_batch
+from node.memory.writing.writer import RememberResult
 from node.services import Services
 from storage.hot.settings import HotSettings
 from storage.identity import clock

@@ -17,7 +17,7 @@ from pathlib import Path
 from click.testing import CliRunner
 
 from node.cli.main import cli
-from storage.postgres.data_folder import ensure_cluster
+from storage.postgres.data_folder import ensure_data_folder
 from storage.postgres.install import choose_account, programs_for
 
 
@@ -44,5 +44,5 @@ def _made() -> Path:
     folder.chmod(0o755)
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     account = choose_account(None)
-    ensure_cluster(folder / "pg", programs_for(account), account, durable=False)
+    ensure_data_folder(folder / "pg", programs_for(account), account, durable=False)
     return folder / "pg"

@@ -13,8 +13,8 @@ from erasure.erasure_context import State, reached
 from erasure.requests import EraseRequest
 from node.agents import moving
 from node.agents.moving import MovingAgent
-from node.memory.drafts import Draft
-from node.memory.remember import Turn
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import Turn
 from node.sessions.store import session_key
 from storage.errors import ScopeErased
 from storage.model import AgentProfile, MemoryId, Scope, Visibility, selection_of

@@ -23,7 +23,7 @@ from node.process.workspace import Workspace
 from node.readers.follower import Follower
 from node.readers.reader import open_reader
 from node.runtime import app, run
-from node.runtime.cluster_start import Candidate
+from node.runtime.failover_start import Candidate
 from node.services import Services
 from storage.errors import ungrouped
 from storage.hot.settings import HotSettings

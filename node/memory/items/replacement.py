@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from node.memory.context import MemoryContext
-from node.memory.drafts import PreparedDraft
 from node.memory.modify import RECORDED, Changed, change_items, publish_changes
 from node.memory.settings import Quotas
+from node.memory.writing.drafts import PreparedDraft
 from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.database_errors import CommitUnknown
 from storage.rows import items

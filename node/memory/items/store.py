@@ -14,10 +14,10 @@ import msgspec
 import trio
 
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft, prepare
 from node.memory.forget import soft_delete
 from node.memory.items.replacement import replace_items
-from node.memory.remember import remember_each
+from node.memory.writing.drafts import Draft, prepare
+from node.memory.writing.remember import remember_each
 from node.search.query import embed_queries
 from storage.content import check_text
 from storage.errors import ContentTooLarge, InvalidInput, NotFound

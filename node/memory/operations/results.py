@@ -14,7 +14,7 @@ from node.api.inputs import EARLIEST, Input
 from node.api.operation import Call, project_label
 from node.api.results import JsonObject, Omittable, Result, Time
 from node.api.route import Reply
-from node.memory.writer import RememberResult
+from node.memory.writing.writer import RememberResult
 from node.search.hits import RecallHit
 from node.services import Services
 from storage.metadata import metadata_object

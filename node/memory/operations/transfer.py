@@ -34,11 +34,10 @@ from node.api.results import Omittable, Result, Time, encode
 from node.api.route import EVENTS, MAX_IMPORT, NDJSON, Reply, Route
 from node.knowledge.remember_facts import check_hints, restore_hints
 from node.memory import reads
-from node.memory.decisions import ImportPlan, plan_import
 from node.memory.delivery.feed import DeliveredMemory, Feed, follow
-from node.memory.drafts import Draft
-from node.memory.exported_memory import ExportedMemory, find_copies
 from node.memory.forget import soft_delete
+from node.memory.imports.decisions import ImportPlan, plan_import
+from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.modify import rename_sources
 from node.memory.operations.results import MemoryInfo, RowFields, memory_info, stored_fields
 from node.memory.operations.writes import (
@@ -50,9 +49,10 @@ from node.memory.operations.writes import (
     make_draft,
     outcomes_of,
 )
-from node.memory.quotas import MAX_SCOPES, Usages
-from node.memory.remember import check_drafts, remember_batch
-from node.memory.writer import RememberResult
+from node.memory.writing.drafts import Draft
+from node.memory.writing.quotas import MAX_SCOPES, Usages
+from node.memory.writing.remember import check_drafts, remember_batch
+from node.memory.writing.writer import RememberResult
 from node.privacy.operations.ledger import PAGE
 from node.services import Services
 from node.sessions.exported import ExportedSession, ImportedSession, restore, sessions_of

@@ -45,7 +45,6 @@ from node.api.problems import ErrorBody, failed_item
 from node.api.results import Count, Result
 from node.api.route import Reply, Route
 from node.knowledge.remember_facts import WithFacts, remember_facts
-from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify, modify_matching
 from node.memory.operations.results import (
     ChangedMemory,
@@ -56,7 +55,8 @@ from node.memory.operations.results import (
     stored_memory,
 )
 from node.memory.operations.search import OwnFilters, resolve_filters
-from node.memory.remember import (
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import (
     MAX_BATCH,
     Chunked,
     Conversation,
@@ -67,7 +67,7 @@ from node.memory.remember import (
     remember_conversation,
     remember_each,
 )
-from node.memory.writer import RememberResult
+from node.memory.writing.writer import RememberResult
 from node.validation import field_error, validation_message
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError
 from storage.model import AgentProfile, Memory, ProjectId, default_visibility, id_text

@@ -13,7 +13,7 @@ import trio
 
 from node.memory.context import MemoryContext
 from node.memory.superseding.replacement import replace_rows
-from node.memory.writer import revise
+from node.memory.writing.writer import revise
 from storage.errors import Conflict, NotFound, StateConflict
 from storage.model import AgentId, AgentProfile, Memory, MemoryId
 from storage.postgres.pool import Tx

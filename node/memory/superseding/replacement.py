@@ -12,8 +12,8 @@ from datetime import datetime
 import msgspec
 
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft
 from node.memory.soft_delete import supersede_rows
+from node.memory.writing.drafts import Draft
 from storage.errors import InvalidInput, MnemeshError, NotFound, StateConflict
 from storage.filters import visible
 from storage.identity.records import MAX_CORRECTED

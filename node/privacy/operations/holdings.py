@@ -19,7 +19,7 @@ from node.api.operation import Call, Operation, project_label
 from node.api.results import Result, Time
 from node.api.route import Route
 from node.privacy.operations.erasures import READERS, ScopeInput, find_scope
-from node.privacy.readers import find_readers
+from node.privacy.viewers import find_viewers
 from node.workers.settings import retention_periods
 from storage.errors import NotFound, NotHome, ScopeErased
 from storage.model import (
@@ -164,7 +164,7 @@ def _report(
 ) -> AgentReport:
     services, groups = call.services, found.memories.groups
     profile = None if agent_id is None else services.agents.get(agent_id)
-    readers = () if agent_id is None else find_readers(services.agents, groups)
+    readers = () if agent_id is None else find_viewers(services.agents, groups)
     periods = retention_periods(services.reloader.current)
     since = min((each.oldest for each in groups if each.kind == MemoryKind.CELL), default=None)
     return AgentReport(

@@ -44,7 +44,7 @@ from node.privacy.operations.holdings import (
 )
 from node.privacy.operations.holds import HoldInfo, Label, hold_facts, hold_info
 from node.privacy.operations.results import begun_erasure
-from node.privacy.readers import find_readers
+from node.privacy.viewers import find_viewers
 from node.workers.settings import retention_periods
 from storage.errors import Conflict, InvalidInput, ScopeErased
 from storage.local_node import LocalNode
@@ -277,7 +277,7 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
     node, db = services.local, services.db
     now = node.wall()
     found = await db.read(holdings.inventory, None, await db.read(_memory_ids, user), now)
-    readers = find_readers(services.agents, found.groups)
+    readers = find_viewers(services.agents, found.groups)
     periods = retention_periods(services.reloader.current)
     return UserReport(
         **structs.asdict(describe_holdings(call, found, readers, periods, services.agents.label)),

@@ -38,7 +38,7 @@ from node.api.results import Count, Result, Time
 from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft
-from node.memory.remember import Turn
+from node.memory.writing.remember import Turn
 from node.sessions.store import session_key
 from node.sessions.summaries import Summary, summaries
 from storage.errors import InvalidInput

@@ -24,7 +24,7 @@ import asyncpg
 import trio
 
 from node.embed.embedder import load_bundled
-from node.memory.drafts import as_stored
+from node.memory.writing.drafts import as_stored
 from node.process.workspace import Workspace
 from ops.bench.users import pgvector_users
 from ops.bench.users.population import User

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.memory.drafts import Draft
-from node.memory.remember import remember_batch
-from node.memory.writer import RememberResult
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
+from node.memory.writing.writer import RememberResult
 from storage.errors import InvalidInput
 from storage.postgres.pool import Database
 from tests.support.embedding_server import embedding_server

@@ -19,8 +19,8 @@ from erasure import bundle, driver, requests
 from erasure.erasure_context import ErasureContext, State
 from erasure.tier_registry import OTHER_TIERS, REMOVAL_ORDER, SLOTS
 from node.knowledge.make_changes import ChangeRequest, apply_all
-from node.memory.drafts import Draft
-from node.memory.remember import remember_batch
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
 from ops.mesh.nodes import ROOT
 from storage.errors import ScopeErased
 from storage.model import AgentProfile, MemoryKind, ProjectId, ReadPolicy, Scope, ScopeKind

@@ -30,7 +30,7 @@ from erasure import (
 from gossip.drivers import content_fetch, inbound, repair
 from node.agents import moving
 from node.index.snapshot_schedule import Snapshots
-from node.memory.exported_memory import find_copies
+from node.memory.imports.exported_memory import find_copies
 from node.privacy import tiers
 from storage.model import selection_of
 from storage.postgres.asyncio_thread import AsyncioThread

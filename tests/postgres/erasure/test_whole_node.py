@@ -26,9 +26,9 @@ from gossip.drivers.channel import PeerChannel
 from gossip.drivers.profile_exchange import ProfileExchange
 from gossip.wire.messages import Message
 from node.agents import interests
-from node.memory.drafts import Draft
 from node.memory.forget import forget
-from node.memory.remember import remember_batch
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
 from node.process.signals import Signals, receive_signals
 from node.runtime.app import apply_config
 from storage.errors import NotFound, ScopeErased, Unavailable

@@ -217,7 +217,7 @@ async def test_a_withdrawal_ends_no_memory_of_another_agent(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Memories of earlier versions have ids that fit every agent."""
-    monkeypatch.setattr("node.memory.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
+    monkeypatch.setattr("node.memory.writing.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
     home, liar = [await town.node(name) for name in ("home", "liar")]
     project = await town.join("p", home, liar)
     victim = await home.agent("victim", ROSES, project)

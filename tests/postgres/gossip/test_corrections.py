@@ -8,10 +8,10 @@ import pytest
 
 from node.memory import forget as ending
 from node.memory import reads
-from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify
-from node.memory.remember import remember
 from node.memory.superseding import corrections
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember
 from node.search.mesh.recall import recall_mesh
 from node.search.query import RecallQuery
 from node.search.recall import recall

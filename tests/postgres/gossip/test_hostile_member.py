@@ -121,7 +121,9 @@ async def test_one_frame_censors_no_memory_that_has_not_arrived(
 ) -> None:
     """For ids of earlier versions, which fit any agent, and for those of today."""
     if version == 4:
-        monkeypatch.setattr("node.memory.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
+        monkeypatch.setattr(
+            "node.memory.writing.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes
+        )
     home, peer, liar = [await town.node(name) for name in ("home", "peer", "liar")]
     project = await town.join("p", home, peer, liar)
     victim = await home.agent("victim", ROSES, project)
@@ -156,7 +158,7 @@ async def test_an_id_of_version_4_is_taken_by_the_first_memory_that_arrives(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Ids of early versions do not name their agent; those of today do, see above."""
-    monkeypatch.setattr("node.memory.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
+    monkeypatch.setattr("node.memory.writing.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
     home, peer, liar = [await town.node(name) for name in ("home", "peer", "liar")]
     project = await town.join("p", home, peer, liar)
     victim = await home.agent("victim", ROSES, project)
@@ -300,7 +302,7 @@ async def test_a_distant_expiry_and_a_long_vector_arrive_within_bounds(
     writer = await home.agent("writer", ROSES, project)
     await peer.agent("gardener", ROSES, project)
     await home.linked(peer)
-    monkeypatch.setattr("node.memory.drafts.as_stored", lambda vectors: 1_000 * vectors)
+    monkeypatch.setattr("node.memory.writing.drafts.as_stored", lambda vectors: 1_000 * vectors)
     memory = await home.remember(writer, WORDS, expires_at=datetime(8999, 1, 1, tzinfo=UTC))
     await until(lambda: _has(peer, memory), "the peer has it", 10)
     (row,) = await peer.rows(

@@ -28,9 +28,9 @@ from node.agents.registry import AgentRegistry
 from node.api.inputs import parse
 from node.api.operation import Call, Operation
 from node.memory import modify as modifying
-from node.memory.drafts import Draft
 from node.memory.modify import Changes
-from node.memory.remember import remember
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember
 from storage.errors import Conflict, NotHome
 from storage.identity.keyring import KeyStore
 from storage.model import AgentId, AgentProfile, Memory, Scope, ScopeKind, Visibility, selection_of

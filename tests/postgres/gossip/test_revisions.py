@@ -14,10 +14,10 @@ from gossip.drivers import repair
 from gossip.drivers.inbound import verify_copy
 from node.memory import forget as ending
 from node.memory import modify as modifying
-from node.memory.drafts import Draft
-from node.memory.exported_memory import ExportedMemory, find_copies
+from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.modify import Changes
-from node.memory.remember import remember
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember
 from storage.errors import NotHome
 from storage.identity import records
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility, id_text

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.memory.exported_memory import ExportedMemory, find_copies
+from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from storage.errors import ScopeErased, Tombstoned
 from storage.model import Scope, ScopeKind
 from storage.rows import tombstones

@@ -391,7 +391,7 @@ async def test_a_tombstone_of_the_future_does_not_move_the_clock(world: World) -
 async def test_an_agent_cannot_forget_for_another(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.memory.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
+    monkeypatch.setattr("node.memory.writing.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
     _, project, memory = await shared(world)
     thief = await world.agent("thief", project_id=project)
     own_name = tombstone(world, memory, agent=handle(world, thief.id))
@@ -437,7 +437,7 @@ async def test_a_strangers_signature_counts_for_nothing(world: World, tmp_path: 
 async def test_a_tombstone_takes_only_its_signers_announcements(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.memory.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
+    monkeypatch.setattr("node.memory.writing.drafts.make_memory_id", lambda *_: uuid.uuid4().bytes)
     _, project, memory = await shared(world)
     thief = await world.agent("thief", project_id=project)
     await world.change(f"DELETE FROM memories WHERE id = {lit(memory.id)}")

@@ -13,10 +13,10 @@ from node.agents.moving import leaving_memories
 from node.memory import forget as ending
 from node.memory import modify as modifying
 from node.memory import reads
-from node.memory.drafts import Draft, prepare
 from node.memory.modify import Changes, VersionConflict
-from node.memory.quotas import Usages
-from node.memory.remember import check_drafts
+from node.memory.writing.drafts import Draft, prepare
+from node.memory.writing.quotas import Usages
+from node.memory.writing.remember import check_drafts
 from storage.errors import (
     ContentTooLarge,
     InvalidInput,

@@ -12,8 +12,8 @@ import trio
 
 from node.memory import forget as ending
 from node.memory import reads
-from node.memory.drafts import Draft
-from node.memory.remember import remember_batch
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
 from node.search.hits import Source
 from storage.errors import InvalidInput, MnemeshError, NotFound
 from storage.filters import Filters

@@ -14,11 +14,11 @@ import trio
 
 from node.memory import forget as ending
 from node.memory import reads
-from node.memory import remember as storing
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft, PreparedDraft
-from node.memory.remember import remember_batch
-from node.memory.writer import CommittedBatch, RememberResult
+from node.memory.writing import remember as storing
+from node.memory.writing.drafts import Draft, PreparedDraft
+from node.memory.writing.remember import remember_batch
+from node.memory.writing.writer import CommittedBatch, RememberResult
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError, NotFound, ScopeErased
 from storage.identity import records
 from storage.identity.keyring import public_bytes

@@ -10,9 +10,9 @@ import pytest
 import trio
 
 from node.embed.embedder import EmbeddingFailed
-from node.memory.drafts import Draft
-from node.memory.remember import remember_batch, remember_each
-from node.memory.writer import RememberResult
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch, remember_each
+from node.memory.writing.writer import RememberResult
 from storage.errors import InvalidInput, ScopeErased
 from storage.model import AgentProfile, Scope, ScopeKind
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 import trio
 
-from node.memory import quotas
-from node.memory.drafts import Draft
 from node.memory.forget import forget
 from node.memory.modify import Changes, modify
-from node.memory.quotas import QuotaExceeded, Usages
-from node.memory.remember import remember_batch
 from node.memory.settings import Quota, Quotas
+from node.memory.writing import quotas
+from node.memory.writing.drafts import Draft
+from node.memory.writing.quotas import QuotaExceeded, Usages
+from node.memory.writing.remember import remember_batch
 from storage.metadata import metadata_text
 from tests.support.memory import World, world
 from tests.support.services import Edge, edge

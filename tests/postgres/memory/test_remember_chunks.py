@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 import trio
 
-from node.memory.drafts import Draft
-from node.memory.remember import Chunked, remember_chunks
-from node.memory.writer import KeyReused
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import Chunked, remember_chunks
+from node.memory.writing.writer import KeyReused
 from storage.errors import ContentTooLarge, InvalidInput
 from storage.model import AgentProfile
 from tests.support.memory import World

@@ -15,10 +15,10 @@ from erasure import requests
 from node.admin.doctor.graph_audit import audit_graph
 from node.index.residency import Residency
 from node.memory import forget as ending
-from node.memory.drafts import Draft, prepare
 from node.memory.modify import Changes, modify
 from node.memory.soft_delete import supersede_rows
-from node.memory.writer import publish, write_batch
+from node.memory.writing.drafts import Draft, prepare
+from node.memory.writing.writer import publish, write_batch
 from storage.errors import NotFound
 from storage.hot.settings import HotSettings
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from erasure import driver, requests
-from node.memory import remember
+from node.memory.writing import remember
 from storage.model import Scope, ScopeKind, iso_time
 from storage.user_scope import UserScope, user_digest
 from tests.support.erasure_nodes import predicate, request

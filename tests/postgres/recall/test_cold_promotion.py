@@ -10,8 +10,8 @@ import trio
 
 from node.config.load import load_config
 from node.config.reload import Reloader
-from node.memory.drafts import Draft
-from node.memory.remember import remember_batch
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
 from node.process.workspace import Workspace
 from node.runtime.app import open_node
 from tests.support.cluster import PostgresServer, make_server, readable_folder

@@ -15,10 +15,11 @@ import trio
 
 from erasure import driver, requests
 from node.index import cold_tier, compiler, residency
-from node.memory import forget, writer
-from node.memory.drafts import Draft
+from node.memory import forget
 from node.memory.modify import Changes, modify
-from node.memory.remember import remember_batch
+from node.memory.writing import writer
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
 from node.search.ranking.scoring import SHORTLIST
 from storage.cold.files import MANIFEST
 from storage.cold.segment import key_of_id, keys_of_ids

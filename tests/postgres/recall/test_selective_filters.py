@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from node.memory.drafts import Draft
 from node.memory.forget import forget
 from node.memory.modify import Changes, modify
-from node.memory.remember import remember_batch
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
 from storage import filters
 from storage.filters import Filters
 from storage.hot.field_index import MOST_VALUES

@@ -23,8 +23,8 @@ from gossip.cores.quarantine import Started
 from node.agents.directory import DEFAULT_AGENT
 from node.config.load import Config, ConfigError, load_config, parse_config
 from node.config.reload import Reloader, flatten, is_hot
-from node.memory.drafts import Draft
-from node.memory.remember import remember
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember
 from node.monitoring.gauges import measure
 from node.process.workspace import Workspace
 from node.runtime.app import open_node, sync_roster

@@ -23,15 +23,15 @@ from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.runtime import standby
 from node.runtime.app import open_node
-from node.runtime.cluster_start import WAS_ACTIVE, Candidate
 from node.runtime.failover import StartAgain
+from node.runtime.failover_start import WAS_ACTIVE, Candidate
 from node.services import Services
 from storage.errors import NotActive, StartRefused, ungrouped
 from storage.identity.keyring import KeyStore
 from storage.model import Scope, ScopeKind
-from storage.postgres.cluster_lock import ClusterLock
 from storage.postgres.connector import NotConnected
 from storage.postgres.database_errors import DRIVER_ERRORS
+from storage.postgres.failover_lock import FailoverLock
 from storage.postgres.migrate import run_script
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
@@ -89,7 +89,7 @@ class Machines:
 def machines(
     tmp_path: Path, database_target: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> Machines:
-    monkeypatch.setattr("storage.postgres.cluster_lock.RENEW_S", 0.05)
+    monkeypatch.setattr("storage.postgres.failover_lock.RENEW_S", 0.05)
     return Machines(tmp_path, database_target)
 
 
@@ -191,7 +191,7 @@ async def test_a_successor_ends_the_open_transactions_of_a_leader_that_stopped_r
     machines: Machines,
 ) -> None:
     async def depose_a_frozen_leader() -> None:
-        old, new = (ClusterLock(machines.dsn, DatabaseSettings(), name, 600) for name in "ab")
+        old, new = (FailoverLock(machines.dsn, DatabaseSettings(), name, 600) for name in "ab")
         try:
             assert await old.take_unless_used() is None
             connection = await old.dial()
@@ -212,7 +212,7 @@ async def test_a_successor_ends_the_open_transactions_of_a_leader_that_stopped_r
             await new.hand_over(restarts=False)
 
     async with machines.node("a") as node:
-        assert isinstance(node.db.lock, ClusterLock)
+        assert isinstance(node.db.lock, FailoverLock)
         await node.asyncio_thread.call(lambda: node.db.lock.hand_over(restarts=False))  # type: ignore[union-attr]
         with pytest.raises(NotActive):
             node.local.identity.private_key.sign(b"anything")

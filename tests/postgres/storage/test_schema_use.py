@@ -16,7 +16,7 @@ import asyncpg
 import pytest
 import trio
 
-from storage.postgres import cluster_lock
+from storage.postgres import failover_lock
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.queries import SQL_DIR, load
 from tests.support.postgres import run_sql
@@ -75,7 +75,7 @@ class ColumnUse:
 def product_queries() -> Iterable[str]:
     for path in sorted(SQL_DIR.glob("*.sql")):
         yield from (query.text for query in load(path.stem))
-    texts = (each for each in vars(cluster_lock).values() if isinstance(each, str))
+    texts = (each for each in vars(failover_lock).values() if isinstance(each, str))
     yield from (text for text in texts if "public.node_lease" in text)
 
 

@@ -10,10 +10,10 @@ import trio
 from numpy.typing import NDArray
 
 from node.memory import forget as ending
-from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify
-from node.memory.remember import remember_batch
-from node.memory.writer import RememberResult
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
+from node.memory.writing.writer import RememberResult
 from node.workers import consolidation as consolidating
 from node.workers.consolidation import Consolidation
 from storage.items.values import ITEM

@@ -18,7 +18,8 @@ ROOT = Path(__file__).parents[3]
 INSERT = re.compile(r"INSERT INTO (memories|sessions|recall_log|a2a_tasks)\b")
 
 OF_PEER = "gossip.drivers.inbound:check_not_deleted storage.rows.scopes:check_not_deleted"
-OF_WRITER = "node.memory.writer:_admit node.memory.writer:_find_imported"
+OF_WRITER = "node.memory.writing.writer:_admit node.memory.writing.writer:_find_imported"
+FIND_COPIES = "node.memory.imports.exported_memory:find_copies"
 CHECKED = {
     "gossip.drivers.inbound:store_diff": f"gossip.drivers.inbound:lock_and_check {OF_PEER}",
     "gossip.drivers.walk_rows:store_new": "gossip.drivers.walk_rows:store_new "
@@ -26,8 +27,8 @@ CHECKED = {
     "node.a2a.operations.tasks:_insert": "node.a2a.operations.tasks:_insert",
     "node.agents.moving:_store": "node.agents.moving:_store node.agents.moving:_ended",
     "node.agents.moving:_replace": "node.agents.moving:_store node.agents.moving:_ended",
-    "node.memory.writer:store_batch": f"{OF_WRITER} node.memory.exported_memory:find_copies",
-    "node.memory.writer:_resolve_conflict": f"{OF_WRITER} node.memory.exported_memory:find_copies",
+    "node.memory.writing.writer:store_batch": f"{OF_WRITER} {FIND_COPIES}",
+    "node.memory.writing.writer:_resolve_conflict": f"{OF_WRITER} {FIND_COPIES}",
     "node.sessions.spool:_apply": "node.sessions.spool:_apply node.sessions.store:append "
     "node.sessions.store:_count_erased",
     "node.sessions.store:_open": "node.sessions.store:_open",
@@ -41,8 +42,8 @@ NEW = {
     "node.memory.forget:_under_new_id": "a locked row that is recovered",
     "node.memory.items.store:put": "the value in a request",
     "node.memory.operations.writes:make_draft": "a request; an export's line goes to `store_batch`",
-    "node.memory.writer:_insert_without_conflicts": "the memory in a request",
-    "node.memory.writer:insert_rows": "claims, whose sources are locked",
+    "node.memory.writing.writer:_insert_without_conflicts": "the memory in a request",
+    "node.memory.writing.writer:insert_rows": "claims, whose sources are locked",
     "node.sessions.store:set_summary": "the summary of a stored session",
     "node.workers.consolidation:_write_text": "a summary of locked rows",
 }

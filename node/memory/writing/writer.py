@@ -24,13 +24,13 @@ from gossip.drivers.diff_signing import WIRE_DTYPE
 from gossip.hooks import Announced
 from node.knowledge.name_links import link_names
 from node.memory.context import MemoryContext
-from node.memory.drafts import PreparedDraft, new_memory
-from node.memory.exported_memory import find_copies
-from node.memory.quotas import QuotaExceeded, Usages, size_of
+from node.memory.imports.exported_memory import find_copies
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
 from node.memory.superseding import corrections
 from node.memory.superseding.replacement import Replaced, lock_replaced, replace_rows
+from node.memory.writing.drafts import PreparedDraft, new_memory
+from node.memory.writing.quotas import QuotaExceeded, Usages, size_of
 from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeErased, Tombstoned
 from storage.identity.records import MAX_CORRECTED, DiffKind
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility, id_text

@@ -21,7 +21,8 @@ import numpy as np
 import trio
 
 from node.memory.context import MemoryContext
-from node.memory.drafts import (
+from node.memory.modify import DEFAULT_TYPE, RECORDED, MetadataConflict, changes_from, merge
+from node.memory.writing.drafts import (
     INLINE_CHARACTERS,
     Draft,
     PreparedDraft,
@@ -30,11 +31,10 @@ from node.memory.drafts import (
     pop_suppressed,
     prepare,
 )
-from node.memory.fair_queue import LONG_TEXT
-from node.memory.group_commit import CommitItem, GroupCommit
-from node.memory.modify import DEFAULT_TYPE, RECORDED, MetadataConflict, changes_from, merge
-from node.memory.quotas import Usages
-from node.memory.writer import (
+from node.memory.writing.fair_queue import LONG_TEXT
+from node.memory.writing.group_commit import CommitItem, GroupCommit
+from node.memory.writing.quotas import Usages
+from node.memory.writing.writer import (
     MAX_CONFLICTS,
     Outcome,
     RememberResult,

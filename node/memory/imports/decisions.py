@@ -20,10 +20,10 @@ import trio
 from msgspec import structs
 
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft, digest_parts
-from node.memory.earlier_imports import Earlier, find_earlier, is_unchanged, to_rename
-from node.memory.resemblance import Batch, Marks, Passage, marks_of
-from node.memory.writer import Outcome, RememberResult
+from node.memory.imports.earlier_imports import Earlier, find_earlier, is_unchanged, to_rename
+from node.memory.imports.resemblance import Batch, Marks, Passage, marks_of
+from node.memory.writing.drafts import Draft, digest_parts
+from node.memory.writing.writer import Outcome, RememberResult
 from storage.errors import Tombstoned
 from storage.model import AgentId, Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx

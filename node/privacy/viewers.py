@@ -12,7 +12,7 @@ from storage.model import MemoryKind, Resident, Viewer, Visibility
 from storage.rows.holdings import MemoryCount
 
 
-def find_readers(
+def find_viewers(
     agents: AgentDirectory, memories: Sequence[MemoryCount]
 ) -> tuple[tuple[str, int], ...]:
     """Agents of this node with the number of these memories that each may read.

@@ -92,7 +92,7 @@ def new_holder() -> str:
     return secrets.token_hex(16)
 
 
-class ClusterLock(NodeLock):
+class FailoverLock(NodeLock):
     """A lock that a process can wait for; until it is taken, connections are read-only."""
 
     def __init__(

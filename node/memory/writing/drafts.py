@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from gossip.drivers.diff_signing import WIRE_DTYPE
 from node.embed.embedder import client_vector, embed_each
 from node.memory.context import MemoryContext
-from node.memory.exported_memory import ExportedMemory
+from node.memory.imports.exported_memory import ExportedMemory
 from node.validation import not_allowed
 from storage.content import NormalContent, check_name, check_text, normal_label, normalize
 from storage.errors import ContentSuppressed, InvalidInput

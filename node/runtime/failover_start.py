@@ -18,7 +18,7 @@ from storage.durable_files import write_file
 from storage.identity.keyring import KeyStore
 from storage.postgres import migrate
 from storage.postgres.asyncio_thread import AsyncioThread, AsyncioThreadClosed
-from storage.postgres.cluster_lock import ClusterLock, new_holder
+from storage.postgres.failover_lock import FailoverLock, new_holder
 from storage.postgres.node_lock import hold_lock, in_use
 from storage.postgres.pool import Database, Tx
 from storage.rows import generations, node_files, node_state
@@ -44,7 +44,7 @@ class Candidate:
     """Whether it has been active or a standby; from then on it outlasts outages of the database."""
 
 
-class ClusterStart:
+class FailoverStart:
     """The steps of one start, in the order of the methods."""
 
     def __init__(
@@ -69,14 +69,14 @@ class ClusterStart:
     @asynccontextmanager
     async def lock(
         self, lease_s: float, upgrade: Callable[[], Awaitable[object]]
-    ) -> AsyncIterator[ClusterLock]:
+    ) -> AsyncIterator[FailoverLock]:
         """The lock, taken or waiting; `upgrade` migrates the database. Raises StartRefused."""
         if not self._has_tables and self._owner:
             async with hold_lock(self._thread, self._dsn):  # a node of the last version may run
                 await upgrade()
         elif not self._has_tables:
             await upgrade()
-        lock = ClusterLock(self._dsn, DatabaseSettings(), self._candidate.holder, lease_s)
+        lock = FailoverLock(self._dsn, DatabaseSettings(), self._candidate.holder, lease_s)
         restarts = False
         try:
             await self._take_or_wait(lock)
@@ -110,7 +110,7 @@ class ClusterStart:
         await node_state.claim(tx, node_id, place_of(self._workspace))
         await self.shared.store(tx, keys)
 
-    async def _take_or_wait(self, lock: ClusterLock) -> None:
+    async def _take_or_wait(self, lock: FailoverLock) -> None:
         """Return with the lock, or when a standby can load: the active node has started once."""
         is_announced = False
         while (user := await self._thread.call(lock.take_unless_used)) is not None:

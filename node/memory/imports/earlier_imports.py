@@ -14,7 +14,7 @@ from dataclasses import replace
 import msgspec
 
 from node.memory.context import MemoryContext
-from node.memory.drafts import Draft, check_all, digest_parts, field_digest
+from node.memory.writing.drafts import Draft, check_all, digest_parts, field_digest
 from storage.model import AgentId, Visibility, compose
 from storage.rows import imported
 from storage.rows.imported import Imported, SourceKey

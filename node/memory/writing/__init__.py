@@ -1,0 +1,1 @@
+"""The path of a new memory, from its draft to its commit."""

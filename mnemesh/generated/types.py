@@ -1380,6 +1380,8 @@ class IndexStatus(Record, frozen=True, kw_only=True):
     snapshot_refused: str | None
     snapshot_at: datetime | None
     snapshot_bytes: int | None
+    index: str
+    measured_recall: float | None
 
 
 class Item(Record, frozen=True, kw_only=True):

@@ -20,9 +20,9 @@ from node.agentport import views
 from node.search.encoded_records import EncodedAnswer, EncodedRecords
 from node.search.hits import Source
 from node.search.prepared_query import PreparedQuery
-from node.search.query import RecallQuery, now_ms
+from node.search.query import RecallQuery
 from node.search.ranking.relevance import MEANING_SHARE
-from node.search.recall import recall_residents
+from node.search.recall import RecallResult
 from node.services import Services
 from storage.errors import InvalidInput
 from storage.model import AgentProfile, Resident
@@ -38,6 +38,7 @@ _HIT_HEADER, _OLD_HEADER, _OLD_USER_HEADER = (
 )
 _RECORD_HEADER: Final = struct.pack(">BH", 0xDC, len(values.Hit.__struct_fields__) - 6)
 """A record has the fields of a hit except its five scores and its relevance."""
+_NO_COSINES: Final = np.empty(0, np.float32)
 _NIL: Final = _encode(None)
 _HIT: Final = _HIT_HEADER + _FLOAT
 """A hit is an array of more than 15 elements; the first is the score."""
@@ -58,6 +59,7 @@ def recall_query(agent: AgentProfile, request: messages.Recall) -> RecallQuery:
         superseded=request.superseded,
         fast=request.fast,
         vector=read_vector(request.vector),
+        deadline_s=request.deadline_ms / 1000 if request.deadline_ms else None,
     )
 
 
@@ -82,50 +84,48 @@ class AnswerEncoder:
         requests: Sequence[tuple[int, PreparedQuery]],
         degraded: tuple[str, ...],
         version: int = messages.VERSION,
-    ) -> tuple[list[bytes], list[int]]:
-        """The answer frames for (request id, query) pairs, and the number of hits of each.
+    ) -> tuple[list[bytes], dict[int, int]]:
+        """The answer frames for (request id, fast query) pairs, and the number of hits by position.
+
+        A request gets no frame if cold memories may belong among its hits.
 
         Hits beyond the maximum length of a frame are dropped, and `degraded` contains `size`. A
         single hit that is too long is an error.
         """
         if not requests:
-            return [], []
+            return [], {}
         answers = self._encoded.answers([search for _, search in requests])
         scores, relevances = self._score_fields(answers)
         frames: list[bytes] = []
-        begin = 0
-        for (request_id, _), answer in zip(requests, answers, strict=True):
+        begin, hits = 0, {}
+        for at, ((request_id, _), answer) in enumerate(zip(requests, answers, strict=True)):
             end = begin + len(answer.records)
-            parts = _parts(scores[begin:end], answer, relevances[begin:end], version)
-            frames.append(_frame(request_id, parts, degraded, weak=answer.weak))
+            if answer.is_whole:
+                parts = _parts(scores[begin:end], answer, relevances[begin:end], version)
+                frames.append(_frame(request_id, parts, degraded, weak=answer.weak))
+                hits[at] = len(answer.records)
             begin = end
-        return frames, [len(answer.records) for answer in answers]
+        return frames, hits
 
-    def hybrid_frames(
-        self,
-        requests: Sequence[tuple[int, PreparedQuery]],
-        degraded: tuple[str, ...],
-        version: int = messages.VERSION,
-    ) -> tuple[list[bytes], list[int]]:
-        """As `frames`, for hybrid (vector and full-text) recalls while all memories are in RAM."""
-        context = self._services.memory
-        results = list(recall_residents(context, [search for _, search in requests]))
-        hits = [hit for result in results for hit in result.hits]
-        records = iter(self._encoded.records([hit.memory for hit in hits]))
+    def result_frames(
+        self, results: Sequence[tuple[int, RecallResult]], version: int = messages.VERSION
+    ) -> list[bytes]:
+        """The answer frames for (request id, result) pairs; see `frames` for their length."""
+        memories = [hit.memory for _, result in results for hit in result.hits]
+        records = iter(self._encoded.records(memories))
         frames = []
-        for (request_id, _), result in zip(requests, results, strict=True):
+        for request_id, result in results:
             scores = [
                 _HIT_HEADER + _encode((hit.score, hit.source, hit.tier, hit.cosine, hit.words))[1:]
                 for hit in result.hits
             ]
-            cosines = np.array([hit.cosine for hit in result.hits], np.float32)
             of_users = [at for at, hit in enumerate(result.hits) if hit.memory.user_id is not None]
-            answer = EncodedAnswer(cosines, [next(records) for _ in scores], result.weak, of_users)
+            answer = EncodedAnswer(
+                _NO_COSINES, [next(records) for _ in scores], result.weak, of_users
+            )
             parts = _parts(scores, answer, [_encode(hit.relevance) for hit in result.hits], version)
-            notes = (*result.degraded, *degraded)
-            frames.append(_frame(request_id, parts, notes, weak=result.weak))
-        context.residency.graph.touch([hit.memory.id for hit in hits], now_ms(context))
-        return frames, [len(result.hits) for result in results]
+            frames.append(_frame(request_id, parts, result.degraded, weak=result.weak))
+        return frames
 
     def count_accesses(self) -> None:
         """Count an access for each hit of the last frames."""

@@ -36,9 +36,10 @@ from node.api.operation import Call, Operation, count_calls, observe
 from node.memory.delivery.feed import Feed
 from node.memory.operations.search import RECALL
 from node.memory.operations.writes import REMEMBER
-from node.search.plan import has_shortcut
+from node.search.plan import has_shortcut, supports
 from node.search.prepared_query import PreparedQuery
-from node.search.query import degraded_searches, now_ms, prepare_queries
+from node.search.query import RecallQuery, degraded_searches, now_ms, prepare_queries
+from node.search.recall import RecallResult, recall_fast, recall_many
 from node.services import Services
 from storage.errors import MnemeshError
 from storage.foreground import RECALL_S
@@ -241,7 +242,7 @@ class AgentSession:
         """Start the requests received in one socket read.
 
         Fast recalls with a vector are answered inline. Other in-memory recalls run in a task, since
-        they may have to embed the query first.
+        they may have to embed the query or to read cold memories.
         """
         own = self._agent()
         agents = {own.users: own}
@@ -265,7 +266,8 @@ class AgentSession:
                 if request.id in self._windows:
                     self._windows[request.id].add(request.more)
             elif isinstance(request, messages.Recall) and self._is_in_memory(agent, request):
-                fast = by_text if request.vector is None else by_vector
+                may_wait = request.vector is None or self._services.memory.residency.has_cold
+                fast = by_text if may_wait else by_vector
                 (fast if request.fast else hybrid)[agent.users].append(request)
             elif isinstance(request, messages.Remember) and request.facts is None and agent is own:
                 # `facts`: entities, claims and links for the knowledge graph
@@ -438,10 +440,12 @@ class AgentSession:
     # --- in-memory recalls -------------------------------------------------------------------
 
     def _is_in_memory(self, agent: AgentProfile, request: messages.Recall) -> bool:
-        """Whether a recall needs no database; a hybrid one that is logged does."""
+        """Whether a recall may join a batch; a hybrid one that is logged may not."""
         services = self._services
-        return has_shortcut(services.memory, agent, request) and (
-            request.fast or not services.recall_log.is_on()
+        return (
+            supports(request)
+            and has_shortcut(services.memory, agent, request.reach, fast=request.fast)
+            and (request.fast or not services.recall_log.is_on())
         )
 
     async def _answer_group(self, agent: AgentProfile, requests: Sequence[messages.Recall]) -> None:
@@ -453,41 +457,41 @@ class AgentSession:
     async def _answer_recalls(
         self, agent: AgentProfile, requests: Sequence[messages.Recall]
     ) -> None:
-        """Answer a batch of recalls from the hot graph, with one authorization for all.
+        """Answer a batch of recalls, with one authorization for all.
 
         The requests are either all fast (vector-only) or all hybrid.
         """
         started = time.perf_counter()
         self._services.local.foreground.until = started + RECALL_S  # pauses background work
-        context = self._services.memory
-        searches: Sequence[PreparedQuery | MnemeshError]
-        try:
-            self._call(RECALL, agent).admit(
-                len(requests), sum(len(each.query) for each in requests)
-            )
-            searches = await prepare_queries(
-                context, [recall_query(agent, each) for each in requests]
-            )
-        except MnemeshError as error:
-            searches = [error] * len(requests)
-        degraded = degraded_searches(context)  # notes on why answers may be incomplete
-        prepared: list[tuple[int, PreparedQuery]] = []
-        errors: list[MnemeshError | None] = []
+        context, call = self._services.memory, self._call(RECALL, agent)
+        call.set_database_caller()
         frames: list[bytes] = []
-        for request, each in zip(requests, searches, strict=True):
-            if isinstance(each, PreparedQuery):
-                prepared.append((request.id, each))
+        hits: list[int] = []
+        results: Sequence[RecallResult | MnemeshError]
+        try:
+            call.admit(len(requests), sum(len(each.query) for each in requests))
+            queries = [recall_query(agent, each) for each in requests]
+            if requests[0].fast:
+                frames, hits, left = await self._from_cache(requests, queries)
+                requests = [request for request, _ in left]
+                results = await recall_fast(context, [query for _, query in left]) if left else ()
             else:
-                errors.append(each)
-                frames.append(encode(views.failed(request.id, each)))
-        if requests[0].fast:
-            answered, hits = self._answers.frames(prepared, degraded, self._version)
-        else:
-            # Since the request was read, memories may have become cold (only in the database).
-            if not context.residency.is_complete:
-                degraded = (*degraded, "cold: not searched")
-            answered, hits = self._answers.hybrid_frames(prepared, degraded, self._version)
-        frames += answered
+                results = await recall_many(context, queries)
+            if results:
+                call.check_lease()  # the process may have been paused meanwhile
+        except MnemeshError as error:
+            results = [error] * len(requests)
+        errors: list[MnemeshError | None] = []
+        answered: list[tuple[int, RecallResult]] = []
+        for request, result in zip(requests, results, strict=True):
+            if isinstance(result, RecallResult):
+                answered.append((request.id, result))
+                hits.append(len(result.hits))
+            else:
+                errors.append(result)
+                frames.append(encode(views.failed(request.id, result)))
+        if answered:
+            frames += self._answers.result_frames(answered, self._version)
         seconds = time.perf_counter() - started
         try:
             await self._send(b"".join(frames))
@@ -496,6 +500,30 @@ class AgentSession:
             count_calls(self._services, RECALL.name, errors + [None] * len(hits), seconds)
             for found, number in Counter(hits).items():
                 observe(self._services.metrics.memory.recall_hits, found, number)
+
+    async def _from_cache(
+        self, requests: Sequence[messages.Recall], queries: Sequence[RecallQuery]
+    ) -> tuple[list[bytes], list[int], list[tuple[messages.Recall, RecallQuery]]]:
+        """The frames and hit counts of the fast recalls that RAM can answer, and the others."""
+        context = self._services.memory
+        searches = await prepare_queries(context, queries)
+        valid = {at: each for at, each in enumerate(searches) if isinstance(each, PreparedQuery)}
+        frames, hits = self._answers.frames(
+            [(requests[at].id, search) for at, search in valid.items()],
+            degraded_searches(context),
+            self._version,
+        )
+        if len(hits) == len(requests):
+            return frames, [*hits.values()], []
+        left = dict(enumerate(zip(requests, queries, strict=True)))
+        for position, (at, search) in enumerate(valid.items()):
+            request, query = left.pop(at)
+            if position not in hits:
+                left[at] = request, msgspec.structs.replace(query, vector=search.vector)
+        if frames and context.residency.has_cold:  # a hit may be deleted while the others wait
+            await self._send(b"".join(frames))
+            frames = []
+        return frames, [*hits.values()], [*left.values()]
 
     # --- replies -----------------------------------------------------------------------------
 

@@ -156,6 +156,9 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
         loaded += f"; snapshot rejected: {hot['snapshot_refused']}"
     if hot["degraded"]:
         loaded += f"; incomplete: {hot['degraded']}"
+    served = hot.get("index", "unknown")  # an older node does not say
+    if hot.get("measured_recall") is not None:
+        served += f", which finds {hot['measured_recall']:.0%} of the ten nearest"
     snapshot = "none since startup"
     if hot["snapshot_at"]:
         snapshot = f"{_time(hot['snapshot_at'])}, {size(hot['snapshot_bytes'] or 0)}"
@@ -185,6 +188,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Projects", answer["projects"] or "none"),
             ("Memories", memories),
             ("Index loaded", loaded),
+            ("Vector search", served),
             ("Last snapshot", snapshot),
             ("Disk", f"{size(disk['free_bytes'])} free of {size(disk['total_bytes'])}"),
             *_erased_bytes(answer.get("erased_bytes")),

@@ -468,7 +468,7 @@ class SearchSection(Section):
     graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3
     # whether a recall that does not say asks other nodes
     reach: Literal["local", "auto", "mesh", "project"] = "local"
-    # whether the vectors in RAM are linked (graph) or not (scan); auto: by their number
+    # whether the vectors in RAM are linked (graph) or not (scan); auto: whichever is faster
     index: IndexChoice = "auto"
     # overrides of the weights of the ranking's signals, such as {recency: 0}
     weights: dict[str, Annotated[float, Field(ge=0, le=100)]] = Field(default_factory=dict)

@@ -84,7 +84,7 @@ class Application:
         self._port = port
         self._static: dict[tuple[str, str], tuple[ServedRoute, Endpoint]] = {}
         """Routes without parameters by method and path, which need no router."""
-        fast = FastRecalls(services).answer  # recalls by vector, from the in-memory index only
+        fast = FastRecalls(services).answer  # plain recalls, in batches
         self._in_flight = InFlightRequests(most_connections)
         routes: list[routing.BaseRoute] = []
         for route in ALL_ROUTES:

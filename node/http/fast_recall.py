@@ -1,15 +1,15 @@
-"""Fast recalls over HTTP, answered on the asyncio loop without a trio call.
+"""Plain recalls over HTTP, answered in batches and with the cached JSON of each hit.
 
-They search only the in-memory vector index (hot graph), which is thread-safe. Concurrent requests
-share one search, and the JSON of each hit (a `Resident` of the index) is cached. Invalid bodies,
-those with other fields, and texts that take long to embed fall back to the normal operation.
+Concurrent `fast` recalls share one search of the thread-safe hot graph on the asyncio loop. Default
+recalls share one call into trio. Invalid bodies, those with other fields, and texts that take long
+to embed fall back to the normal operation.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -17,14 +17,15 @@ from msgspec import Meta
 from numpy.typing import NDArray
 
 from node.api.inputs import MAX_NAME
-from node.api.operation import Call, count_call
+from node.api.operation import Call, count_call, count_calls
 from node.api.results import encode
 from node.api.route import Reply
 from node.embed.embedder import INLINE_CHARACTERS
-from node.memory.operations.recall_results import recall_meta
+from node.memory.operations.recall_results import recall_meta, recalled
 from node.memory.operations.results import hit_record
 from node.search.encoded_records import EncodedAnswer, EncodedRecords
-from node.search.hits import Source
+from node.search.hits import RecallHit, Source
+from node.search.plan import has_shortcut
 from node.search.prepared_query import PreparedQuery
 from node.search.query import (
     MAX_LIMIT,
@@ -34,15 +35,19 @@ from node.search.query import (
     prepare_query,
 )
 from node.search.ranking.relevance import relevance
+from node.search.recall import RecallResult, recall_many
 from node.search.searches import Stage
 from node.services import Services
 from storage.content import collapse_space, normal_label
 from storage.errors import MnemeshError
-from storage.foreground import ANSWER_S
-from storage.model import Resident
+from storage.foreground import ANSWER_S, RECALL_S
+from storage.model import NO_DETAILS, Resident
+from storage.users import user_id_problem
 
 MAX_QUERIES: Final = 64
 """Maximum queries per search, which bounds how long it blocks the loop and graph writers."""
+MAX_RECALLS: Final = 8
+"""Maximum default recalls per batch, which block the trio loop for about a millisecond each."""
 
 
 class FastBody(msgspec.Struct, forbid_unknown_fields=True):
@@ -52,6 +57,7 @@ class FastBody(msgspec.Struct, forbid_unknown_fields=True):
     fast: bool = False
     query: str = ""
     agent_id: Annotated[str, Meta(min_length=1, max_length=MAX_NAME)] | None = None
+    user_id: str | None = None
     limit: int = 10
     include_superseded: bool = False
     deadline_ms: Annotated[int, Meta(ge=1, le=60_000)] | None = None
@@ -62,7 +68,7 @@ _bodies: Final = msgspec.json.Decoder(FastBody)
 
 
 def read(raw: bytes) -> FastBody | None:
-    """Parse the body of a fast recall; None for any other body, or an invalid one.
+    """Parse the body of a plain recall; None for any other body, or an invalid one.
 
     msgspec accepts duplicate keys, so bodies with a repeated string or an escape give None.
     """
@@ -75,11 +81,20 @@ def read(raw: bytes) -> FastBody | None:
         body = _bodies.decode(raw)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return None
-    return body if body.fast and (body.vector or body.query.strip()) else None
+    if body.user_id is not None and user_id_problem(body.user_id):
+        return None
+    return body if (body.vector and body.fast) or (body.query.strip() and not body.vector) else None
+
+
+class _Batch(NamedTuple):
+    """Default recalls of one caller, and the task that answers them."""
+
+    queries: list[RecallQuery]
+    task: asyncio.Task[list[RecallResult | MnemeshError]]
 
 
 class FastRecalls:
-    """Batches and answers the fast recalls of one application; use it only on its event loop."""
+    """Batches and answers the plain recalls of one application; use it only on its event loop."""
 
     def __init__(self, services: Services) -> None:
         self.searches = 0
@@ -87,43 +102,107 @@ class FastRecalls:
         self._services = services
         self.encoded = EncodedRecords(services.memory, self._record)
         self._waiting: list[tuple[PreparedQuery, asyncio.Future[EncodedAnswer]]] = []
+        self._batches: dict[str | None, _Batch] = {}
+        """The default recalls of each caller that have not begun."""
 
     async def answer(self, call: Call, raw: bytes) -> Reply[bytes] | None:
-        """The reply to a fast recall, None for any other body. Raises as `recall`.
-
-        Also None while some memories are cold, since they need the database.
-        """
-        given = None if self._services.memory.residency.has_cold else read(raw)
+        """The reply to a plain recall, None for any other body. Raises as `recall`."""
+        given = read(raw)
         if given is None:
             return None
         call.check_lease()  # the body may have taken long
-        services = self._services
-        limit = min(max(given.limit, 1), MAX_LIMIT)
-        context = services.memory
-        if services.mesh.replica.quarantines.any_catching_up():  # cached records cannot mark copies
+        try:
+            agent = call.for_user(given.user_id).reader(given.agent_id)
+        except MnemeshError:  # the normal operation reports and counts it
             return None
+        if not has_shortcut(self._services.memory, agent, None, fast=given.fast):
+            return None
+        query = RecallQuery(
+            query=given.query,
+            agent=agent,
+            limit=min(max(given.limit, 1), MAX_LIMIT),
+            superseded=given.include_superseded,
+            fast=given.fast,
+            deadline_s=None if given.deadline_ms is None else given.deadline_ms / 1000,
+        )
+        return await (self._fast(call, query, given) if given.fast else self._default(call, query))
+
+    async def _fast(self, call: Call, query: RecallQuery, given: FastBody) -> Reply[bytes] | None:
+        """None also if cold memories may belong among the hits."""
+        services, context = self._services, self._services.memory
         vector = (
             np.asarray(given.vector, np.float32) if given.vector else self._embedded(given.query)
         )
         if vector is None:
             return None
-        services.local.foreground.until = time.perf_counter() + ANSWER_S  # pauses background work
-        with count_call(services, call.operation.name):
-            question = RecallQuery(
-                query=given.query,
-                agent=call.reader(given.agent_id),
-                limit=limit,
-                superseded=given.include_superseded,
-                fast=True,
-                vector=vector,
-            )
-            check_query(question)
-            reader = context.agents.reader(question.agent)
-            started = time.perf_counter()
-            found = await self._found(prepare_query(context, question, vector, reader))
-            seconds = time.perf_counter() - started
+        started = time.perf_counter()
+        services.local.foreground.until = started + RECALL_S  # pauses background work
+        query = msgspec.structs.replace(query, vector=vector)
+        try:
+            check_query(query)
+            search = prepare_query(context, query, vector, context.agents.reader(query.agent))
+        except MnemeshError:  # the normal operation reports and counts it
+            return None
+        found = await self._found(search)
+        if not found.is_whole:
+            return None
+        seconds = time.perf_counter() - started
+        count_calls(services, call.operation.name, [None], seconds)
+        services.local.foreground.until += ANSWER_S
         services.metrics.memory.recall_hits.observe(len(found.records))
-        return Reply(raw=self.encode(found, limit, seconds))
+        return Reply(raw=self.encode(found, query.limit, seconds))
+
+    async def _default(self, call: Call, query: RecallQuery) -> Reply[bytes] | None:
+        services = self._services
+        if services.recall_log.is_on():
+            return None
+        with count_call(services, call.operation.name):
+            caller = call.credential.actor
+            batch = self._batches.get(caller)
+            if batch is None or len(batch.queries) >= MAX_RECALLS:
+                queries: list[RecallQuery] = []
+                task = asyncio.ensure_future(self._run_batch(call, queries))
+                batch = self._batches[caller] = _Batch(queries, task)
+            position = len(batch.queries)
+            batch.queries.append(query)
+            result = (await asyncio.shield(batch.task))[position]
+            if isinstance(result, MnemeshError):
+                raise result
+            call.check_lease()  # the process may have been paused meanwhile
+        services.metrics.memory.recall_hits.observe(len(result.hits))
+        return Reply(raw=self._encode_result(result, query.limit))
+
+    async def _run_batch(
+        self, call: Call, queries: list[RecallQuery]
+    ) -> list[RecallResult | MnemeshError]:
+        """Begins after all callbacks that the loop had scheduled, which may add queries."""
+        caller = call.credential.actor
+        if (batch := self._batches.get(caller)) is not None and batch.queries is queries:
+            del self._batches[caller]
+
+        async def work() -> list[RecallResult | MnemeshError]:
+            call.set_database_caller()
+            return await recall_many(self._services.memory, queries)
+
+        return await self._services.asyncio_thread.to_trio(work)
+
+    def _encode_result(self, result: RecallResult, limit: int) -> bytes:
+        """The JSON of `Recalled`, from cached records if no hit has further fields."""
+        hits, is_unconfirmed = result.hits, self._services.memory.is_unconfirmed
+        if result.walk or any(
+            hit.rewordings
+            or (hit.memory.details or NO_DETAILS).superseded
+            or is_unconfirmed(hit.memory)
+            for hit in hits
+        ):
+            return encode(recalled(self._services, result, limit))
+        records = self.encoded.records([hit.memory for hit in hits])
+        rows = [
+            b"%b,%b" % (record, _json.encode(_scores(hit))[1:])
+            for hit, record in zip(hits, records, strict=True)
+        ]
+        meta = _json.encode(recall_meta(result.degraded, result.stages, weak=result.weak))
+        return _BODY % (b",".join(rows), limit, meta)
 
     def _embedded(self, query: str) -> NDArray[np.float32] | None:
         """The vector of a short text; None if the normal operation must embed or log it."""
@@ -179,12 +258,24 @@ class FastRecalls:
         stages = (Stage("hot", seconds, len(found.records)),)
         # weak: there are matches, but all score below the minimum
         meta = _json.encode(recall_meta(degraded_searches(context), stages, weak=found.weak))
-        body = b'{"results":[%b],"limit":%d,"meta":%b,"constraints":[]}'
-        return body % (b",".join(rows), limit, meta)
+        return _BODY % (b",".join(rows), limit, meta)
 
     def _record(self, resident: Resident) -> bytes:
         """A hit's JSON without the closing brace, so that the scores can be appended."""
         return encode(hit_record(self._services, resident))[:-1]
 
 
+def _scores(hit: RecallHit) -> dict[str, object]:
+    """The fields of `HitInfo` that follow those of the record."""
+    return {
+        "score": round(hit.score, 6),
+        "source": hit.source.value,
+        "tier": hit.tier,
+        "cosine": round(hit.cosine, 6),
+        "words": round(hit.words, 6),
+        "relevance": round(hit.relevance, 6),
+    }
+
+
+_BODY: Final = b'{"results":[%b],"limit":%d,"meta":%b,"constraints":[]}'
 _SOURCE: Final = Source.VECTOR.value.encode("ascii")

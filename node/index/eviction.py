@@ -58,7 +58,8 @@ class Eviction:
     async def tick(self) -> int:
         """Evict down to the ceiling, then one batch of idle memories; returns that batch's size.
 
-        Also flushes access counts, and rebuilds the index if needed.
+        Also flushes access counts, rebuilds the index if needed, and lets a large one choose
+        between graph and scan.
         """
         started, before = trio.current_time(), len(self._residency.graph)
         if len(self._residency.graph) <= INLINE_RESIDENTS:
@@ -74,6 +75,8 @@ class Eviction:
             await trio.to_thread.run_sync(graph.rebuild, check, graph.needs_rebuild)
         elif before - len(graph) > INLINE_RESIDENTS:
             await trio.to_thread.run_sync(graph.release_rows)
+        if len(graph) > INLINE_RESIDENTS and not self._residency.is_importing:
+            await trio.to_thread.run_sync(graph.tune, check)
         return evicted
 
     def _evict(self, check: Callable[[], object]) -> int:

@@ -1,7 +1,7 @@
 """Keeps the hot graph, the vector index in RAM, in sync with the rows of the database.
 
 Each change of memories is applied here after its commit. A memory in the graph is resident, one
-with only its row is cold. While any may be cold, recalls use the cold index and miss nothing.
+with only its row is cold. While any may be cold, recalls also use the cold index and miss nothing.
 """
 
 from __future__ import annotations

@@ -269,7 +269,10 @@ class Snapshots:
 
         `degraded` says why the graph is not filled yet; None when it is.
         """
+        index, recall = self._residency.graph.serving()
         return {
+            "index": index,
+            "measured_recall": recall,
             "degraded": self._residency.state.degraded,
             "started_from": self.start.source if self.start else None,
             "snapshot_refused": self.start.refused if self.start else None,

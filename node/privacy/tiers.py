@@ -337,7 +337,7 @@ def _cold(cold: ColdTier, residency: Residency, rewrites: Callable[[], bool]) ->
         for name in index.folder.names():
             if name.endswith(SUFFIX) and name != index.writing:
                 left += count_keys(index.folder.path / name, keys, owner)
-        for segment in set(index.segments).difference(index.files):
+        for segment in index.unsaved_segments:
             left += len(keys.intersection(segment.keys.tolist()))
             left += int((segment.owners[:, :2] == owner).sum()) if owner else 0
         return left

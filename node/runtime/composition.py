@@ -215,7 +215,6 @@ class _Parts:
         )
         self.deliveries = LocalDelivery(node)
         index = ColdIndex(workspace.cold, self.model, embedder.dimension)
-        self.cold = ColdTier(index, db, node, self.metrics.hot)
         self.next_cold = NextColdIndex(workspace)
         self.clusters = Clusters()
         self.outbox_due = Notifier()
@@ -235,6 +234,7 @@ class _Parts:
             on_removal=self.summary_file.removed,
             mean_words=index.mean_words,
         )
+        self.cold = ColdTier(index, db, node, self.metrics.hot, self.residency)
 
     @cached_property
     def snapshots(self) -> Snapshots:

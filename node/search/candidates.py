@@ -18,7 +18,7 @@ from node.memory.context import MemoryContext
 from node.search.hits import RecallHit, scored_hit
 from node.search.prepared_query import PreparedQuery
 from node.search.ranking.context import CONTEXT, Floats, context_signals, is_ordered
-from node.search.ranking.links import names_to_follow
+from node.search.ranking.links import LINKED, names_to_follow
 from node.search.ranking.recency import SAME_TEXT
 from node.search.ranking.relevance import BEST_MATCHES, RARE, WordCoverage
 from node.search.ranking.scoring import (
@@ -46,8 +46,6 @@ SEED_BONUS: Final = 0.3
 MOST_COMPARED: Final = 4_000
 """The residents of a period or speaker are compared with the query only if there are at most this
 many. Where there are more, the ordinary searches find enough of them."""
-LINKED: Final = 10
-"""The most memories that the names of the best one lead to."""
 SPARE: Final = 4
 """Candidates beyond the wanted ones, since cosines from int8 codes are rounded."""
 

@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from node.memory.context import MemoryContext
+from node.search.cold_search import none_is_nearer
 from node.search.prepared_query import AccessMasks, PreparedQuery, Rights, rights_of
 from node.search.query import now_ms, search_hot_blocking
 from storage.filters import readable_agents
@@ -40,6 +41,8 @@ class EncodedAnswer(msgspec.Struct, frozen=True, eq=False):
     weak: bool = False
     of_users: Sequence[int] = ()
     """The indexes of the hits that belong to a user."""
+    is_whole: bool = True
+    """False if cold memories may belong among the hits; `recall_fast` must answer then."""
 
 
 class EncodedRecords:
@@ -83,6 +86,10 @@ class EncodedRecords:
         for positions in groups.values():
             group = [searches[position] for position in positions]
             answers.update(zip(positions, self._answer(group), strict=True))
+        if self._context.residency.has_cold:
+            for position, search in enumerate(searches):
+                if not none_is_nearer(self._context, search, answers[position].cosines):
+                    answers[position] = msgspec.structs.replace(answers[position], is_whole=False)
         return [answers[position] for position in range(len(searches))]
 
     def count_accesses(self) -> None:

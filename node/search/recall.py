@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -14,6 +14,7 @@ import trio
 from gossip.questions.ask_driver import MeshAnswer
 from node.knowledge.traversal import walk_of, with_claims
 from node.memory.context import MemoryContext
+from node.search import cold_search
 from node.search.candidates import Candidates
 from node.search.degraded import CATCHING_UP
 from node.search.final_order import FinalHits, current_first, final_hits
@@ -26,8 +27,6 @@ from node.search.query import (
     prepare_queries,
     read_question,
     search_hot,
-    search_hot_blocking,
-    visible_hits,
 )
 from node.search.ranking.context import is_ordered
 from node.search.ranking.question import USERS, Question
@@ -41,11 +40,6 @@ from node.search.searches import (
     run_searches,
     search_around,
     search_lacking,
-)
-from node.search.sources import files
-from node.search.sources.ram import (
-    search_vectors_blocking,
-    search_words_blocking,
 )
 from storage.errors import MnemeshError, Unavailable
 from storage.hot.reports import HotHit
@@ -101,6 +95,60 @@ async def recall(
     if isinstance(search, MnemeshError):
         raise search
     embedded = Stage("embed", trio.current_time() - started, 1)
+    result = await _answer(context, query, search, embedded, with_reranker)
+    _count_accesses(context, result.hits)
+    return result
+
+
+async def recall_many(
+    context: MemoryContext, queries: Sequence[RecallQuery]
+) -> list[RecallResult | MnemeshError]:
+    """`recall` for queries that are not `fast`, embedded together. Errors are returned."""
+    started = trio.current_time()
+    searches = await prepare_queries(context, queries)
+    embedded = Stage("embed", trio.current_time() - started, 1)
+    results: list[RecallResult | MnemeshError] = []
+    for query, search in zip(queries, searches, strict=True):
+        if isinstance(search, MnemeshError):
+            results.append(search)
+            continue
+        try:
+            results.append(await _answer(context, query, search, embedded))
+        except MnemeshError as error:
+            results.append(error)
+    return _final(context, results)
+
+
+def _final(
+    context: MemoryContext, results: list[RecallResult | MnemeshError]
+) -> list[RecallResult | MnemeshError]:
+    """A batch without the memories deleted while its later queries ran. Counts the accesses."""
+    was_removed, served = context.residency.was_removed, []
+    for at, result in enumerate(results):
+        if isinstance(result, RecallResult):
+            hits = [hit for hit in result.hits if not was_removed(hit.memory.id)]
+            if len(hits) < len(result.hits):
+                results[at] = replace(result, hits=tuple(hits))
+            served += hits
+    _count_accesses(context, served)
+    return results
+
+
+def _count_accesses(context: MemoryContext, hits: Sequence[RecallHit]) -> None:
+    """Count an access for each hit, and queue the cold ones for loading."""
+    if cold := [hit.memory.id for hit in hits if hit.tier == "cold"]:
+        context.residency.want(cold)
+    context.residency.graph.touch([hit.memory.id for hit in hits], now_ms(context))
+
+
+async def _answer(
+    context: MemoryContext,
+    query: RecallQuery,
+    search: PreparedQuery,
+    embedded: Stage,
+    with_reranker: bool = True,
+) -> RecallResult:
+    """The pipeline from a prepared query to its hits."""
     deadline_s = context.settings.recall_deadline_s
     if query.deadline_s is not None:
         deadline_s = min(deadline_s, query.deadline_s)
@@ -142,8 +190,6 @@ async def recall(
     )
     if reranker is not None:
         result = await reranked(context, search.question, result, query.limit)
-    context.residency.want(hit.memory.id for hit in result.hits if hit.tier == "cold")  # to load
-    context.residency.graph.touch([hit.memory.id for hit in result.hits], now_ms(context))
     return result
 
 
@@ -216,75 +262,58 @@ async def recall_fast(
     The result of an invalid query is its error. Raises what the embedder raises.
     """
     searches = await prepare_queries(context, queries)
-    degraded = degraded_searches(context)
-    indexed: dict[int, RecallResult] = {}
-    if context.residency.has_cold:
-        with trio.move_on_after(context.settings.recall_deadline_s), suppress(Unavailable):
-            for position, search in enumerate(searches):
-                if isinstance(search, PreparedQuery) and await context.cold.catch_up():
-                    with suppress(files.TooFew):
-                        indexed[position] = await _fast_in_index(context, search)
-        degraded = degraded or ("cold: not searched",)
-    plain = {
-        position: search
-        for position, search in enumerate(searches)
-        if isinstance(search, PreparedQuery)
-        and not (search.filters.has_other_filters or position in indexed)
-    }
-    found = dict(zip(plain, search_hot_blocking(context, list(plain.values())), strict=True))
     results: list[RecallResult | MnemeshError] = []
-    for position, search in enumerate(searches):
-        if isinstance(search, MnemeshError):
-            results.append(search)
-            continue
-        if position in indexed:
-            results.append(indexed[position])
-            continue
-        if position not in found:
-            async with metadata_lock(context, search):
-                (found[position],) = visible_hits(context, [await search_hot(context, search)])
-        good, weak = found[position]
-        hits = tuple(_vector_hit(context.settings.alpha, hit) for hit in good)
-        results.append(RecallResult(hits, (*degraded, *_catching_up(context, hits)), weak))
-    return results
+    for search in searches:
+        results.append(
+            search if isinstance(search, MnemeshError) else await _nearest(context, search)
+        )
+    return _final(context, results)
 
 
-async def _fast_in_index(context: MemoryContext, search: PreparedQuery) -> RecallResult:
+async def _nearest(context: MemoryContext, search: PreparedQuery) -> RecallResult:
+    degraded = degraded_searches(context)
+    if not context.residency.has_cold:
+        return _by_cosine(context, search, await _nearest_residents(context, search), degraded)
+    with (
+        trio.move_on_after(context.settings.recall_deadline_s),
+        suppress(Unavailable, cold_search.TooFew),
+    ):
+        if await context.cold.catch_up():
+            return _by_cosine(context, search, await _nearest_of_all(context, search))
+    hits = await _nearest_residents(context, search)
+    return _by_cosine(context, search, hits, degraded or ("cold: not searched",))
+
+
+async def _nearest_residents(context: MemoryContext, search: PreparedQuery) -> list[HotHit]:
+    async with metadata_lock(context, search):
+        return await search_hot(context, search)
+
+
+async def _nearest_of_all(context: MemoryContext, search: PreparedQuery) -> list[HotHit]:
+    moves, extract = context.cold.moves, context.cold.extract()
+    if extract is not None:
+        hot = await _nearest_residents(context, search)
+        if moves == context.cold.moves:  # or a memory may escape both searches
+            least = cold_search.least_cosine(search, [hit.score for hit in hot])
+            cold = await cold_search.nearest(context, search, extract, least)
+            return [*{hit.resident.id: hit for hit in (*cold, *hot)}.values()]
+    return await cold_search.nearest(context, search)
+
+
+def _by_cosine(
+    context: MemoryContext,
+    search: PreparedQuery,
+    found: Sequence[HotHit],
+    degraded: tuple[str, ...] = (),
+) -> RecallResult:
     settings, residency = context.settings, context.residency
     hits = [
         _vector_hit(settings.alpha, hit, "hot" if hit.resident.id in residency.graph else "cold")
-        for hit in await files.nearest(context, search)
+        for hit in sorted(found, key=lambda hit: -hit.score)
+        if not residency.was_removed(hit.resident.id)
     ]
-    hits.sort(key=lambda hit: -hit.cosine)
     good = tuple(hit for hit in hits[: search.wanted] if hit.score >= settings.min_score)
-    residency.want(hit.memory.id for hit in good if hit.tier == "cold")
-    residency.graph.touch([hit.memory.id for hit in good], now_ms(context))
-    return RecallResult(good, _catching_up(context, good), weak=bool(hits) and not good)
-
-
-def recall_residents(
-    context: MemoryContext, searches: Sequence[PreparedQuery]
-) -> Iterator[RecallResult]:
-    """`recall` from memory alone, for unfiltered queries; valid while `Residency.is_complete`.
-
-    Blocks for about 1 ms per query. Does not update access counts.
-    """
-    widened = [_widened(context, search) for search in searches]
-    # Step by step rather than query by query, which keeps each step's code in the CPU's caches.
-    nearest = [*search_vectors_blocking(context, widened)]
-    matches = [search_words_blocking(context, each) for each in widened]
-    for search, wide, near, words in zip(searches, widened, nearest, matches, strict=True):
-        for depth in (ranked_depth(search.question, search.wanted), search.wanted + DEEPER):
-            candidates = Candidates(context, wide, near, words, depth)
-            candidates.narrow(search.wanted)
-            candidates.follow_names()
-            ranked = candidates.rank(depth)
-            hits, has_room = final_hits(
-                ranked, candidates.question, context.settings, search.wanted
-            )
-            if not has_room:
-                break
-        yield RecallResult(tuple(hits), search.degraded, weak=bool(ranked) and not hits)
+    return RecallResult(good, (*degraded, *_catching_up(context, good)), bool(hits) and not good)
 
 
 def _widened(context: MemoryContext, search: PreparedQuery) -> PreparedQuery:
@@ -293,7 +322,7 @@ def _widened(context: MemoryContext, search: PreparedQuery) -> PreparedQuery:
     return msgspec.structs.replace(search, wanted=wanted)
 
 
-def _vector_hit(alpha: float, hit: HotHit, tier: Literal["hot", "cold"] = "hot") -> RecallHit:
+def _vector_hit(alpha: float, hit: HotHit, tier: Literal["hot", "cold"]) -> RecallHit:
     """The hit for a cosine alone; `alpha` is its weight in the score."""
     cosine = max(hit.score, 0.0)
     score = alpha * cosine
@@ -344,15 +373,17 @@ async def _candidates(
     """The candidates, ready to rank `depth` hits."""
     if found.indexed is not None:
         return found.indexed
-    is_whole = context.residency.is_complete and not (found.cold or found.text)
-    candidates = Candidates(context, search, found.hot, found.words, depth if is_whole else None)
+    candidates = Candidates(
+        context, search, found.hot, found.words, depth if found.is_whole else None
+    )
+    has_cold = context.residency.has_cold and not found.is_whole
     if found.cold or found.text:
         candidates.add_rows((*found.cold, *found.text))
-    if context.residency.has_cold and (wanted := candidates.lacking(limit)):
+    if has_cold and (wanted := candidates.lacking(limit)):
         await search_lacking(context, search, limit, wanted, found, deadline)
         candidates.add_rows(found.period)
     seeds = candidates.narrow(limit)
-    if seeds and context.residency.has_cold:
+    if seeds and has_cold:
         known = [each.id for each in candidates.memories]
         await search_around(context, search, seeds, known, found, deadline)
         candidates.add_rows(found.around)

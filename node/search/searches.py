@@ -1,7 +1,8 @@
 """The searches of one recall, run together under one deadline.
 
-If all memories are resident, the hot graph and its words are searched. Otherwise the cold index is.
-While that is not usable, as during its first build, the rows are searched beside the hot graph.
+The hot graph and its words are searched in RAM, and the extract of the cold memories beside them.
+If most memories are cold, the whole cold index is searched instead. While that is not usable, as
+during its first build, the rows are searched beside the hot graph.
 """
 
 from __future__ import annotations
@@ -18,11 +19,13 @@ import trio
 
 from node.knowledge.traversal import GraphWalk
 from node.memory.context import MemoryContext
+from node.search import cold_search
 from node.search.candidates import SEEDS, Candidates
 from node.search.plan import plan_searches
 from node.search.prepared_query import PreparedQuery
 from node.search.ranking.context import is_ordered
-from node.search.sources import files, rows
+from node.search.sources import rows
+from node.search.sources.files import InIndex
 from node.search.sources.ram import (
     search_vectors,
     search_words,
@@ -45,10 +48,10 @@ class Stage(msgspec.Struct, frozen=True):
     """One step of a recall."""
 
     name: str
-    """`embed`; `hot` and `words`, searches in memory by vector and by words; `scan`, both in the
-    cold index, and `cold`, the fetch of its finalists; without the index `cold` and `text`,
-    searches in PostgreSQL, then `period` and `around`, rows of the named period or speaker and next
-    to good candidates; `fuse`; `rerank`."""
+    """`embed`; `hot` and `words`, searches in memory by vector and by words; `scan`, both among the
+    cold memories or in the whole cold index, and `cold`, the fetch of its finalists; without the
+    index `cold` and `text`, searches in PostgreSQL, then `period` and `around`, rows of the named
+    period or speaker and next to good candidates; `fuse`; `rerank`."""
     seconds: float
     count: int
     """Number of candidates found."""
@@ -65,11 +68,18 @@ class Found:
     period: Sequence[FoundRow] = ()
     around: Sequence[FoundRow] = ()
     graph: Sequence[WalkedClaim] = ()
-    scan: files.Scan | None = None
+    scan: cold_search.Scan | None = None
     indexed: Candidates | None = None
     """The candidates, if they come from the cold index."""
+    is_whole: bool = False
+    """Whether the rows have no candidates to add."""
     degraded: tuple[str, ...] = ()
     stages: list[Stage] = field(default_factory=list)
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether a search of memories is `degraded`."""
+        return any(not each.startswith("graph:") for each in self.degraded)
 
     @property
     def has_any(self) -> bool:
@@ -86,7 +96,7 @@ class Found:
 
     def results(self) -> dict[str, Any]:
         """The fields that depend on the question."""
-        names = ("hot", "words", "cold", "text", "scan", "indexed")
+        names = ("hot", "words", "cold", "text", "scan", "indexed", "is_whole")
         return {name: getattr(self, name) for name in names}
 
     def count(self, search: str) -> int:
@@ -106,23 +116,33 @@ class _Searches:
     search: PreparedQuery
     limit: int
     found: Found
+    extract: InIndex | None = None
+    """The cold memories, if they are searched beside the residents."""
 
     async def scan(self) -> None:
-        self.found.scan = await files.scan(self.context, self.search)
+        found, search = self.found, self.search
+        if self.extract is None:
+            found.scan = await cold_search.scan(self.context, search)
+        else:
+            found.scan = cold_search.scan_beside(
+                search, self.extract, search.wanted, found.hot, found.words
+            )
 
     async def fetch(self, depth: int) -> None:
         found = self.found
         if found.scan is None:
             return
-        with suppress(files.TooFew):
-            found.indexed = await files.choose(self.context, self.search, depth, found.scan)
-            found.words = found.scan.matches
+        with suppress(cold_search.TooFew):
+            found.indexed = await cold_search.choose(self.context, self.search, depth, found.scan)
+            if found.scan.residents is None:
+                found.words = found.scan.matches
 
     async def hot(self) -> None:
         self.found.hot = await search_vectors(self.context, self.search)
 
     async def words(self) -> None:
-        self.found.words = await search_words(self.context, self.search)
+        cold = None if self.extract is None else self.extract.counts(self.search.question.words)
+        self.found.words = await search_words(self.context, self.search, cold)
 
     async def cold(self) -> None:
         # A row that full-text search does not find is a hit only if among the `limit` nearest,
@@ -176,16 +196,37 @@ async def run_searches(
     in_memory = {name: by_name[name] for name in plan.in_ram}
     in_sql = {name: by_name[name] for name in plan.in_rows}
     walks: dict[str, _Work] = {} if walk is None else {"graph": partial(searches.graph, walk)}
-    if in_sql and await context.cold.try_catch_up((deadline - trio.current_time()) / 2):
+    cold = context.cold
+    if in_sql and await cold.try_catch_up((deadline - trio.current_time()) / 2):
         scan, fetch = {"scan": searches.scan}, {"cold": partial(searches.fetch, depth or limit)}
+        if plan.has_words and (extract := cold.extract()) is not None:
+            moves, source = cold.moves, InIndex(context, search, extract)
+            if not source.is_empty:
+                searches.extract, in_memory = source, in_memory | scan
+            await _run(
+                found,
+                deadline,
+                in_memory,
+                {} if source.is_empty else fetch,
+                walks,
+                metadata_lock(context, search),
+            )
+            is_whole = source.is_empty or found.indexed is not None
+            # A memory that was evicted or loaded meanwhile may have escaped both searches.
+            if found.has_failed or (is_whole and moves == cold.moves):
+                found.is_whole = is_whole
+                return found
+            searches.extract, found.indexed, walks = None, None, {}
+            in_memory = {name: by_name[name] for name in plan.in_ram}
         await _run(found, deadline, scan, fetch, walks, metadata_lock(context, search))
         if found.indexed is not None:
             return found
         walks = {}
         if not context.cold.is_built:  # damaged, and the rows can still answer in full
             found.degraded = tuple(x for x in found.degraded if x.startswith("graph:"))
-        elif any(not each.startswith("graph:") for each in found.degraded):
+        elif found.has_failed:
             in_sql, deadline = {}, max(deadline, trio.current_time() + GRACE_S)
+    found.is_whole = not (in_sql or context.residency.has_cold)
     await _run(found, deadline, in_memory, in_sql, walks, metadata_lock(context, search))
     return found
 

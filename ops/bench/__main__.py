@@ -32,7 +32,7 @@ NAMES: Final = {
     "gossip": "walks and tombstones on up to 1,000 simulated nodes; bursts and idling on real ones",
     "relay": "behind NAT: joining, relayed next to direct questions, a stall (root; 2 minutes)",
     "million": "capacity: storing, memory, recall and start, up to --rows (15 minutes)",
-    "floor": "the hot graph next to hnswlib alone: time, threads, memory (3 minutes)",
+    "index": "graph next to scan, and the choice of auto; FOLDER is a .npy of vectors (10 minutes)",
     "filter": "filtered searches next to a comparison with all that pass (2 minutes)",
     "churn": "half of the hot graph replaced 20 times: recall, memory, file (10 minutes)",
     "loop": "delays of the event loop while the hot graph is written (3 minutes)",
@@ -83,7 +83,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--texts",
         type=Path,
         metavar="FILE",
-        help="peers, users, million, readers: one text per line; default: Python's manual",
+        help="peers, index, users, million, readers: one text per line; default: Python's manual",
     )
     parser.add_argument(
         "--without",

@@ -17,8 +17,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.cold.segment import LOWEST, NEVER, Segment, Sizes, key_of_id, keys_of_ids
+from storage.cold.segment import NEVER, Segment, Sizes, key_of_id, keys_of_ids
 from storage.filters import Filters
+from storage.hot.timeline import sequence_label
 from storage.metadata import required_values, scalar_values
 from storage.model import AgentId, MemoryId, MemoryKind, ProjectId
 from storage.words import terms
@@ -83,7 +84,7 @@ def _sequence_label(entry: Entry) -> int:
     """The label of the parts of one sequence, whose name others may use, too; 0 for a note."""
     if entry.sequence is None or entry.position is None:
         return 0
-    return _label("part of", repr((entry.agent_id, entry.user_id, entry.sequence)))
+    return sequence_label((entry.agent_id, entry.user_id, entry.sequence))
 
 
 def required_labels(filters: Filters) -> list[list[int]]:
@@ -156,12 +157,7 @@ def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> 
     segment.positions[:] = [each.position or 0 for each in entries]
     segment.asks[:] = [each.position is not None and "?" in each.text for each in entries]
     _put_vectors(segment, entries)
-    segment.starts[:] = np.cumsum([1, *lengths])
-    segment.places[1:][by_term] = np.arange(1, sizes.postings)
-    segment.terms[0], segment.terms[1:] = LOWEST, distinct
-    segment.offsets[1:] = np.append(1, counts).cumsum()
-    segment.documents[1:] = np.repeat(np.arange(len(entries)), lengths)[by_term]
-    segment.impacts[1:] = made[by_term]
+    segment.put_postings(distinct, counts, by_term, lengths, made)
     segment.seal()
     return segment
 

@@ -35,7 +35,9 @@ from storage.words.word_index import term_weights
 
 Scores = NDArray[np.float32]
 Places = NDArray[np.int64]
-"""Rows as one `Searcher` knows them: the number of the part, from 1, above ROW_BITS."""
+"""Rows as one `Searcher` knows them: the number of the part, from -1 downwards, above ROW_BITS.
+
+They are negative, and so differ from the labels of the hot graph."""
 
 ROW_BITS: Final = 32
 ROW_MASK: Final = (1 << ROW_BITS) - 1
@@ -206,8 +208,15 @@ class Searcher:
         self._postings: dict[tuple[int, bytes], _Postings] = {}
         self._known_spans: dict[tuple[int, bytes], tuple[NDArray[np.int64], NDArray[np.int64]]] = {}
 
-    def nearest(self, unit: NDArray[np.float32], count: int, *, exact: bool = False) -> Hits:
-        """The `count` rows with the largest cosines, which are within 0.01.
+    @property
+    def has_users_rows(self) -> bool:
+        """Whether any row that can pass belongs to the reader's user."""
+        return any(part.is_exact for part in self._parts)
+
+    def nearest(
+        self, unit: NDArray[np.float32], count: int, least: float = -np.inf, *, exact: bool = False
+    ) -> Hits:
+        """The `count` rows with the largest cosines from `least`, which are within 0.01.
 
         `exact` compares all rows instead of a short list.
         """
@@ -217,14 +226,18 @@ class Searcher:
             if segment.has_signs and part.visible > EXACT_ROWS and not (exact or part.is_exact):
                 rows = _short_list(part, unit, count)
             elif rows is None:
-                rows = np.flatnonzero(part.passes(slice(None)))
-            rows = rows[segment.scales[rows] > 0]
+                rows = np.arange(segment.size)
             self.compared += len(rows)
-            found.append((rows, segment.cosines(rows, unit)))
+            cosines = segment.cosines(rows, unit)
+            near = (cosines >= least).nonzero()[0]
+            if len(near):  # only now, since most rows are too far
+                near = near[segment.scales.take(rows[near]) > 0]
+                near = near if part.rows is not None else near[part.passes(rows[near])]
+            found.append((rows[near], cosines[near]))
         return _best(found, count)
 
-    def terms(self, words: Sequence[tuple[str, ...]]) -> Terms:
-        """Weigh the words of `query_words` by their frequency among the rows that can pass."""
+    def terms(self, words: Sequence[tuple[str, ...]], *, weighs: bool = True) -> Terms:
+        """Count the words of `query_words` among the rows that can pass, and weigh them by that."""
         names = [term for word in words for term in word]
         asked = [*map(cached_key, names)]
         keys = np.array(sorted({*asked}), np.int64)
@@ -236,13 +249,15 @@ class Searcher:
             else:
                 counts += np.bincount(self._selected(at, keys).terms, minlength=len(keys))
         frequencies = counts[key_of].tolist()
+        if not weighs:
+            return Terms(names, frequencies, np.empty(0, np.float32), keys, key_of)
         weights = term_weights(words, frequencies, self.visible)
         return Terms(names, frequencies, weights, keys, key_of)
 
-    def matches(self, terms: Terms, count: int) -> Hits:
-        """The `count` rows with the largest BM25 scores."""
+    def matches(self, terms: Terms, count: int, least: float = 0.0) -> Hits:
+        """The `count` rows with the largest BM25 scores; those below `least` may be left out."""
         weights = (np.bincount(terms.key_of, terms.weights) / SCALE).astype(np.float32)
-        counted, found, least = weights.nonzero()[0], [], 0.0
+        counted, found = weights.nonzero()[0], []
         for at, part in enumerate(self._parts if len(counted) else ()):
             size = part.segment.size
             if part.rows is not None:
@@ -254,7 +269,7 @@ class Searcher:
                 part.segment.documents, part.segment.impacts, starts[counted], stops[counted]
             )
             rows, scores = best_documents(size, lists, weights[counted], count, least)
-            if not part.passes(rows).all():
+            if len(rows) and not part.passes(rows).all():
                 rows, scores = best_documents(size, lists, weights[counted], size, least)
                 passed = part.passes(rows)
                 rows, scores = rows[passed], scores[passed]
@@ -287,7 +302,7 @@ class Searcher:
     def ids(self, places: Places) -> list[MemoryId]:
         """The memory id of each row."""
         columns = [part.segment.ids for part in self._parts]
-        return [columns[(x >> ROW_BITS) - 1][x & ROW_MASK].tobytes() for x in places.tolist()]
+        return [columns[~x >> ROW_BITS][x & ROW_MASK].tobytes() for x in places.tolist()]
 
     def created_between(self, start_ms: int, end_ms: int) -> Places:
         """The rows created from `start_ms` up to, but not at, `end_ms`."""
@@ -301,6 +316,12 @@ class Searcher:
     def around(self, places: Places, reach: int) -> Places:
         """The rows up to `reach` positions from these, which are in sequences; these included."""
         sequences, positions = self.columns(places, "sequences", "positions")
+        return self.around_positions(sequences, positions, reach)
+
+    def around_positions(
+        self, sequences: NDArray[np.int64], positions: NDArray[np.int64], reach: int
+    ) -> Places:
+        """The rows up to `reach` from these positions in the sequences with these labels."""
         # A label is a hash, so adding a position to it gives a key for that position.
         wanted = np.sort((sequences + positions + np.arange(-reach, reach + 1)[:, None]).ravel())
         labels, found = np.array([*{*sequences.tolist()}], np.int64), []
@@ -327,10 +348,12 @@ class Searcher:
 
     def _by_part(self, places: Places) -> list[tuple[Part, Rows, Rows]]:
         """The parts with some of these rows, each with their indexes in `places` and in it."""
-        numbers, rows = places >> ROW_BITS, places & ROW_MASK
+        if len(self._parts) == 1:
+            return [(self._parts[0], np.arange(len(places)), places & ROW_MASK)]
+        numbers, rows = ~places >> ROW_BITS, places & ROW_MASK
         return [
             (part, own, rows[own])
-            for number, part in enumerate(self._parts, 1)
+            for number, part in enumerate(self._parts)
             if len(own := (numbers == number).nonzero()[0])
         ]
 
@@ -437,13 +460,15 @@ def _forward(segment: Segment, rows: Rows, terms: Keys) -> _Postings:
 
 def _places(rows: Sequence[Rows]) -> Places:
     """The places of some rows of each part."""
-    numbered = (each | number << ROW_BITS for number, each in enumerate(rows, 1))
+    if len(rows) == 1:
+        return rows[0].astype(np.int64, copy=False) | -1 << ROW_BITS
+    numbered = (each | ~number << ROW_BITS for number, each in enumerate(rows))
     return np.concatenate([np.empty(0, np.int64), *numbered])
 
 
 def _best(found: Sequence[tuple[Rows, Scores]], count: int) -> Hits:
     """The `count` best of the scored rows of each part."""
-    if not found:
+    if not any(len(rows) for rows, _ in found):
         return Hits()
     scores = np.concatenate([scores for _, scores in found])
     best = descending(scores, count)

@@ -16,7 +16,7 @@ from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
+from numpy.typing import ArrayLike, NDArray
 
 from storage.vectors import signs
 from storage.vectors.codes import estimate_cosines
@@ -177,6 +177,26 @@ class Segment:
         """The approximate vectors of these rows."""
         vectors: NDArray[np.float32] = self.codes[rows] * self.scales[rows, np.newaxis]
         return vectors
+
+    def put_postings(
+        self,
+        terms: Keys,
+        counts: NDArray[np.intp],
+        by_term: Rows,
+        lengths: ArrayLike,
+        impacts: NDArray[np.uint8],
+    ) -> None:
+        """Fill both indexes from postings in the order of the rows, which have `lengths` each.
+
+        `by_term` sorts them by term, and `counts` has their number for each ascending term.
+        """
+        lengths = np.asarray(lengths)
+        self.starts[:] = np.append(1, lengths).cumsum()
+        self.places[1:][by_term] = np.arange(1, self.sizes.postings)
+        self.terms[0], self.terms[1:] = LOWEST, terms
+        self.offsets[1:] = np.append(1, counts).cumsum()
+        self.documents[1:] = np.repeat(np.arange(self.size), lengths)[by_term]
+        self.impacts[1:] = impacts[by_term]
 
     def seal(self) -> None:
         """Compute what follows from the other arrays: sign bits and counts."""

@@ -62,6 +62,8 @@ class HotGraph:
         rebuilder = Rebuilder(self._state)
         self.rebuild = rebuilder.rebuild
         self.needs_rebuild = rebuilder.needs_rebuild
+        self.tune = rebuilder.tune
+        self.serving = rebuilder.serving
         self.release_rows = rebuilder.release_rows
         writer = Writer(self._state)
         self.insert = writer.insert
@@ -161,6 +163,27 @@ class HotGraph:
         """Accesses by memory id since the last call, including those of non-residents."""
         with self._state.lock:
             return self._state.residents.take_accesses()
+
+    @property
+    def removals(self) -> int:
+        """A counter that rises whenever a memory leaves the graph."""
+        return self._state.removals
+
+    @property
+    def moved(self) -> int | None:
+        """How many memories `take_moved` would return."""
+        moved = self._state.moved
+        return None if moved is None else len(moved)
+
+    def take_moved(self, *, goes_on: bool = True) -> tuple[set[bytes] | None, int]:
+        """The memories that have entered or left since the last call, and `removals` now.
+
+        None if they were too many, or unless that call asked to go on listing them.
+        """
+        state = self._state
+        with state.lock:
+            moved, state.moved = state.moved, set() if goes_on else None
+            return moved, state.removals
 
     def faulty(self, ids: Iterable[bytes]) -> list[bytes]:
         """Those residents whose vector is missing in the index or differs from their int8 code.
@@ -306,7 +329,7 @@ class HotGraph:
         with state.lock:
             state.rows, state.residents, state.index = rows, residents, index
             state.next_serial = image.next_serial  # serial number of the next index label
-            state.has_erased_slots = True
+            state.has_erased_slots, state.moved = True, None
 
     def _image(self) -> Image:
         state = self._state

@@ -16,6 +16,7 @@ from storage.filters import Filters
 from storage.hot.access_mask import HIDDEN, UNTIL_EXPIRY, AccessMask, UserMask
 from storage.hot.columns import ROW_MASK
 from storage.hot.state import FEW_CANDIDATES, GraphState
+from storage.hot.timeline import SequenceName
 from storage.model import AgentId, Resident
 from storage.users import UserId
 from storage.vectors.linked_index import clipped
@@ -252,6 +253,10 @@ class ResidentLookup:
     def has_sequences(self) -> bool:
         """Whether any resident has a position in a sequence."""
         return self._state.residents.timeline.has_sequences
+
+    def sequence_name(self, label: int) -> SequenceName | None:
+        """The sequence with this `sequence_label`, if a part of it is resident."""
+        return self._state.residents.timeline.sequence_names.get(label)
 
     def around(self, memories: Iterable[Resident], reach: int) -> Labels:
         """The residents up to `reach` positions from these memories in their sequences."""

@@ -1,4 +1,4 @@
-"""Rebuilds of the in-memory HNSW index: after many deletions, and for an erasure.
+"""Rebuilds of the in-memory HNSW index: after many deletions, for an erasure, and as a trial.
 
 Searches and writes continue meanwhile. The last writes are replayed with the locks held.
 A slot is a vector's place in the index; a row is a memory's entry in a table beside the index.
@@ -10,8 +10,9 @@ import ctypes
 import sys
 import threading
 import time
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from functools import partial
 from typing import Any, Final
 
 import numpy as np
@@ -19,6 +20,7 @@ from numpy.typing import NDArray
 
 from storage.hot.shadow_index import ShadowIndex
 from storage.hot.state import START_CAPACITY, GraphState
+from storage.hot.trial import WANTED, Trial
 from storage.vectors.linked_index import LabelIndex
 
 ERASED_SHARE: Final = 0.05
@@ -29,6 +31,18 @@ them recall falls.
 """
 RELEASED_ROWS: Final = 512
 """Adjacent free rows whose memory is returned together: five pages of their table."""
+TRIAL_COMPONENTS: Final = 50_000_000
+"""Residents times dimensions from which the graph may beat the scan, so that `auto` tries it."""
+SAMPLE_ROWS: Final = 16_000
+"""Vectors of the small graph that tells whether linking all of them is worth a try."""
+SAMPLE_POWER: Final = 0.5
+"""The time of an accurate graph search is taken to grow with this power of the graph's size."""
+MARGIN: Final = 0.85
+"""The share of the scan's time that the graph must stay below, since its writes cost more."""
+TRIAL_PROBES: Final = 100
+RECALL_PROBES: Final = 20
+LEAST_MEASURED: Final = 100
+"""Residents from which the recall is measured."""
 
 
 class Rebuilder:
@@ -40,6 +54,90 @@ class Rebuilder:
     def __init__(self, state: GraphState) -> None:
         self._state = state
         self._rebuild_lock = threading.Lock()
+        self._tried_at = 0
+        """The number of general residents at the last trial."""
+        self._recall: tuple[float, bool, int] | None = None
+        """The measured recall, whether the scan served, and the number of general residents."""
+
+    def serving(self) -> tuple[str, float | None]:
+        """`graph` or `scan`, and its recall@10, which is None until `tune` has measured it."""
+        is_scan, known = self._is_scan, self._recall
+        return "scan" if is_scan else "graph", known[0] if known and known[1] == is_scan else None
+
+    def tune(self, check: Callable[[], object] = lambda: None) -> None:
+        """Choose between graph and scan if that is due, and measure the recall of what serves.
+
+        With `auto`, a trial is due whenever a large graph has doubled or halved. `check` cancels by
+        raising.
+        """
+        state = self._state
+        with self._rebuild_lock:
+            size = state.index.live
+            is_large = size * state.dim >= TRIAL_COMPONENTS or state.measured_ef is not None
+            is_due = is_large and not self._tried_at / 2 < size < 2 * self._tried_at
+            if is_due and state.settings.index == "auto" and not state.expected:
+                self._choose(check)
+                self._tried_at, self._recall = size, None
+                trim_heap()
+            known = self._recall
+            if known is None or known[1] != self._is_scan or abs(known[2] - size) > size / 10:
+                self._measure_recall(check)
+
+    @property
+    def _is_scan(self) -> bool:
+        return self._state.index.is_flat or self._state.is_scanned
+
+    def _measure_recall(self, check: Callable[[], object]) -> None:
+        state, is_scan = self._state, self._is_scan
+        with state.lock:
+            labels, is_exact = self._general_labels(), is_scan and not state.is_scanned
+        if is_exact or len(labels) < LEAST_MEASURED:
+            self._recall = (1.0, is_scan, len(labels)) if is_exact else None
+            return
+        trial = Trial(state, labels, RECALL_PROBES, check)
+        found = trial.measure(partial(state.nearest, count=WANTED, ef=state.ef))
+        self._recall = found.recall, is_scan, len(labels)
+
+    def _choose(self, check: Callable[[], object]) -> None:
+        """Serve from the graph if it reaches the recall faster than the scan, else from that."""
+        state, ef = self._state, None
+        with state.lock:
+            labels = self._general_labels()
+        if state.scans(len(labels)):
+            trial = Trial(state, labels, TRIAL_PROBES, check)
+            most = MARGIN * trial.measure(partial(state.scan, count=WANTED, rough=False)).seconds
+            if not state.index.is_flat:
+                ef = trial.fastest_ef(state.index, most)
+            elif self._sample_wins(labels, most, check):
+                with self._linked(None, check) as shadow:
+                    if ef := self._following(shadow, None, check).fastest_ef(shadow.index, most):
+                        self._serve_from(shadow, (ef, len(labels)))
+        with state.lock:
+            state.measured_ef = None if ef is None else (ef, len(labels))
+            state.drop_links()
+
+    def _sample_wins(
+        self, labels: NDArray[np.int64], most_seconds: float, check: Callable[[], object]
+    ) -> bool:
+        sample = np.random.default_rng(self._state.settings.seed).permutation(labels)[:SAMPLE_ROWS]
+        most_seconds *= (len(sample) / len(labels)) ** SAMPLE_POWER
+        with self._linked(sample, check) as shadow:
+            trial = self._following(shadow, sample, check)
+            return trial.fastest_ef(shadow.index, most_seconds) is not None
+
+    def _following(
+        self, shadow: ShadowIndex, labels: NDArray[np.int64] | None, check: Callable[[], object]
+    ) -> Trial:
+        """A trial during which a new index follows the writes, since an erasure waits for that."""
+        state = self._state
+
+        def follow() -> None:
+            check()
+            shadow.catch_up(self._read, state.lock)
+
+        with state.lock:
+            labels = self._general_labels() if labels is None else labels
+        return Trial(state, labels, TRIAL_PROBES, follow)
 
     def needs_rebuild(self) -> bool:
         """Whether too many slots are dead, or the index must gain or lose its links."""
@@ -77,34 +175,51 @@ class Rebuilder:
     def _read(self, labels: NDArray[np.int64]) -> tuple[list[int], NDArray[np.float32]]:
         return self._state.residents.vectors(labels, self._state.index)
 
+    def _general_labels(self) -> NDArray[np.int64]:
+        """Needs the lock."""
+        labels, unlinked = self._state.rows.live_labels(), self._state.index.unlinked
+        return labels[np.isin(labels, unlinked.labels(), invert=True)] if unlinked else labels
+
     def _rebuild(self, check: Callable[[], object]) -> None:
-        state, settings = self._state, self._state.settings
+        state = self._state
         with state.lock:
             state.drop_links()
             if state.stays_flat:  # it has neither links nor dead slots
                 state.rebuilds += 1
                 return
-            labels = state.rows.live_labels()
-            if state.index.unlinked:
-                labels = labels[np.isin(labels, state.index.unlinked.labels(), invert=True)]
+        with self._linked(None, check) as shadow:
+            self._serve_from(shadow, state.measured_ef)
+
+    @contextmanager
+    def _linked(
+        self, labels: NDArray[np.int64] | None, check: Callable[[], object]
+    ) -> Iterator[ShadowIndex]:
+        """A new index of these general residents, or of all; erasures reach it during the block."""
+        state, settings = self._state, self._state.settings
+        with state.lock:
+            labels = self._general_labels() if labels is None else labels
             capacity = max(len(labels), min(START_CAPACITY, settings.ceiling))
             shadow = ShadowIndex(LabelIndex(state.dim, capacity, settings), settings.threads)
             state.shadow = shadow
         try:
             order = np.random.default_rng(settings.seed + state.rebuilds).permutation(labels)
             shadow.fill(order, self._read, state.lock, check)
-            with state.write_lock:
-                shadow.catch_up(self._read, state.lock)
-                with state.lock:
-                    shadow.catch_up(self._read, nullcontext())
-                    shadow.index.unlinked = state.index.unlinked
-                    old, state.index = state.index, shadow.index
-                    state.has_erased_slots = False
-                    state.rebuilds += 1
+            yield shadow
         finally:
             with state.lock:
                 state.shadow = None
-        del old
+
+    def _serve_from(self, shadow: ShadowIndex, measured_ef: tuple[int, int] | None) -> None:
+        state = self._state
+        with state.write_lock:
+            shadow.catch_up(self._read, state.lock)
+            with state.lock:
+                shadow.catch_up(self._read, nullcontext())
+                shadow.index.unlinked = state.index.unlinked
+                old, state.index = state.index, shadow.index
+                state.has_erased_slots, state.measured_ef, state.shadow = False, measured_ef, None
+                state.rebuilds += 1
+        del old  # without the locks
 
     def release_rows(self) -> None:
         """Return the memory of free rows, of which a lower limit on residents leaves many."""

@@ -66,7 +66,7 @@ class HotSettings:
     seed: int = 100
     """Seed of HNSW's random level assignment."""
     index: IndexChoice = "auto"
-    """`graph` always links the vectors, `scan` never does, and `auto` decides by their number."""
+    """`graph` always links the vectors, `scan` never does, and `auto` measures which is faster."""
 
     def for_dimension(self, dimension: int) -> HotSettings:
         """These settings with a ceiling in bytes converted to a number of residents."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import compress
 from types import TracebackType
 from typing import Final
@@ -48,6 +48,8 @@ ALMOST_SAME: Final = 0.98
 """Above this int8 cosine a vector may equal the query, which only floats can tell."""
 SPARE_SCANNED: Final = 4
 """Further neighbours whose vectors a scan compares, since int8 codes are rounded."""
+MOST_MOVED: Final = 20_000
+"""Memories that enter or leave the graph before it stops listing them."""
 MAX_LONG_CHARACTERS: Final = 8 << 20
 """Maximum total characters of resident texts above LONG_TEXT, so that they cannot fill RAM."""
 
@@ -107,6 +109,11 @@ class GraphState:
         """Residents that a running load will reach."""
         self.row_listeners: list[Callable[[int], None]] = []
         """Called with the row of each removed resident, under the lock."""
+        self.moved: set[bytes] | None = None
+        """The memories that were added or removed since `HotGraph.take_moved`; None if unknown."""
+        self.removals = 0
+        self.measured_ef: tuple[int, int] | None = None
+        """The `ef` at which the graph was accurate and faster than the scan, and its size then."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0
         self.next_serial = 1
         """Serial number of the next label."""
@@ -128,7 +135,7 @@ class GraphState:
         """
         begun = time.perf_counter()
         if self.is_scanned:
-            found = self._scan(units, count, rough)
+            found = self.scan(units, count, rough)
         else:
             found = self.index.nearest(units, count, ef, threads)
         if self.on_search is not None:
@@ -138,7 +145,7 @@ class GraphState:
     @property
     def is_scanned(self) -> bool:
         """Whether `nearest` scans, and so may return estimates; the graph's cosines are exact."""
-        may_scan = self.index.is_flat or self.settings.index != "graph"
+        may_scan = self.index.is_flat or not self._keeps_links
         return may_scan and self.scans(self._weighed(self.index.live))
 
     def scans(self, residents: int) -> bool:
@@ -146,8 +153,12 @@ class GraphState:
         return residents >= SCAN_RESIDENTS and self.dim >= MIN_DIMENSION
 
     def _needs_no_links(self, residents: int) -> bool:
+        return not self._keeps_links and (self.settings.index == "scan" or self.scans(residents))
+
+    @property
+    def _keeps_links(self) -> bool:
         choice = self.settings.index
-        return self.scans(residents) if choice == "auto" else choice == "scan"
+        return choice == "graph" or (choice == "auto" and self.measured_ef is not None)
 
     def drop_links(self) -> None:
         """Replace the HNSW index by a flat one if it is, or will soon be, only scanned."""
@@ -164,9 +175,10 @@ class GraphState:
         """A flat index is scanned down to fewer residents, or it would be linked time and again."""
         return residents + residents // 4 * self.index.is_flat
 
-    def _scan(
+    def scan(
         self, units: NDArray[np.float32], count: int, rough: bool
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
+        """`nearest` by the sign bits, whether or not the vectors are linked."""
         labels = np.empty((len(units), count), np.int64)
         cosines = np.empty((len(units), count), np.float32)
         for at, unit in enumerate(units):
@@ -184,8 +196,9 @@ class GraphState:
     @property
     def ef(self) -> int:
         """The `ef` of a search; it grows with the number of residents to maintain recall."""
-        more = self.index.live / EF_RESIDENTS
-        return self.settings.ef if more <= 1 else round(self.settings.ef * more**EF_POWER)
+        ef, residents = self.measured_ef or (self.settings.ef, EF_RESIDENTS)
+        more = self.index.live / residents
+        return ef if more <= 1 else round(ef * more**EF_POWER)
 
     def add(
         self,
@@ -209,6 +222,7 @@ class GraphState:
         if len(linked) < len(labels):
             self.index.unlinked.add([*compress(labels, ~is_general)], units[~is_general])
         self.residents.add(residents, labels, units, heats, now_ms)
+        self._note_moved(each.id for each in residents)
         if self.is_scanned and self.scans(self.index.live):  # not in a search
             self.rows.prepare_scan()
         if self.shadow is not None:
@@ -223,11 +237,19 @@ class GraphState:
         for listener in self.row_listeners:
             listener(entry.row)
         self.changes += 1
+        self.removals += 1
+        self._note_moved([memory_id])
         self.index.mark_deleted(entry.label, memory_id)
         self.residents.remove(entry.row)
         if self.shadow is not None:
             self.shadow.note_removed(entry.label, memory_id)
         return True
+
+    def _note_moved(self, ids: Iterable[bytes]) -> None:
+        if self.moved is not None:
+            self.moved.update(ids)
+            if len(self.moved) > MOST_MOVED:
+                self.moved = None
 
     def evict_coldest(self, count: int) -> list[bytes]:
         """Remove up to `count` evictable residents; returns their ids, coldest first."""

@@ -5,21 +5,29 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
-from typing import Final
+from typing import Final, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
 from storage.model import AgentId, Resident
 from storage.users import UserId
+from storage.words.terms import key_of
 
 _NAME_WORD: Final = re.compile(r"[^\W_]+")
 _NEVER: Final = np.iinfo(np.int64).min
+
+SequenceName: TypeAlias = tuple[AgentId, UserId | None, str]
 
 
 def name_words(text: str) -> list[str]:
     """The words by which speakers are looked up."""
     return _NAME_WORD.findall(text.casefold())
+
+
+def sequence_label(sequence: SequenceName) -> int:
+    """The number by which the cold index knows a sequence."""
+    return key_of(f"part of {sequence!r}")
 
 
 def _speaker_key(who: str) -> int:
@@ -33,8 +41,10 @@ class Timeline:
     def __init__(self) -> None:
         self._created_ms = np.full(0, _NEVER)
         self._speaker_keys = np.zeros(0, np.int32)
-        self._sequences: dict[tuple[AgentId, UserId | None, str], dict[int, tuple[int, ...]]] = {}
+        self._sequences: dict[SequenceName, dict[int, tuple[int, ...]]] = {}
         """The rows at each position; several if scopes share the name of a sequence."""
+        self.sequence_names: dict[int, SequenceName] = {}
+        """By `sequence_label`."""
         self._classes: dict[str, Counter[int]] = {}
         """For each speaker, the number of general residents in each access class."""
         self._by_word: dict[str, set[str]] = {}
@@ -52,9 +62,10 @@ class Timeline:
         if details is None:
             return
         if details.sequence is not None and details.position is not None:
-            rows = self._sequences.setdefault(
-                (memory.agent_id, details.user_id, details.sequence), {}
-            )
+            name = memory.agent_id, details.user_id, details.sequence
+            if (rows := self._sequences.get(name)) is None:
+                rows = self._sequences[name] = {}
+                self.sequence_names[sequence_label(name)] = name
             rows[details.position] = (*rows.get(details.position, ()), row)
         if who := details.who:
             self._speaker_keys[row] = _speaker_key(who)
@@ -75,11 +86,12 @@ class Timeline:
         if details is None:
             return
         if details.sequence is not None and details.position is not None:
-            rows = self._sequences[memory.agent_id, details.user_id, details.sequence]
+            name = memory.agent_id, details.user_id, details.sequence
+            rows = self._sequences[name]
             if others := tuple(each for each in rows.pop(details.position) if each != row):
                 rows[details.position] = others
             elif not rows:
-                del self._sequences[memory.agent_id, details.user_id, details.sequence]
+                del self._sequences[name], self.sequence_names[sequence_label(name)]
         if details.who and details.user_id is not None:
             own = self._of_users[details.user_id]
             if left := own.pop((details.who, access_class)) - 1:

@@ -43,14 +43,16 @@ def resident_of(memory: Memory, node_id: NodeId) -> Resident:
 class UserWords:
     """Residents of one user as a part of one search of the word index."""
 
-    def __init__(self, labels: NDArray[np.int64], records: Sequence[Resident | None]) -> None:
+    def __init__(
+        self, labels: NDArray[np.int64], records: Sequence[Resident | None], average: float = 0.0
+    ) -> None:
         packed = [each.details.terms if each and each.details else None for each in records]
         self.labels = labels if all(packed) else labels[[bool(each) for each in packed]]
         entries = np.frombuffer(b"".join(filter(None, packed)), _TERM)
         self._keys, self._weights = entries["key"], entries["weight"]
         self._starts = np.flatnonzero(self._weights == 0)
         self._words = self._keys[self._starts].astype(np.float32)
-        self.average = float(self._words.sum()) / max(self.size, 1)
+        self.average = average or float(self._words.sum()) / max(self.size, 1)
         """Mean number of words of a document."""
         self._found: dict[bytes, tuple[NDArray[np.intp], NDArray[np.intp]]] = {}
         """Results of `_places`; a search mostly asks `counts` and `find` for the same terms."""

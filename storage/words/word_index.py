@@ -20,6 +20,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager
 from functools import partial
 from itertools import chain, islice
+from operator import add
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -78,6 +79,16 @@ class Document(NamedTuple):
     label: int
     memory_id: bytes
     text: str
+
+
+class Counts(NamedTuple):
+    """The documents outside the index that count for the weights of a search."""
+
+    rows: Sequence[int]
+    """The document frequency of each term of each word."""
+    total: int
+    mean_words: float = 0.0
+    """The mean length by which a user's documents among them were weighed; 0 without any."""
 
 
 class _Matched(NamedTuple):
@@ -262,6 +273,11 @@ class WordIndex:
         return self._buffer.size + sum(part.size for part in self._parts)
 
     @property
+    def stale_share(self) -> float:
+        """About the share of the documents whose memory has left the graph."""
+        return 1 - self._residents.general / max(len(self), 1)
+
+    @property
     def languages(self) -> list[str]:
         """The languages of at least a hundredth of the texts."""
         with self._lock:
@@ -307,6 +323,8 @@ class WordIndex:
         among: Allowed | None = None,
         own: UserWords | None = None,
         frequencies: range | None = None,
+        others: Counts | None = None,
+        counted_only: Allowed | None = None,
     ) -> WordHits:
         """The `count` best documents for the words of `query_words`; some may have left the graph.
 
@@ -314,7 +332,8 @@ class WordIndex:
         number; only those count for the document frequencies. `given` overrides the computed
         weights of the terms. `among` selects the hits instead, without changing any weight. `own`
         has further documents, which `total` includes and `allowed` need not check. With
-        `frequencies`, only terms in so many documents count.
+        `frequencies`, only terms in so many documents count. `others` are added to the document
+        frequencies, for which `counted_only` selects the labels if `allowed` does not.
         """
         every = [term for word in words for term in word]
         keys = np.array([terms.cached_key(term) for term in every], np.int64)
@@ -326,8 +345,10 @@ class WordIndex:
                 searched.append((own, None))
             by_part = np.zeros((len(searched), len(keys)), np.int64)
             for at, (part, check) in enumerate(searched):
-                by_part[at] = _count(part, keys, check)
+                by_part[at] = _count(part, keys, check or (None if part is own else counted_only))
             rows = by_part.sum(axis=0).tolist()
+            if others is not None:
+                rows, total = [*map(add, rows, others.rows)], total + others.total
             weights = term_weights(words, rows, total) if given is None else given
             if frequencies is not None:
                 weights *= [each in frequencies for each in rows]
@@ -335,8 +356,8 @@ class WordIndex:
             asked = keys[counted], weights[counted] / np.float32(SCALE)
             found, least = [], 0.0
             for (part, check), has_any in zip(searched, (by_part @ weights).tolist(), strict=True):
-                # With `allowed` the counts are estimates.
-                if has_any or (check and len(counted)):
+                # With a selection the counts are estimates.
+                if has_any or ((check or counted_only) and len(counted)):
                     found.append(_best(part, *asked, among or check, count, least))
                     least = max(least, bar(found[-1].scores, count))
         labels = np.concatenate([np.empty(0, np.int64), *(each.labels for each in found)])

@@ -108,6 +108,7 @@ def services(graph: HotGraph, alpha: float = 0.7, degraded: str | None = None) -
             residency=SimpleNamespace(
                 state=SimpleNamespace(degraded=degraded),
                 graph=graph,
+                has_cold=False,
                 removing=None,
                 was_removed=lambda memory_id: False,
                 touch=graph.touch,

@@ -104,6 +104,8 @@ class IndexStatus(Result):
     snapshot_refused: str | None
     snapshot_at: Time | None
     snapshot_bytes: int | None
+    index: str  # `graph` or `scan`: what searches the vectors
+    measured_recall: float | None  # the share of the ten nearest that it finds; None until measured
 
 
 class DiskSpace(Result):

@@ -19,6 +19,8 @@ from storage.words.terms import text_terms
 
 LINKING: Final = range(2, RARE + 1)
 """How many texts may have a name for it to link them."""
+LINKED: Final = 10
+"""The most memories that the names of the best one lead to."""
 SHORT_QUESTION: Final = 4  # content words
 MOST_NAMES: Final = 32
 _NAME: Final = re.compile(r"\b[A-ZÀ-ÞĀ-ŽΑ-ΩА-Я][^\W\d_]{2,}")

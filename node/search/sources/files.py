@@ -1,96 +1,111 @@
-"""Searches through the cold index, for recalls while some memories are not in the hot graph.
+"""The cold index, or its extract of the cold memories, as a source of candidates.
 
-The index covers all memories, so it replaces the searches of the hot graph. It also knows when a
-memory was said, by whom and where in its sequence, so candidates are ranked as outlines without
-their text. Only the finalists are read: residents from RAM, the others in one query by id. Each
-record is checked again before it becomes a hit.
+The index knows when a memory was said, by whom and where in its sequence, so candidates are ranked
+as outlines without their text. Each record is checked again before it becomes a hit.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
 
 import numpy as np
-import trio
 from numpy.typing import NDArray
 
 from node.memory.context import MemoryContext
-from node.search.candidates import LINKED, SPARE, Candidates
 from node.search.hits import best_matches, word_pool
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.ranking.context import REACH
 from node.search.ranking.dates import Period
-from node.search.ranking.links import LINKING
+from node.search.ranking.links import LINKED, LINKING
 from node.search.ranking.question import Words
-from node.search.ranking.recency import ranked_depth
 from node.search.sources.ram import (
-    GROWTH,
     IN_SEQUENCES,
 )
 from node.search.sources.source import Labels, Matches, Near, Scores
 from storage.cold.entries import speaker_label
 from storage.cold.search import Searcher, Selection, Terms
-from storage.cold.segment import Damaged
-from storage.errors import Unavailable
+from storage.cold.segment import Segment
 from storage.filters import Filters
 from storage.hot.reports import HotHit
-from storage.hot.state import ALMOST_SAME
+from storage.hot.timeline import sequence_label
 from storage.model import Details, MemoryId, MemoryKind, Resident, Visibility
 from storage.rows import cold_rows
-from storage.words.word_index import word_frequencies
+from storage.words.word_index import Counts, word_frequencies
 
-T = TypeVar("T")
-
-INLINE_ROWS: Final = 400_000
-"""An index of up to this many rows is searched on the event loop, in about as long as the hot graph
-takes for so many. A thread costs a fifth more, since each NumPy call has to win the GIL back."""
-WIDENINGS: Final = 2
-"""How often a search takes GROWTH times as many candidates because too few pass the filters."""
 SPEAKERS: Final = 8
 """The most frequent speakers among the candidates, whose names are looked up."""
 _SOMEONE: Final = " "
 """In an outline, a speaker whom the question does not name."""
 
 
-class TooFew(Exception):
-    """Filters that the index does not know reject nearly all; the rows must be searched."""
-
-
-class IndexUnusable(Unavailable):
-    """The cold index turned out to be damaged during a search."""
-
-
 class InIndex:
-    """The `Source` of candidates in the cold index, with the records that were read for them."""
+    """The `Source` of candidates in the cold index, with the records that were read for them.
 
-    def __init__(self, context: MemoryContext, search: PreparedQuery) -> None:
+    With an `extract`, only the cold memories are searched, and the caller searches the residents.
+    """
+
+    def __init__(
+        self,
+        context: MemoryContext,
+        search: PreparedQuery,
+        extract: Sequence[Segment] | None = None,
+    ) -> None:
         self._context, self._search = context, search
-        self._segments = context.cold.index.readable()
+        self.is_extract = extract is not None
+        self._segments = context.cold.index.readable() if extract is None else extract
         self._searcher = self._searcher_for(search.filters)
+        self._weighing = self._searcher
+        """The searcher for the weights of words: filters choose among matches, but change none."""
+        if search.filters.has_other_filters:
+            self._weighing = self._searcher_for(Filters(agents=search.filters.agents))
+        self._counted: dict[Words, Terms] = {}
         self._terms: Terms | None = None
         self._whole: dict[int, Resident] = {}
         self._cosines: dict[int, float] = {}
         self.rejected: set[int] = set()
         """Those that were read and may not be hits."""
 
-    def nearest(self, count: int) -> Near:
-        """The `count` nearest."""
+    @property
+    def is_empty(self) -> bool:
+        """Whether the reader sees none of the memories."""
+        return not self._weighing.visible
+
+    def nearest(self, count: int, least: float = -np.inf) -> Near:
+        """The `count` nearest with a cosine of at least `least`."""
         if not self._search.has_vector:
             return Near()
-        return Near(*self._searcher.nearest(self._search.vector, count), is_rough=True)
+        return Near(*self._searcher.nearest(self._search.vector, count, least), is_rough=True)
+
+    def counts(self, words: Words) -> Counts:
+        """How many of the memories have these words; call it before a search with given weights."""
+        terms = self._counted[words] = self._weighing.terms(words, weighs=False)
+        has_own = self._weighing.has_users_rows
+        mean_words = self._context.cold.index.mean_words() if has_own else 0.0
+        return Counts(terms.frequencies, self._weighing.visible, mean_words)
+
+    def matches_beside(self, residents: Matches, count: int) -> Matches:
+        """The matches that can compete with the `count` best of the residents, by their weights."""
+        if not (words := self._search.question.words):
+            return Matches()
+        terms = self._terms = self._weighed(words, residents.weights)
+        pool = count * word_pool(self._weighing.visible)
+        return Matches(*self._searcher.matches(terms, pool, residents.least))
+
+    def _weighed(self, words: Words, weights: Mapping[str, float]) -> Terms:
+        terms = self._counted[words]
+        given = np.array([weights.get(each, 0.0) for each in terms.names], np.float32)
+        return Terms(terms.names, terms.frequencies, given, terms.keys, terms.key_of)
 
     def matches(self, count: int) -> Matches:
         """About `count` best by words, chosen as by `search_words_blocking`."""
         words = self._search.question.words
         if not words:
             return Matches()
-        unfiltered = self._unfiltered()
-        terms = self._terms = unfiltered.terms(words)
-        labels, ranks = self._searcher.matches(terms, count * word_pool(unfiltered.visible))
+        terms = self._terms = self._weighing.terms(words)
+        labels, ranks = self._searcher.matches(terms, count * word_pool(self._weighing.visible))
         if len(labels) > count:
             most = count * (IN_SEQUENCES if self.any_ordered(labels[:1]) else 1)
             alpha = self._context.settings.alpha
@@ -102,11 +117,11 @@ class InIndex:
         return Matches(labels, ranks, weights, words, frequencies=frequencies)
 
     async def read(self, labels: Iterable[int], *, scored: bool) -> None:
-        """Read and check the records of these; `scored` also gets their exact cosines."""
+        """Read and check the records of those in the index; `scored` adds exact cosines."""
         known = self._cosines if scored else self._whole
-        new = np.array([*{*labels} - known.keys() - self.rejected], np.int64)
-        if not len(new):
+        if not (unread := {each for each in labels if each < 0} - known.keys() - self.rejected):
             return
+        new = np.array([*unread], np.int64)
         context, search = self._context, self._search
         lookup = context.residency.graph.lookup
         by_id = dict(zip(self._searcher.ids(new), new.tolist(), strict=True))
@@ -141,11 +156,24 @@ class InIndex:
         passed = labels[self.passing(labels)].tolist()
         return [HotHit(self._whole[each], self._cosines[each]) for each in passed]
 
-    def one_of_each_speaker(self, labels: Labels, preferred: Collection[int]) -> list[int]:
-        """A memory of each of the most frequent speakers among these."""
+    def reject_copies(self, residents: Collection[int]) -> None:
+        """Reject what was read and is among these labels of the graph, since it was just loaded."""
+        if self._whole:
+            own = self._context.residency.graph.lookup.labels([x.id for x in self._whole.values()])
+            pairs = zip(self._whole, own, strict=True)
+            self.rejected.update(label for label, other in pairs if other in residents)
+
+    def one_of_each_speaker(
+        self, labels: Labels, preferred: Collection[int], known: Iterable[Resident] = ()
+    ) -> list[int]:
+        """A memory of each of the most frequent speakers among these, except those of `known`."""
+        if not len(labels):
+            return []
         (speakers,) = self._searcher.columns(labels, "speakers")
         if not speakers.any():
             return []
+        for who in {x.details.who for x in known if x.id and x.details and x.details.who}:
+            speakers[speakers == speaker_label(who)] = 0
         pairs = [*zip(speakers.tolist(), labels.tolist(), strict=True)]
         chosen = dict(pairs) | {who: label for who, label in pairs if label in preferred}
         counts = Counter(filter(None, speakers.tolist()))
@@ -166,30 +194,32 @@ class InIndex:
         names[0] = None
         columns = ("created", "speakers", "sequences", "positions", "asks")
         values = (each.tolist() for each in self._searcher.columns(labels, *columns))
-        kind, visibility = MemoryKind.CELL, Visibility.PRIVATE
-        return [
-            Resident(
-                b"",
-                kind,
+        name_of = self._context.residency.graph.lookup.sequence_name
+        outlines = []
+        for created_ms, speaker, sequence, position, asks in zip(*values, strict=True):
+            # Beside residents, an outline must name its sequence as they do.
+            agent_id, user_id, name = (self.is_extract and name_of(sequence)) or (
                 b"",
                 None,
-                visibility,
-                "?" if asks else "",
-                created_ms,
-                details=Details(
-                    sequence=hex(sequence) if sequence else None,
-                    position=position if sequence else None,
-                    who=names.get(speaker, _SOMEONE),
-                ),
+                hex(sequence),
             )
-            for created_ms, speaker, sequence, position, asks in zip(*values, strict=True)
-        ]
+            details = Details(
+                sequence=name if sequence else None,
+                position=position if sequence else None,
+                who=names.get(speaker, _SOMEONE),
+                user_id=user_id,
+            )
+            kind, visibility, text = MemoryKind.CELL, Visibility.PRIVATE, "?" if asks else ""
+            outlines.append(
+                Resident(b"", kind, agent_id, None, visibility, text, created_ms, details=details)
+            )
+        return outlines
 
     def whole(self, label: int, record: Resident) -> Resident:
         return self._whole.get(label, record)
 
     def any_ordered(self, labels: Labels) -> bool:
-        return bool(self._searcher.columns(labels, "sequences")[0].any())
+        return len(labels) > 0 and bool(self._searcher.columns(labels, "sequences")[0].any())
 
     def near_cosines(self, labels: Labels) -> Scores:
         return self._searcher.cosines(labels, self._search.vector)
@@ -211,12 +241,32 @@ class InIndex:
         return self._searcher.said_by(speakers)
 
     def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
-        return self._searcher.around(np.array(labels, np.int64), REACH)
+        """Also of the residents among these, which have positive labels."""
+        own = np.array([each for each in labels if each < 0], np.int64)
+        places = [
+            (sequence_label((each.agent_id, details.user_id, details.sequence)), details.position)
+            for label, each in zip(labels, records, strict=True)
+            if label > 0 and (details := each.details) and details.sequence is not None
+        ]
+        sequences, positions = np.hstack(
+            (
+                self._searcher.columns(own, "sequences", "positions"),
+                np.array(places, np.int64).reshape(-1, 2).T,
+            )
+        )
+        return self._searcher.around_positions(sequences, positions, REACH)
 
-    def naming(self, names: Words) -> tuple[Labels, Scores]:
-        terms = self._unfiltered().terms(names)
-        weights = terms.weights * np.array([each in LINKING for each in terms.frequencies])
-        labels, scores = self._searcher.matches(terms._replace(weights=weights), LINKED + 1)
+    def naming(
+        self, names: Words, weights: Mapping[str, float] | None = None
+    ) -> tuple[Labels, Scores]:
+        """With `weights`, by these instead of the frequencies in the index."""
+        if weights is None:
+            terms = self._weighing.terms(names)
+            is_rare = np.array([each in LINKING for each in terms.frequencies])
+            terms = terms._replace(weights=terms.weights * is_rare)
+        else:
+            terms = self._weighed(names, weights)
+        labels, scores = self._searcher.matches(terms, LINKED + 1)
         passed = self.passing(labels)
         return labels[passed], scores[passed]
 
@@ -225,139 +275,7 @@ class InIndex:
             return np.ones(len(labels), np.bool_)
         return np.array([each not in self.rejected for each in labels.tolist()], np.bool_)
 
-    def _unfiltered(self) -> Searcher:
-        """The searcher for the weights of words: filters choose among matches, but change none."""
-        filters = self._search.filters
-        if not filters.has_other_filters:
-            return self._searcher
-        return self._searcher_for(Filters(agents=filters.agents))
-
     def _searcher_for(self, filters: Filters) -> Searcher:
         search = self._search
         selection = Selection(search.reader, filters, search.superseded, now_ms(self._context))
         return Searcher(self._segments, selection)
-
-
-class Scan(NamedTuple):
-    """The unchecked results of both searches of a query."""
-
-    source: InIndex
-    near: Near
-    matches: Matches
-
-    @property
-    def labels(self) -> Labels:
-        """Labels from both searches, with duplicates."""
-        return np.concatenate((self.near.labels, self.matches.labels))
-
-
-async def scan(context: MemoryContext, search: PreparedQuery) -> Scan:
-    """The `wanted` nearest memories, and about as many by words. Raises IndexUnusable."""
-    source = await _in_index(context, partial(InIndex, context, search), _is_quick(search))
-    return await _in_index(context, partial(_scan, source, search.wanted))
-
-
-async def choose(
-    context: MemoryContext, search: PreparedQuery, limit: int, found: Scan
-) -> Candidates:
-    """The candidates, ready to rank up to `limit` hits. Raises TooFew and IndexUnusable."""
-    source, question = found.source, search.question
-    depth = ranked_depth(question, limit)
-
-    def narrowed() -> Candidates:
-        near, matches = _passing(found)
-        candidates = Candidates(context, search, near, matches, depth, source)
-        candidates.narrow(limit)
-        return candidates
-
-    async def read_all(candidates: Candidates) -> Candidates:
-        await source.read(candidates.labels, scored=candidates.needs_cosines)
-        candidates.drop(source.rejected)
-        await _in_index(context, partial(candidates.finalists, depth), is_quick=True)
-        return candidates
-
-    async def linked(candidates: Candidates) -> Candidates:
-        has_links = await _in_index(context, candidates.follow_names, _is_quick(search))
-        return await read_all(candidates) if has_links else candidates
-
-    # It may equal the query, which only floats can tell.
-    await source.read(found.near.labels[found.near.cosines > ALMOST_SAME].tolist(), scored=True)
-    is_quick = not (question.periods or question.speakers)
-    if _is_decided(search.filters):
-        candidates = await _in_index(context, narrowed, is_quick)
-        finalists = await _in_index(context, partial(candidates.finalists, depth), is_quick=True)
-        others = source.one_of_each_speaker(found.labels, {*finalists})
-        await source.read([*finalists, *others], scored=candidates.needs_cosines)
-        if source.rejected.isdisjoint(finalists):
-            return await linked(candidates)
-    found = await _checked(context, search, found)
-    return await linked(await read_all(await _in_index(context, narrowed, is_quick)))
-
-
-async def nearest(context: MemoryContext, search: PreparedQuery) -> list[HotHit]:
-    """At least the `wanted` nearest, unordered. Raises TooFew and IndexUnusable."""
-    count = search.wanted + SPARE
-    source = await _in_index(context, partial(InIndex, context, search), _is_quick(search))
-    for _ in range(WIDENINGS + 1):
-        labels = (await _in_index(context, partial(source.nearest, count))).labels
-        await source.read(labels.tolist(), scored=True)
-        if len(hits := source.hits(labels)) >= search.wanted or len(labels) < count:
-            return hits
-        count *= GROWTH
-    raise TooFew
-
-
-async def _in_index(context: MemoryContext, work: Callable[[], T], is_quick: bool = False) -> T:
-    """Run work that reads the index; `is_quick` if its time does not grow with the index."""
-    try:
-        if is_quick or context.cold.index.rows <= INLINE_ROWS:
-            return work()
-        return await trio.to_thread.run_sync(
-            work, abandon_on_cancel=True, limiter=context.cold.searching
-        )
-    except (Damaged, IndexError) as error:  # a file was changed since it was last verified
-        context.cold.report_damage(error)
-        raise IndexUnusable("the cold index is damaged and will be rebuilt") from error
-
-
-def _scan(source: InIndex, count: int) -> Scan:
-    return Scan(source, source.nearest(count), source.matches(count))
-
-
-def _is_quick(search: PreparedQuery) -> bool:
-    return not search.filters.has_other_filters
-
-
-def _is_decided(filters: Filters) -> bool:
-    """Whether the index can tell by itself which rows pass."""
-    return not (filters.metadata or filters.as_of or filters.kinds or filters.pinned is False)
-
-
-async def _checked(context: MemoryContext, search: PreparedQuery, found: Scan) -> Scan:
-    """Read all candidates, and scan wider while less than half of the wanted ones pass."""
-    source, count = found.source, search.wanted
-    for widenings in range(WIDENINGS + 1):
-        if widenings:
-            count *= GROWTH
-            found = await _in_index(context, partial(_scan, source, count))
-        await source.read(found.labels.tolist(), scored=search.has_vector)
-        if all(
-            len(labels) < count or 2 * source.passing(labels).sum() >= search.wanted
-            for labels in (found.near.labels, found.matches.labels)
-        ):
-            return found
-    raise TooFew
-
-
-def _passing(found: Scan) -> tuple[Near, Matches]:
-    """The results without those rejected so far, and with the exact cosines that are known."""
-    source, near, matches = found
-    if exact := source.cosines(()):
-        cosines = [*map(exact.get, near.labels.tolist(), near.cosines.tolist())]
-        near = near._replace(cosines=np.array(cosines, np.float32))
-    if source.rejected:
-        passed = source.passing(near.labels)
-        near = near._replace(labels=near.labels[passed], cosines=near.cosines[passed])
-        passed = source.passing(matches.labels)
-        matches = matches._replace(labels=matches.labels[passed], ranks=matches.ranks[passed])
-    return near, matches

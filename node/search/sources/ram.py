@@ -30,13 +30,16 @@ from storage.hot.lookup import ResidentLookup, in_rows_of
 from storage.hot.reports import HotHit
 from storage.hot.state import ALMOST_SAME
 from storage.model import Resident
+from storage.words.best import bar
 from storage.words.user_words import UserWords
-from storage.words.word_index import term_weights, word_frequencies
+from storage.words.word_index import Counts, term_weights, word_frequencies
 
 GROWTH: Final = 8
 """Factor by which a search increases its candidates when too few pass the filters."""
 SCANNED: Final = 2_000
 """A reader that sees at most this many residents, and under half of all, scans them."""
+MOST_STALE: Final = 0.03
+"""Share of evicted memories in the word index up to which its frequencies are used as they are."""
 IN_SEQUENCES: Final = 2
 """Candidate multiplier if the best match is in a sequence, where the speaker and the date decide
 among weak matches."""
@@ -94,9 +97,13 @@ class InGraph:
         return self._lookup.around(records, REACH)
 
     def naming(self, names: Words) -> tuple[Labels, Floats]:
-        search = msgspec.structs.replace(self._search, question=Question(words=names))
-        found = search_words_blocking(self._context, search, frequencies=LINKING)
+        found = self.named(names)
         return found.labels, found.ranks
+
+    def named(self, names: Words, cold: Counts | None = None) -> Matches:
+        """The search behind `naming`."""
+        search = msgspec.structs.replace(self._search, question=Question(words=names))
+        return search_words_blocking(self._context, search, frequencies=LINKING, cold=cold)
 
     def passing(self, labels: Labels) -> NDArray[np.bool_]:
         return passing(self._context, self._search, labels)
@@ -162,14 +169,17 @@ def _near(context: MemoryContext, hits: Sequence[HotHit]) -> Near:
     return Near(np.array(labels, np.int64), np.array([hit.score for hit in hits], np.float32))
 
 
-async def search_words(context: MemoryContext, search: PreparedQuery) -> Matches:
+async def search_words(
+    context: MemoryContext, search: PreparedQuery, cold: Counts | None = None
+) -> Matches:
     """`search_words_blocking`; in a thread when filters may need many records."""
     if not search.filters.has_other_filters or is_inline(context, selected(context, search)):
-        return search_words_blocking(context, search)
+        return search_words_blocking(context, search, cold=cold)
     accept = ResidentFilter(search, now_ms(context))
     try:
         return await trio.to_thread.run_sync(
-            search_words_blocking, context, search, accept, abandon_on_cancel=True
+            partial(search_words_blocking, context, search, accept, cold=cold),
+            abandon_on_cancel=True,
         )
     finally:
         accept.is_needed = False
@@ -181,11 +191,13 @@ def search_words_blocking(
     accept: ResidentFilter | None = None,
     given: Scores | None = None,
     frequencies: range | None = None,
+    cold: Counts | None = None,
 ) -> Matches:
     """About `wanted` best full-text matches among the residents that the reader may see.
 
     Filters apply before the limit, however few memories pass. The result is empty for a query
-    without words. `given` and `frequencies` are those of `WordIndex.search`.
+    without words. `given` and `frequencies` are those of `WordIndex.search`, and `cold` has the
+    counts among the cold memories, if these are searched, too.
     """
     words = search.question.words
     if not words:
@@ -198,14 +210,17 @@ def search_words_blocking(
     own = None
     if search.reader.user_id is not None:
         labels = lookup.of_user(search.reader.user_id, mask)
-        own = UserWords(labels, lookup.records(labels))
+        own = UserWords(labels, lookup.records(labels), cold.mean_words if cold else 0.0)
         visible += own.size
-    count = search.wanted * word_pool(visible)
+    count = search.wanted * word_pool(visible + (cold.total if cold else 0))
+    # Evicted memories keep their postings for a while, and would count twice.
+    is_stale = cold is not None and residency.words.stale_share > MOST_STALE
+    live = partial(lookup.readable, mask=mask) if is_stale else None
     chosen = lookup.selected(search.filters, mask)
     among = None if chosen is None else in_rows_of(chosen[lookup.readable(chosen, mask)])
     while True:
         found = residency.words.search(
-            words, count, visible, allowed, given, among, own, frequencies
+            words, count, visible, allowed, given, among, own, frequencies, cold, live
         )
         passed = passing(context, search, found.labels, accept)
         if np.count_nonzero(passed) >= search.wanted or len(found.labels) < count:
@@ -218,7 +233,10 @@ def search_words_blocking(
                 labels, ranks, cosines = labels[best], ranks[best], cosines[best]
             shares = [rows / max(visible, 1) for rows in found.rows]
             by_word = word_frequencies(words, found.rows)
-            return Matches(labels, ranks, weights, words, shares, by_word, found.by_term, cosines)
+            least = bar(found.scores, count)
+            return Matches(
+                labels, ranks, weights, words, shares, by_word, found.by_term, cosines, least
+            )
         count *= GROWTH
 
 

@@ -42,6 +42,8 @@ class Matches(NamedTuple):
     by_term: TermScores = TermScores()
     cosines: Scores | None = None
     """Within 0.01, if the search has computed them."""
+    least: float = 0.0
+    """The score below which the search has left matches out."""
 
 
 class Source(Protocol):

@@ -1,7 +1,8 @@
 """Speed and quality of recalling and storing, beside pgvector, LanceDB, mem0 and Chroma.
 
 The stores take turns in short rounds, and a ratio is the median over the rounds. Each round has
-new questions. A store that is not installed is left out, with a note.
+new questions. A store that is not installed is left out, with a note. The node is compared
+with 1 % of its memories cold, as after its first week.
 """
 
 from __future__ import annotations
@@ -41,6 +42,10 @@ WRITERS: Final = {"1 writer": (1, 1), "16 writers": (MOST_CLIENTS, 1), "batches"
 """(clients, texts per call)."""
 EFS: Final = (40, 64, 100, 150, 200, 300, 400, 600, 1_000)
 LEAST_RECALL: Final = 0.98
+LEADS: Final = {"1 client": 1.8, "16 clients": 1.5}
+"""The least rate of default recalls, by that of the fastest peer."""
+COLD: Final = {50: 0.6, 1: 0.9}
+"""By the percentage of cold memories: the least rate, by that with all memories resident."""
 
 Timed: TypeAlias = Callable[[int], Timing]
 """Makes this many calls."""
@@ -64,12 +69,15 @@ def _measure(corpus: RealCorpus, size: int, node: Node, result: Result, console:
         console.print(f"loading {size:,} texts into each store ...")
         stores = _fill(stack, node, corpus, material, result)
         await_pause(node)
+        _check_tiers(console, result, node, size, stores.hybrid[own.NAME], questions)
 
         quality = {name: _ndcg(search, material.texts) for name, search in stores.hybrid.items()}
         rates = _time_searches(stores.hybrid, questions)
         _report(console, result, "default recall", rates, "nDCG@10", quality)
-        for column, least in (("1 client", 2), ("16 clients", 3)):
+        for column, least in LEADS.items():
             _check_lead(result, f"default recall, {column}", rates[column], least)
+        over_http = rates["16 clients"][own.OVER_HTTP].by(rates["16 clients"][own.NAME])
+        result.check("http_16_clients", "rate by that of the agent port", over_http, ">=", 0.8)
 
         quality = {name: _recall(search, corpus, size) for name, search in stores.vector.items()}
         rates = _time_searches(stores.vector, questions)
@@ -79,6 +87,22 @@ def _measure(corpus: RealCorpus, size: int, node: Node, result: Result, console:
         _check_lead(result, "fast recall, 16 clients", both, 4)
 
         _report(console, result, "storing", _time_storing(stores.store, spare))
+
+
+def _check_tiers(
+    console: Console, result: Result, node: Node, size: int, search: Search, asked: Iterator[str]
+) -> None:
+    """Time the node with all memories resident and with some cold; it stays in the last state."""
+    rates = _time_searches({"all resident": search}, asked)
+    for percent, least in COLD.items():
+        own.keep_resident(node, size - size * percent // 100)
+        name = f"{percent} % cold"
+        for column, found in _time_searches({name: search}, asked).items():
+            rates[column] |= found
+            share = found[name].by(rates[column]["all resident"])
+            key = _key(f"cold {percent}, {column}")
+            result.check(key, "rate by that with all resident", share, ">=", least)
+    _report(console, result, "default recall by tier", rates)
 
 
 def _fill(

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final
 
 from mnemesh.client import Client, MemoryDraft
-from ops.bench.million.asking import await_pause, await_resident
+from ops.bench.million.asking import await_full, await_pause, await_resident
 from ops.bench.peers.contender import Answers, Contender
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.real_corpus import TOP
@@ -30,6 +30,15 @@ def fill_node(node: Node, texts: Sequence[str]) -> Contender:
         vector={NAME: partial(_recall, node, True), OVER_HTTP: partial(_post, node, True)},
         store={NAME: partial(_store, node)},
     )
+
+
+def keep_resident(node: Node, residents: int) -> None:
+    """Restart the node with room for so many memories, and wait until it has loaded them."""
+    node.stop()
+    node.write_config({"eviction": {"ceiling": residents}})
+    node.start()
+    await_full(node, residents)
+    await_pause(node)
 
 
 def _recall(node: Node, fast: bool, questions: Sequence[str], clients: int) -> Answers:

@@ -109,6 +109,7 @@ def test_a_reader_on_a_replica_returns_nothing_that_was_deleted() -> None:
                 {
                     "database": {"lease": "10m"},
                     "readers": {"lease": f"{LEASE_S}s"},
+                    "search": {"index": "scan"},  # the next test has the graph of a small node
                     "telemetry": {"recall_qa_enabled": True},
                 }
             )

@@ -358,13 +358,13 @@ async def test_a_body_that_is_no_object_counts_as_an_empty_one(edge: Edge) -> No
     assert (answer.status_code, answer.json()["error"]) == (400, "content is required")
 
 
-@pytest.mark.parametrize("by", ["vector", "query"])
-async def test_a_fast_answer_is_that_of_the_plain_way_to_the_byte(edge: Edge, by: str) -> None:
+@pytest.mark.parametrize(("by", "fast"), [("vector", True), ("query", True), ("query", False)])
+async def test_a_batched_answer_is_that_of_the_plain_way_to_the_byte(edge, by, fast) -> None:
     await remember(edge, "The harbour — ünïcode", tags=["a"], who="eve", scope="x:y")
     await remember(edge, "Cats sleep", importance=0.25, pinned=True, ttl_seconds=60)
     (vector,) = await edge.world.context.embedder.embed(["when does the harbour sleep"])
     asked = vector.tolist() if by == "vector" else " when does  the harbour sleep"
-    body = {by: asked, "fast": True, "limit": 5}
+    body = {by: asked, "fast": fast, "limit": 5}
     plain = await edge.post("/api/memory/recall", body | {"explain": False})
     for _ in range(2):
         swift = await edge.post("/api/memory/recall", body)

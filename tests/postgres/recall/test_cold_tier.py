@@ -79,6 +79,32 @@ async def test_hits_and_scores_are_the_same_hot_and_cold(world: World) -> None:
     assert [x.score for x in cold.hits] == pytest.approx([x.score for x in hot.hits], abs=0.005)
 
 
+@pytest.mark.parametrize("fast", [False, True])
+async def test_the_extract_follows_evictions_loads_and_erasures(world: World, fast: bool) -> None:
+    agent, hot, index = await world.agent("a1"), world.context.residency, world.context.cold.index
+    stored = await notes(world, agent)
+
+    async def tiers(number: int) -> list[str]:
+        found = await world.recall(agent, stored[number].content, fast=fast)
+        return [hit.tier for hit in found.hits if hit.memory.id == stored[number].id]
+
+    def extracted() -> int:
+        return sum(each.live for each in index.extract.segments)
+
+    for number in range(3):
+        hot.evict([stored[number].id])
+        assert (await tiers(number), await tiers(9), extracted()) == (["cold"], ["hot"], number + 1)
+    await hot.reload(world.db, [stored[0].id])
+    assert await tiers(0) == ["hot"]  # once, although the extract still has it
+    await world.context.cold.tick()
+    assert extracted() == 2
+    await forget.forget(world.context, agent, [stored[1].id])
+    await driver.resume(world.services.erasure)
+    await world.context.cold.tick()
+    assert (await tiers(1), extracted()) == ([], 1)
+    assert not any(stored[1].id in each.ids.tobytes() for each in index.unsaved_segments)
+
+
 async def test_a_large_node_compiles_its_searches_and_finds_the_same(world, monkeypatch) -> None:
     monkeypatch.setattr(compiled, "kernels", None)
     monkeypatch.setattr(compiled, "load", compiled.load.__wrapped__)
@@ -134,6 +160,13 @@ async def test_conversations_rank_the_same_hot_and_cold(world: World, filters: F
     await remember_batch(world.context, drafts)
     questions = ("who saw the violin?", "what does Ann say of the lake?", "the oven yesterday")
     hot = [await world.recall(agent, each, filters=filters) for each in questions]
+    world.context.residency.evict([each.id for each in world.graph.residents()][::3])
+    for question, expected in zip(questions, hot, strict=True):
+        mixed = await world.recall(agent, question, filters=filters)
+        assert {"hot", "words", "scan"} <= {stage.name for stage in mixed.stages}
+        assert [x.score for x in mixed.hits] == pytest.approx(
+            [x.score for x in expected.hits], abs=0.01
+        )
     evict_all(world)
     for question, expected in zip(questions, hot, strict=True):
         cold = await world.recall(agent, question, filters=filters)

@@ -88,7 +88,7 @@ def test_frames_of_encoded_records_are_the_frames_of_the_answers(
     for _ in range(2):
         frames, hits = answers.frames([(number, one) for one in asked], degraded)
         assert alike([*map(read, frames)], [*map(read, expected)])
-        assert hits == [len(plain(node, one).hits) for one in asked]
+        assert [*hits.values()] == [len(plain(node, one).hits) for one in asked]
 
 
 @given(held, exact, readers, st.integers(1, 12), st.booleans())

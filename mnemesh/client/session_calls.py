@@ -51,7 +51,8 @@ class SessionCalls(ABC):
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
         `session`: the session in which the context is recorded. Without `own_turns` its turns are
-        left out, for a prompt that contains them anyway. `sections`: only these parts.
+        left out, for a prompt that contains them anyway; the profile still quotes them.
+        `sections`: only these parts.
         `exclude`: the `key` of each part that the model still has from an earlier context.
         `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """

@@ -855,11 +855,12 @@ class BlockingApi:
         The prompt, usually the user's last message, and the budget for its context.
 
         With `session` the context is recorded in that session. `own_turns: false` leaves out its
-        turns since its last summary, which the model already has. `sections` selects parts of the
-        context. `exclude` has the keys of parts that the model still has from earlier contexts;
-        their room is not filled again. With `repository`, conversations from other repositories
-        contribute only what the user said about themselves. `filters`, `as_of`, `reach`, `now`,
-        `folder` and `deadline_ms` are as for a recall; dates are in the zone of `now`.
+        turns since its last summary, which the model already has; without `repository`, the profile
+        still quotes them. `sections` selects parts of the context. `exclude` has the keys of parts
+        that the model still has from earlier contexts; their room is not filled again. With
+        `repository`, conversations from other repositories contribute only what the user said about
+        themselves. `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a
+        recall; dates are in the zone of `now`.
 
         Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
         HTTP: `POST /api/context`. Access: recall.

@@ -106,8 +106,15 @@ class _Filler:
     """Adds entries to a packing, each with what was said later on its subject."""
 
     def __init__(
-        self, wanted: Wanted, hidden: Session | None, profile: Profile, changes: Changes
+        self,
+        wanted: Wanted,
+        hidden: Session | None,
+        profile: Profile,
+        changes: Changes,
+        repeated: Collection[str] = (),
     ) -> None:
+        """The turns of the session `hidden` are left out, except for the keys in `repeated`."""
+        self._repeated = repeated
         self.packing = Packing(wanted.max_tokens, wanted.zone)
         self._sections, self._hidden, self.changes = wanted.sections, hidden, changes
         self._quotes: dict[bytes, list[Entry]] = {}
@@ -141,7 +148,8 @@ class _Filler:
         if entry.memory is None:
             return True
         is_in_whole = entry.start is not None and self.packing.has_whole(entry.memory.id)
-        return not (is_in_whole or is_own_turn(entry.memory, self._hidden))
+        is_hidden = is_own_turn(entry.memory, self._hidden) and entry.key not in self._repeated
+        return not (is_in_whole or is_hidden)
 
     def _add(self, entry: Entry, limit: int | None) -> bool:
         packing = self.packing
@@ -196,7 +204,7 @@ async def fill(
         compared += [each for each in matches if len(each.content) <= SHORT]
     vectors = await vectors_of(context.embedder, wanted.query, compared) if compared else {}
     changes = Changes(wanted.query, [*profile.claims, *profile.statements], matches, vectors)
-    filler = _Filler(wanted, hidden, profile, changes)
+    filler = _Filler(wanted, hidden, profile, changes, _repeated(entries, profile, wanted))
     packing = filler.packing
 
     left = filler.add(distinct([*await _rules(entries, found), *profile.constraints]))
@@ -242,6 +250,17 @@ async def fill_profile(
     filler = _Filler(wanted, None, profile, Changes("", statements, (), vectors))
     left = filler.add([*profile.constraints, *profile.pinned, *statements])
     return filler.packing, sum(filler.packing.section_of(each) is None for each in left)
+
+
+def _repeated(entries: Entries, profile: Profile, wanted: Wanted) -> set[str]:
+    """The keys of the statements that a context has even if it leaves out their session's turns.
+
+    A chat may send its model only the last messages, and must not lose an allergy that way. A
+    coding assistant keeps its whole conversation, and reports when it replaces that by a summary.
+    """
+    if wanted.own_turns or entries.repository is not None or "profile" not in wanted.sections:
+        return set()
+    return {each.key for each in profile.statements if each.content not in wanted.query}
 
 
 def _relevance(hits: Sequence[RecallHit]) -> dict[MemoryId, float]:

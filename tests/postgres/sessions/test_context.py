@@ -91,6 +91,19 @@ async def test_a_long_session_does_not_crowd_out_what_came_before(edge: Edge) ->
     assert found == {"memories": ["A ferry sank in 1952"]}
 
 
+async def test_the_profile_has_what_was_said_in_the_same_session(edge: Edge) -> None:
+    said = "I use a wheelchair, is room 12 accessible?"
+    await append(edge, "old", "I live in Nantes", user_id="ann")
+    edge.world.pass_time(minutes=1)
+    await append(edge, "now", said, "Room 12 has a ramp", "I live in Graz", user_id="ann")
+    asked = {"session": "now", "own_turns": False, "user_id": "ann"}
+    for query in ("Book room 12", "thanks"):
+        found = await sections(edge, query, **asked)
+        assert {*found["profile"]} == {"I use a wheelchair", "I live in Graz"}
+        assert "memories" not in found
+    assert "I use a wheelchair" not in (await sections(edge, said, **asked))["profile"]
+
+
 async def test_a_session_shows_what_a_prompt_received_except_what_was_forgotten(edge: Edge) -> None:
     ids = (await append(edge, "old", "The boat is red", "The boat has two masts"))["ids"]
     await post(edge, "context", query="boat", session="new")

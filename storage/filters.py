@@ -1,4 +1,4 @@
-"""Which memories a query may return: those visible to the reader that match the filters.
+"""Which memories a query may return: those visible to the viewer that match the filters.
 
 Both rules exist twice, here for memories in the hot graph and in SQL for rows: `visible` is the
 function `memory_visible` of the schema, `passes` the functions `memory_passes` and
@@ -198,14 +198,14 @@ def _from_ms(milliseconds: int) -> datetime:
     return EPOCH + timedelta(milliseconds=milliseconds)
 
 
-def visible(memory: Resident, reader: Viewer, now_ms: int, *, superseded: bool = False) -> bool:
-    """Whether `reader` may see a memory at `now_ms`, milliseconds since 1970.
+def visible(memory: Resident, viewer: Viewer, now_ms: int, *, superseded: bool = False) -> bool:
+    """Whether `viewer` may see a memory at `now_ms`, milliseconds since 1970.
 
     Checks user, expiry, supersession, visibility, project and read policy (whose memories the
-    reader may see: its own, its group's or all agents'). Deleted, tombstoned and erased memories
+    viewer may see: its own, its group's or all agents'). Deleted, tombstoned and erased memories
     are not in the hot graph.
     """
-    if not reader.users.includes(memory.user_id):
+    if not viewer.users.includes(memory.user_id):
         return False
     if memory.expires_ms is not None and memory.expires_ms <= now_ms:
         return False
@@ -213,26 +213,26 @@ def visible(memory: Resident, reader: Viewer, now_ms: int, *, superseded: bool =
         return False
     if memory.visibility is Visibility.ARCHIVED:
         return False
-    if memory.project_id is not None and memory.project_id not in reader.projects:
+    if memory.project_id is not None and memory.project_id not in viewer.projects:
         return False
-    in_own_project = memory.project_id == reader.project
-    if memory.agent_id == reader.agent_id:
-        return in_own_project or not reader.confined  # confined to its current project
+    in_own_project = memory.project_id == viewer.project
+    if memory.agent_id == viewer.agent_id:
+        return in_own_project or not viewer.confined  # confined to its current project
     if memory.visibility is not Visibility.GLOBAL or not in_own_project:
         return False
-    if reader.policy is ReadPolicy.SHARED:
+    if viewer.policy is ReadPolicy.SHARED:
         return True
-    return reader.policy is ReadPolicy.GROUP and memory.agent_id in reader.group
+    return viewer.policy is ReadPolicy.GROUP and memory.agent_id in viewer.group
 
 
-def readable_agents(reader: Viewer, wanted: frozenset[AgentId]) -> frozenset[AgentId] | None:
-    """The agents whose memories `reader` may see, narrowed to `wanted` unless that is empty.
+def readable_agents(viewer: Viewer, wanted: frozenset[AgentId]) -> frozenset[AgentId] | None:
+    """The agents whose memories `viewer` may see, narrowed to `wanted` unless that is empty.
 
     None for all agents.
     """
-    if reader.policy is ReadPolicy.SHARED:
+    if viewer.policy is ReadPolicy.SHARED:
         return wanted or None
-    readable = frozenset([reader.agent_id])
-    if reader.policy is ReadPolicy.GROUP:
-        readable |= reader.group
+    readable = frozenset([viewer.agent_id])
+    if viewer.policy is ReadPolicy.GROUP:
+        readable |= viewer.group
     return readable & wanted if wanted else readable

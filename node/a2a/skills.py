@@ -24,12 +24,12 @@ from node.api.results import JsonObject, as_json
 from node.memory.delivery.feed import Feed
 from node.memory.operations.deletion import FORGET
 from node.memory.operations.reads import GET_MANY, GetManyInput
-from node.memory.operations.search import RECALL, session_agent
 from node.memory.operations.transfer import WATCH
 from node.memory.operations.writes import REMEMBER
 from node.memory.reads import MAX_PAGE
 from node.privacy.operations.erasures import ERASE, GET_ERASURE, ErasureId
 from node.privacy.operations.results import erasure_info
+from node.search.operations.recall import RECALL, session_agent
 from node.services import Services
 from storage.errors import InvalidInput, NotFound
 from storage.model import id_text, parse_id

@@ -52,7 +52,6 @@ from node.memory.operations.reads import (
     ListInput,
     read_cursor,
 )
-from node.memory.operations.search import RECALL, HitFilters, RecallInput
 from node.memory.operations.transfer import WATCH, WatchInput
 from node.memory.operations.writes import (
     MODIFY,
@@ -65,6 +64,7 @@ from node.memory.operations.writes import (
     ModifyInput,
     RememberInput,
 )
+from node.search.operations.recall import RECALL, HitFilters, RecallInput
 from node.services import Services
 from node.validation import not_allowed, one_of
 from storage.errors import InvalidInput

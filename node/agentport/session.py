@@ -34,8 +34,8 @@ from node.agentport.subscription import DeliveryWindow, deliver, send_detached
 from node.agents.operations.agents import CONNECT, ConnectInput
 from node.api.operation import Call, Operation, count_calls, observe
 from node.memory.delivery.feed import Feed
-from node.memory.operations.search import RECALL
 from node.memory.operations.writes import REMEMBER
+from node.search.operations.recall import RECALL
 from node.search.plan import has_shortcut, supports
 from node.search.prepared_query import PreparedQuery
 from node.search.query import RecallQuery, degraded_searches, now_ms, prepare_queries

@@ -203,7 +203,7 @@ class AgentDirectory:
             return NotHome()
         return NotFound(f"agent not found: {text[:MAX_NAME]}")
 
-    def reader_named(self, text: str | None) -> AgentProfile:
+    def viewer_named(self, text: str | None) -> AgentProfile:
         """`resolve` for a read. An agent that is not found gets a stand-in profile.
 
         For a UUID that profile reads the memories with this agent id, for a name none. Raises
@@ -258,7 +258,7 @@ class AgentDirectory:
         name, node = self.display_name(agent_id) or id_text(agent_id)[:8], self.node_name(agent_id)
         return name if node is None else f"{name} on {node}"
 
-    def reader(self, agent: AgentProfile) -> Viewer:
+    def viewer(self, agent: AgentProfile) -> Viewer:
         """The read permissions of an agent."""
         group: frozenset[AgentId] = frozenset()
         if agent.read_policy is ReadPolicy.GROUP:

@@ -95,7 +95,7 @@ class AgentInterests:
         return [
             LocalAgent(
                 quantise(interest.vector),
-                self._agents.reader(replace(agent, users=EVERYONE)),
+                self._agents.viewer(replace(agent, users=EVERYONE)),
                 interest.is_mean,
             )
             for agent, interest in self._delivered.values()

@@ -163,7 +163,7 @@ _WITHOUT_DATABASE: Final = (OPEN, Permission.DIAGNOSTICS)
 class Call(msgspec.Struct, frozen=True):
     """One call of an operation: its caller and the services of the node.
 
-    Handlers look agents and projects up with `agent`, `reader` and `project` only, which check
+    Handlers look agents and projects up with `agent`, `viewer` and `project` only, which check
     that the caller may access them. The profile that they return carries the call's end user, and
     every read and write of memories goes through a profile, so handlers need not check users.
     """
@@ -299,12 +299,12 @@ class Call(msgspec.Struct, frozen=True):
 
         Raises AccessDenied, InvalidInput when there is none, NotFound, ScopeErased.
         """
-        found = self.reader(name)
+        found = self.viewer(name)
         if self.services.agents.get(found.id) is None:
             raise self.services.agents.missing(found.name)
         return found
 
-    def reader(self, name: str | None) -> AgentProfile:
+    def viewer(self, name: str | None) -> AgentProfile:
         """As `agent`, for reads: also takes an unknown UUID, which sees only its own memories."""
         if name is None:
             if self.connection_agent is not None:
@@ -318,7 +318,7 @@ class Call(msgspec.Struct, frozen=True):
             name = self.services.reloader.current.agent.name
         agents = self.services.agents
         try:
-            found = agents.reader_named(name)
+            found = agents.viewer_named(name)
         except NotHome:  # the agent is hosted by another node
             authorize(self.credential, self.operation, AccessTarget())
             raise

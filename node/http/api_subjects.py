@@ -24,7 +24,7 @@ SUBJECTS: Final = (
     Subject(
         "Memories",
         "Store, search, read, change and delete memories.",
-        ("memory",),
+        ("memory", "search"),
         ("remember", "recall", "list", "get", "modify", "forget", "delete", "recover"),
     ),
     Subject(

@@ -37,7 +37,7 @@ from node.http.fast_recall import FastRecalls
 from node.http.openapi import ALL_ROUTES
 from node.http.routes import ServedRoute
 from node.mcp.http_endpoint import PATH, mcp_endpoint
-from node.memory.operations.search import RECALL
+from node.search.operations.recall import RECALL
 from node.services import Services
 from storage.errors import Unavailable
 

@@ -21,10 +21,10 @@ from node.api.operation import Call, count_call, count_calls
 from node.api.results import encode
 from node.api.route import Reply
 from node.embed.embedder import INLINE_CHARACTERS
-from node.memory.operations.recall_results import recall_meta, recalled
 from node.memory.operations.results import hit_record
 from node.search.encoded_records import EncodedAnswer, EncodedRecords
 from node.search.hits import RecallHit, Source
+from node.search.operations.results import recall_meta, recalled
 from node.search.plan import has_shortcut
 from node.search.prepared_query import PreparedQuery
 from node.search.query import (
@@ -112,7 +112,7 @@ class FastRecalls:
             return None
         call.check_lease()  # the body may have taken long
         try:
-            agent = call.for_user(given.user_id).reader(given.agent_id)
+            agent = call.for_user(given.user_id).viewer(given.agent_id)
         except MnemeshError:  # the normal operation reports and counts it
             return None
         if not has_shortcut(self._services.memory, agent, None, fast=given.fast):
@@ -140,7 +140,7 @@ class FastRecalls:
         query = msgspec.structs.replace(query, vector=vector)
         try:
             check_query(query)
-            search = prepare_query(context, query, vector, context.agents.reader(query.agent))
+            search = prepare_query(context, query, vector, context.agents.viewer(query.agent))
         except MnemeshError:  # the normal operation reports and counts it
             return None
         found = await self._found(search)

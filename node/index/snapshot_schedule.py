@@ -71,7 +71,7 @@ PAGE: Final = 2_000
 """Changed rows read per batch at startup."""
 
 
-class GraphLoadResult(msgspec.Struct, frozen=True):
+class HotLoadResult(msgspec.Struct, frozen=True):
     """How the graph was filled."""
 
     residents: int
@@ -105,7 +105,7 @@ class Snapshots:
         folder: SnapshotFolder,
         metrics: HotMetrics | None = None,
     ) -> None:
-        self.start: GraphLoadResult | None = None
+        self.start: HotLoadResult | None = None
         self.last: SnapshotReport | None = None
         self.last_at: datetime | None = None
         self.folder = folder
@@ -128,7 +128,7 @@ class Snapshots:
         self._ticked = 0
         """The graph's change counter at the last `tick`."""
 
-    async def load(self) -> GraphLoadResult:
+    async def load(self) -> HotLoadResult:
         """Fill the empty graph at the start of the node.
 
         Without a snapshot, up to 10,000 rows are loaded now. With more rows or a refused snapshot,
@@ -280,7 +280,7 @@ class Snapshots:
             "snapshot_bytes": self.last.size if self.last else None,
         }
 
-    async def _start(self, present: SnapshotStamp) -> GraphLoadResult:
+    async def _start(self, present: SnapshotStamp) -> HotLoadResult:
         await trio.to_thread.run_sync(self.folder.drop_remains)
         try:
             found = await trio.to_thread.run_sync(self.folder.read)
@@ -292,7 +292,7 @@ class Snapshots:
             if image.listing:
                 self._listed = image.listing, stamp
                 self._residency.state.mark_cold()
-                return GraphLoadResult(0, "snapshot")
+                return HotLoadResult(0, "snapshot")
             return await self._restore(image, stamp)
         except (SnapshotRefused, BadImage) as error:
             log.warning("the snapshot is refused: %s", error)
@@ -300,18 +300,18 @@ class Snapshots:
             self._residency.state.degrade(
                 "the snapshot was rejected and the graph is loading from the database"
             )
-            return GraphLoadResult(0, "rows", refused=str(error))
+            return HotLoadResult(0, "rows", refused=str(error))
 
-    async def _read_rows(self) -> GraphLoadResult:
+    async def _read_rows(self) -> HotLoadResult:
         """Fill the graph now, or while the node serves when that would take long."""
         if await self._has_more_rows(self.most_loaded):
             self._residency.state.degrade(
                 "there is no snapshot and the graph is loading from the database"
             )
-            return GraphLoadResult(0, "rows")
-        return GraphLoadResult(await self._residency.load(self._db), "rows")
+            return HotLoadResult(0, "rows")
+        return HotLoadResult(await self._residency.load(self._db), "rows")
 
-    async def _restore(self, image: Image, stamp: SnapshotStamp) -> GraphLoadResult:
+    async def _restore(self, image: Image, stamp: SnapshotStamp) -> HotLoadResult:
         """Load a snapshot, drop residents without a live row, and read changed rows again."""
         residency, graph = self._residency, self._residency.graph
         ids, model, now = [each.id for each in image.residents], residency.model, self._node.wall()
@@ -340,7 +340,7 @@ class Snapshots:
         residency.state.compared(has_cold=has_others or len(graph) < known)
         if graph.evicts_idle:  # a restart must not undo their eviction
             residency.state.found_idle(has_idle=has_others and len(new) < limit)
-        return GraphLoadResult(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
+        return HotLoadResult(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
 
     async def _has_more_rows(self, count: int) -> bool:
         model, now = self._residency.model, self._node.wall()

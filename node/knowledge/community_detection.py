@@ -47,7 +47,7 @@ async def _detect(
 
     async def store(tx: Tx) -> None:
         await graphs.lock_all(tx, agent.id)
-        readable = await graphs.readable(tx, context.agents.reader(agent))
+        readable = await graphs.readable(tx, context.agents.viewer(agent))
         # Only if the links are still the same.
         if (await communities.changed(tx, readable)).get(graph) == fingerprint:
             await communities.replace(tx, graph, fingerprint, found, context.now())

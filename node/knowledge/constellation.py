@@ -31,7 +31,7 @@ from storage.rows.knowledge.drawn_rows import (
 )
 from storage.rows.knowledge.graph_summaries import GraphSummary
 from storage.rows.knowledge.proposals import PENDING, Proposal
-from storage.rows.memories import reader_arguments
+from storage.rows.memories import viewer_arguments
 
 RECENT: Final = timedelta(days=7)
 MAX_LISTED: Final = 80
@@ -74,30 +74,30 @@ class Constellation(msgspec.Struct, frozen=True):
 class GraphViewer(msgspec.Struct, frozen=True):
     """A viewing agent, and the agents whose graphs are shared with it."""
 
-    reader: Viewer
+    viewer: Viewer
     shared: Sequence[AgentId]
 
     @classmethod
     def of(cls, context: MemoryContext, agent: AgentProfile, *, is_operator: bool) -> Self:
         """The viewer for an agent; an operator sees all shared graphs."""
-        reader = context.agents.reader(agent)
+        viewer = context.agents.viewer(agent)
         if is_operator:
-            reader = replace(reader, policy=ReadPolicy.SHARED)
+            viewer = replace(viewer, policy=ReadPolicy.SHARED)
         shared = [
             each.id
             for each in context.agents.all()
             if each.read_policy is ReadPolicy.SHARED
             and each.id != agent.id
-            and _reads(reader, each)
+            and _reads(viewer, each)
         ]
-        return cls(reader, shared)
+        return cls(viewer, shared)
 
     async def graphs(self, tx: Tx) -> tuple[Sequence[int], Sequence[int]]:
         """The ids of the agent's own graphs, and of the graphs shared with it."""
-        own = await graphs.readable(tx, self.reader)
+        own = await graphs.readable(tx, self.viewer)
         if not self.shared:
             return own, ()
-        return own, await drawn_rows.shared_graphs(tx, self.shared, self.reader.project)
+        return own, await drawn_rows.shared_graphs(tx, self.shared, self.viewer.project)
 
 
 async def draw(
@@ -108,7 +108,7 @@ async def draw(
     Raises NotFound if `limits.entity` is in none of them.
     """
     viewer = GraphViewer.of(context, agent, is_operator=is_operator)
-    seen = reader_arguments(viewer.reader, context.now(), superseded=False)
+    seen = viewer_arguments(viewer.viewer, context.now(), superseded=False)
 
     async def snapshot(tx: Tx) -> Constellation:
         own, others = await viewer.graphs(tx)
@@ -164,5 +164,5 @@ async def read_network(
     return await context.db.read(snapshot)
 
 
-def _reads(reader: Viewer, other: AgentProfile) -> bool:
-    return reader.policy is ReadPolicy.SHARED or other.id in reader.group
+def _reads(viewer: Viewer, other: AgentProfile) -> bool:
+    return viewer.policy is ReadPolicy.SHARED or other.id in viewer.group

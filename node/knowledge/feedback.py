@@ -40,7 +40,7 @@ async def learn_from(
     agent = owner.for_user(session.user_id)
 
     async def work(tx: Tx) -> None:
-        if not await graphs.own(tx, context.agents.reader(agent)):
+        if not await graphs.own(tx, context.agents.viewer(agent)):
             return
         graph = (await GraphTransaction.begin(tx, context, agent)).graphs.current
         now = context.now()

@@ -68,7 +68,7 @@ class GraphTransaction:
         epochs = await context.node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         await user_scopes.check_writable(tx, agent.id, agent.project_id, agent.user_id)
         context.graph_owners.add(agent.id)
-        locked = await graphs.lock(tx, context.agents.reader(agent), epochs)
+        locked = await graphs.lock(tx, context.agents.viewer(agent), epochs)
         return cls(tx, context, agent, epochs, locked)
 
     async def log(self, given: Sequence[Proposal]) -> None:

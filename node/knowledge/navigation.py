@@ -114,9 +114,9 @@ async def read_graph(
     """The result of `work` on the graphs that an agent may read."""
 
     async def snapshot(tx: Tx) -> T:
-        return await work(tx, await graphs.readable(tx, reader), *args, **kwargs)
+        return await work(tx, await graphs.readable(tx, viewer), *args, **kwargs)
 
-    reader = context.agents.reader(agent)
+    viewer = context.agents.viewer(agent)
     return await context.db.read(snapshot)
 
 

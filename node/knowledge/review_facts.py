@@ -199,7 +199,7 @@ async def consolidate(
     pending, merges = await read_graph(context, agent, look)
     suggested: list[SourcedFact] = []
     if model is not None:
-        for graph_id in await context.db.read(graphs.own, context.agents.reader(agent)):
+        for graph_id in await context.db.read(graphs.own, context.agents.viewer(agent)):
             suggested += await suggest_changes(model, graph_id)
     proposed = [*await propose_all(context, agent, merges)] if propose and merges else []
     if propose and suggested:

@@ -56,12 +56,12 @@ class GraphWalk:
 
         What was read before the timeout, a cancellation or an error stays.
         """
-        reader, config = context.agents.reader(self.agent), context.settings.traversal
+        viewer, config = context.agents.viewer(self.agent), context.settings.traversal
         steps: list[Step] = []
         self.timed_out = True
         try:
             with trio.move_on_after(config.timeout / 1000):
-                await context.db.read_committed(walk, reader, self.start, config, steps)
+                await context.db.read_committed(walk, viewer, self.start, config, steps)
                 self.timed_out = False
         except MnemeshError:
             self.timed_out = False

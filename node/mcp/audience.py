@@ -29,7 +29,7 @@ def _audience(call: ToolCall, agent: AgentProfile) -> str:
         is_read = any(
             other.id != agent.id
             and other.project_id is None
-            and (other.read_policy is ReadPolicy.SHARED or agent.id in agents.reader(other).group)
+            and (other.read_policy is ReadPolicy.SHARED or agent.id in agents.viewer(other).group)
             for other in agents.all()
         )
         others = "other agents on this node can read it" if is_read else "no other agent reads it"

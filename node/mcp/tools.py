@@ -37,12 +37,12 @@ from node.mcp.session_tools import save_conversation, show_context, show_profile
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.memory.operations.deletion import FORGET, DeletionResult
 from node.memory.operations.reads import GET, HISTORY, LIST, HistoryPage, MemoryPage, write_cursor
-from node.memory.operations.recall_results import mesh_summary
 from node.memory.operations.results import history_event, hit_info, memory_info, stored_memory
-from node.memory.operations.search import RECALL
 from node.memory.operations.writes import MODIFY, REMEMBER, REMEMBER_BATCH, Outcome
 from node.memory.writing.writer import RememberResult
 from node.search.degraded import warnings
+from node.search.operations.recall import RECALL
+from node.search.operations.results import mesh_summary
 from node.search.recall import RecallResult
 from node.validation import not_allowed, printable_name
 from storage.errors import InvalidInput

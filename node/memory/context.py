@@ -90,7 +90,7 @@ class MemoryContext:
     usages: Usages = field(default_factory=Usages)
     """Cached quota usage of agents and projects."""
     masks: AccessMasks = field(default_factory=AccessMasks)
-    """Cached masks of what each reader may see in the hot graph."""
+    """Cached masks of what each viewer may see in the hot graph."""
 
     def is_unconfirmed(self, memory: Resident) -> bool:
         """Whether a memory is a copy that its home may have deleted without this node knowing."""

@@ -279,8 +279,8 @@ async def missing(
     NotHome if one is a readable memory of an agent on another node; otherwise NotFound, also for
     memories of other local agents.
     """
-    reader = context.agents.reader(agent)
-    for row in await memory_lists.visible_by_ids(tx, ids, reader, context.now(), superseded=True):
+    viewer = context.agents.viewer(agent)
+    for row in await memory_lists.visible_by_ids(tx, ids, viewer, context.now(), superseded=True):
         if not context.node.keys.has_agent(row.agent_id):
             return NotHome(
                 "the memory belongs to an agent on another node, and only its author can change or "

@@ -21,7 +21,7 @@ EXPORT_PAGE = 500
 async def get(context: MemoryContext, agent: AgentProfile, memory_id: MemoryId) -> Memory:
     """A memory by id; a cold one becomes resident. Raises NotFound, also for an invisible one."""
     rows = await context.db.read_committed(
-        memory_lists.visible_by_ids, [memory_id], context.agents.reader(agent), context.now()
+        memory_lists.visible_by_ids, [memory_id], context.agents.viewer(agent), context.now()
     )
     if not rows:
         raise NotFound("memory not found")
@@ -39,7 +39,7 @@ async def get_many(
     if not 1 <= len(memory_ids) <= MAX_PAGE:
         raise InvalidInput(f"ids must have 1 to {MAX_PAGE} items")
     rows = await context.db.read_committed(
-        memory_lists.visible_by_ids, memory_ids, context.agents.reader(agent), context.now()
+        memory_lists.visible_by_ids, memory_ids, context.agents.viewer(agent), context.now()
     )
     context.residency.want(row.id for row in rows)
     return {row.id: row for row in rows}
@@ -64,7 +64,7 @@ async def page(
         raise InvalidInput(f"limit must be between 1 and {MAX_PAGE}")
     rows = await context.db.read(
         memory_lists.page,
-        context.agents.reader(agent),
+        context.agents.viewer(agent),
         context.now(),
         limit=limit + 1,
         filters=filters,
@@ -122,7 +122,7 @@ async def export(context: MemoryContext, agent: AgentProfile) -> AsyncIterator[l
         rows = await context.db.read(
             memory_lists.export_page,
             agent.id,
-            context.agents.reader(agent),
+            context.agents.viewer(agent),
             context.now(),
             after=after,
             limit=EXPORT_PAGE,

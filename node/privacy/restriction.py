@@ -1,6 +1,6 @@
 """Restriction of processing: a memory stays in the database, and no agent or peer reads it.
 
-It is soft-deleted, which every reader respects, and marked, so that its agent can neither recover
+It is soft-deleted, which every viewer respects, and marked, so that its agent can neither recover
 nor delete it and retention leaves it alone. Erasures remove it, and data subject searches find it.
 """
 

@@ -27,9 +27,9 @@ def find_viewers(
     for agent in agents.all():
         key = (agent.read_policy, agent.policy_group, agent.project_id)
         if key not in rights:
-            rights[key] = agents.reader(agent)
-        reader = replace(rights[key], agent_id=agent.id)
-        readable = sum(each.n for each in live if visible(_example(each), reader, 0))
+            rights[key] = agents.viewer(agent)
+        viewer = replace(rights[key], agent_id=agent.id)
+        readable = sum(each.n for each in live if visible(_example(each), viewer, 0))
         if readable:
             found.append((agent.name, readable))
     return tuple(found)

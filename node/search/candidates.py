@@ -33,7 +33,7 @@ from node.search.ranking.scoring import (
     score,
     shortlist,
 )
-from node.search.sources.ram import InGraph
+from node.search.sources.ram import InRam
 from node.search.sources.source import Labels, Matches, Near, Source
 from storage.filters import Filters
 from storage.model import EPOCH, Resident
@@ -66,7 +66,7 @@ class Candidates:
         source: Source | None = None,
     ) -> None:
         self._context, self._search, self._matches = context, search, matches
-        self._source = source or InGraph(context, search, matches)
+        self._source = source or InRam(context, search, matches)
         self._coverage = WordCoverage(search.question, matches.weights, matches.frequencies)
         self.question = search.question
         self.memories: list[Resident] = []
@@ -265,7 +265,7 @@ class Candidates:
                 self._cosines = [*map(exact.get, self.labels, self._cosines)]
             pool = self._pool()._replace(memories=memories)
             scored = score(pool, question, self.alpha, limit, self._context.settings.weights)
-        in_graph = isinstance(self._source, InGraph)
+        in_graph = isinstance(self._source, InRam)
         hits = []
         for each in scored:
             if not residency.was_removed(memory_id := memories[each.place].id):

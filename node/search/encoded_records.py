@@ -75,7 +75,7 @@ class EncodedRecords:
     def answers(self, searches: Sequence[PreparedQuery]) -> list[EncodedAnswer]:
         """An answer for each search; call `count_accesses` after they were sent.
 
-        The searches may filter by agent only. Those with the same reader and limit are batched
+        The searches may filter by agent only. Those with the same viewer and limit are batched
         into one graph search.
         """
         self._drop_old_names()
@@ -99,7 +99,7 @@ class EncodedRecords:
             self._searcher.count_accesses(labels, now_ms(self._context))
 
     def _answer(self, group: Sequence[PreparedQuery]) -> list[EncodedAnswer]:
-        if group[0].reader.users != GENERAL:
+        if group[0].viewer.users != GENERAL:
             return self._by_records(group)
         query = self._query(group[0])
         vectors = np.concatenate([search.vector for search in group]).reshape(len(group), -1)
@@ -136,7 +136,7 @@ class EncodedRecords:
         return FastQuery(
             k=search.wanted,
             mask=self._masks.of(search),
-            agents=readable_agents(search.reader, search.filters.agents),
+            agents=readable_agents(search.viewer, search.filters.agents),
             min_cosine=least_cosine,
             now_ms=now_ms(self._context),
             is_removed=self._context.residency.removing,

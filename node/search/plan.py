@@ -30,7 +30,7 @@ class Plan(NamedTuple):
     in_rows: list[str]
     """If there are any, the cold index replaces them while it is usable."""
     has_words: bool
-    """Whether RAM has the words of all residents that the reader may see."""
+    """Whether RAM has the words of all residents that the viewer may see."""
 
 
 def plan_searches(context: MemoryContext, search: PreparedQuery) -> Plan:

@@ -32,7 +32,7 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
 
     vector: NDArray[np.float32]
     wanted: int
-    reader: Viewer
+    viewer: Viewer
     filters: Filters
     superseded: bool
     question: Question = NO_QUESTION
@@ -67,7 +67,7 @@ class ResidentFilter:
     __slots__ = ("_filters", "_now_ms", "_reader", "_superseded", "is_needed")
 
     def __init__(self, search: PreparedQuery, now_ms: int) -> None:
-        self._reader = search.reader
+        self._reader = search.viewer
         self._filters = None if search.filters == NO_FILTERS else search.filters
         self._superseded = search.superseded
         self._now_ms = now_ms
@@ -88,7 +88,7 @@ class SearchAbandoned(Exception):
 
 
 class AccessMasks:
-    """A cache of access masks by reader; of a query's filters, a mask covers only `agents`.
+    """A cache of access masks by viewer; of a query's filters, a mask covers only `agents`.
 
     Its keys have no user id, so it does not grow with the number of users.
     """
@@ -96,34 +96,34 @@ class AccessMasks:
     def __init__(self) -> None:
         self._masks: dict[Rights, AccessMask] = {}
         self._pairs: dict[object, tuple[AccessMask, AccessMask]] = {}
-        """The general and the personal mask, which all users of a reader share."""
+        """The general and the personal mask, which all users of a viewer share."""
 
     def of(self, search: PreparedQuery) -> AccessMask:
-        """The mask for the reader of a query."""
-        reader = search.reader
-        if reader.user_id is None:
-            return self._of(search, reader)
-        key = _BESIDES_USERS(reader), reader.users.general, search.superseded, search.filters.agents
+        """The mask for the viewer of a query."""
+        viewer = search.viewer
+        if viewer.user_id is None:
+            return self._of(search, viewer)
+        key = _BESIDES_USERS(viewer), viewer.users.general, search.superseded, search.filters.agents
         pair = self._pairs.get(key)
         if pair is None:
-            general = replace(reader, users=UserView(general=reader.users.general))
-            personal = replace(reader, users=UserView(SOME_USER, general=False))
+            general = replace(viewer, users=UserView(general=viewer.users.general))
+            personal = replace(viewer, users=UserView(SOME_USER, general=False))
             pair = self._pairs[key] = self._of(search, general), self._of(search, personal)
-        return UserMask(*pair, reader.user_id)
+        return UserMask(*pair, viewer.user_id)
 
-    def _of(self, search: PreparedQuery, reader: Viewer) -> AccessMask:
-        rights = reader, search.superseded, search.filters.agents
+    def _of(self, search: PreparedQuery, viewer: Viewer) -> AccessMask:
+        rights = viewer, search.superseded, search.filters.agents
         mask = self._masks.get(rights)
         if mask is None:
             if len(self._masks) >= MAX_MASKS:
                 self._masks.clear()
                 self._pairs.clear()
             filters = Filters(agents=search.filters.agents)
-            plain = msgspec.structs.replace(search, reader=reader, filters=filters)
+            plain = msgspec.structs.replace(search, viewer=viewer, filters=filters)
             mask = self._masks[rights] = AccessMask(ResidentFilter(plain, 0))
         return mask
 
 
 def rights_of(search: PreparedQuery) -> Rights:
     """The cache key of a query's access mask."""
-    return search.reader, search.superseded, search.filters.agents
+    return search.viewer, search.superseded, search.filters.agents

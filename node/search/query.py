@@ -96,16 +96,16 @@ async def prepare_queries(
     what the embedder raises.
     """
     searches: list[PreparedQuery | MnemeshError] = []
-    readers: dict[tuple[AgentId, UserView], Viewer] = {}
+    viewers: dict[tuple[AgentId, UserView], Viewer] = {}
     texts: dict[int, str] = {}
     backgrounds: dict[int, str] = {}
     for query in queries:
         whose = query.agent.id, query.agent.users
-        if whose not in readers:
-            readers[whose] = context.agents.reader(query.agent)
+        if whose not in viewers:
+            viewers[whose] = context.agents.viewer(query.agent)
         try:
             text = check_query(query)
-            search = prepare_query(context, query, query.vector, readers[whose])
+            search = prepare_query(context, query, query.vector, viewers[whose])
         except InvalidInput as error:
             searches.append(error)
             continue
@@ -155,7 +155,7 @@ def read_question(
     now: datetime | None,
     speakers: Collection[str] = (),
 ) -> PreparedQuery:
-    """The query with its `question`; it can name only speakers whose memories the reader sees."""
+    """The query with its `question`; it can name only speakers whose memories the viewer sees."""
     residency, mask, others = context.residency, context.masks.of(search), among(speakers)
     question = understand(
         text,
@@ -174,12 +174,12 @@ async def embed_queries(context: MemoryContext, texts: Sequence[str]) -> NDArray
 
 
 def prepare_query(
-    context: MemoryContext, query: RecallQuery, vector: NDArray[np.float32] | None, reader: Viewer
+    context: MemoryContext, query: RecallQuery, vector: NDArray[np.float32] | None, viewer: Viewer
 ) -> PreparedQuery:
     """A checked query with its vector, if it has one. Raises InvalidInput for an unusable one."""
     unit = _NO_VECTOR if vector is None else client_vector(context.embedder, vector)
     return PreparedQuery(
-        unit, query.limit, reader, query.filters, query.superseded, all_matches=query.all_matches
+        unit, query.limit, viewer, query.filters, query.superseded, all_matches=query.all_matches
     )
 
 
@@ -189,8 +189,8 @@ def reads_graph(context: MemoryContext, agent: AgentProfile) -> bool:
 
 
 def has_words(context: MemoryContext, search: PreparedQuery) -> bool:
-    """Whether a search in memory finds the words of all residents that the reader may see."""
-    return context.residency.has_words and not search.reader.users.all_users
+    """Whether a search in memory finds the words of all residents that the viewer may see."""
+    return context.residency.has_words and not search.viewer.users.all_users
 
 
 def degraded_searches(context: MemoryContext) -> tuple[str, ...]:
@@ -199,7 +199,7 @@ def degraded_searches(context: MemoryContext) -> tuple[str, ...]:
 
 
 async def search_hot(context: MemoryContext, search: PreparedQuery) -> list[HotHit]:
-    """Hits of one query by descending cosine, all visible to the reader.
+    """Hits of one query by descending cosine, all visible to the viewer.
 
     Concurrent searches share one call into the graph; one with filters other than `agents` runs in
     its own thread, which stops soon after the caller is cancelled, unless they select few rows.
@@ -279,14 +279,14 @@ def now_ms(context: MemoryContext) -> int:
 def vector_query(context: MemoryContext, search: PreparedQuery) -> VectorQuery:
     """Build the hot graph query for a search.
 
-    If the reader sees few residents, it is limited to their agents, to avoid filtering each record.
+    If the viewer sees few residents, it is limited to their agents, to avoid filtering each record.
     """
-    lookup, reader = context.residency.graph.lookup, search.reader
-    agents = readable_agents(reader, search.filters.agents)
-    if agents is None or reader.users != GENERAL:
+    lookup, viewer = context.residency.graph.lookup, search.viewer
+    agents = readable_agents(viewer, search.filters.agents)
+    if agents is None or viewer.users != GENERAL:
         agents = lookup.agents(context.masks.of(search))
-    own = None if reader.user_id is None else lookup.of_user(reader.user_id)
-    if reader.users.all_users:
+    own = None if viewer.user_id is None else lookup.of_user(viewer.user_id)
+    if viewer.users.all_users:
         own = lookup.of_all_users()
     accept = ResidentFilter(search, now_ms(context))
     return VectorQuery(search.vector, search.wanted, agents, accept, also=own)

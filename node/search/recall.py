@@ -245,7 +245,7 @@ async def with_neighbours(
         memory_lists.around,
         memories,
         distance,
-        context.agents.reader(query.agent),
+        context.agents.viewer(query.agent),
         context.now(),
         query.filters.metadata,
     )

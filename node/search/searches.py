@@ -318,4 +318,4 @@ def metadata_lock(
     """The caller's lock for searches with conditions on metadata, which are slow."""
     if search.filters.metadata is None:
         return nullcontext()
-    return context.metadata_searches.take(CALLER.get() or search.reader.agent_id)
+    return context.metadata_searches.take(CALLER.get() or search.viewer.agent_id)

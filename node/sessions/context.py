@@ -291,9 +291,9 @@ async def _rules(entries: Entries, found: RecallResult) -> list[Entry]:
     if not paths:
         return []
     context = entries.context
-    reader = context.agents.reader(entries.agent)
+    viewer = context.agents.viewer(entries.agent)
     rows = await context.db.read_committed(
-        lambda tx: memory_lists.visible_by_ids(tx, [*paths], reader, context.now(), superseded=True)
+        lambda tx: memory_lists.visible_by_ids(tx, [*paths], viewer, context.now(), superseded=True)
     )
     known = {row.id: entries.resident(row) for row in rows}
     return [entries.of("constraints", known[x], path) for x, path in paths.items() if x in known]

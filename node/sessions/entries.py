@@ -14,7 +14,7 @@ from storage.rows import sessions
 
 
 class Entries(msgspec.Struct, frozen=True):
-    """Makes the entries for one reader, who may be working in a repository."""
+    """Makes the entries for one viewer, who may be working in a repository."""
 
     context: MemoryContext
     agent: AgentProfile

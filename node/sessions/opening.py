@@ -53,9 +53,9 @@ async def read_opening(
     context, agent = entries.context, entries.agent
     now, newest = context.now(), list[Memory]()
     if "recent" in sections or filters.repository is not None:
-        reader = context.agents.reader(agent.for_user(agent.user_id))
+        viewer = context.agents.viewer(agent.for_user(agent.user_id))
         own = replace(filters, agents=filters.agents or frozenset([agent.id]))
-        newest = await memory_lists.page(tx, reader, now, limit=READ, filters=own)
+        newest = await memory_lists.page(tx, viewer, now, limit=READ, filters=own)
     if "summary" not in sections:
         return Opening((), newest)
     last = await _last_sessions(tx, agent, None if filters.repository is None else newest)

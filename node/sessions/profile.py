@@ -73,15 +73,15 @@ class Profile(msgspec.Struct):
 async def read_rows(tx: Tx, entries: Entries, filters: Filters) -> Rows:
     """Read a profile. The work is bounded, however many memories there are."""
     context, agent, as_of = entries.context, entries.agent, filters.as_of
-    reader, now = context.agents.reader(agent), context.now()
+    viewer, now = context.agents.viewer(agent), context.now()
     claims: Sequence[standing.Claim] = ()
     if agent.id in context.graph_owners:
         names = [*USER_NAMES, canonical(agent.user_id or "")]
-        claims = await standing.claims(tx, reader, names, as_of)
+        claims = await standing.claims(tx, viewer, names, as_of)
     return Rows(
-        await standing.pinned(tx, reader, now, as_of),
+        await standing.pinned(tx, viewer, now, as_of),
         claims,
-        await standing.with_statements(tx, reader, now, as_of, entries.repository),
+        await standing.with_statements(tx, viewer, now, as_of, entries.repository),
     )
 
 

@@ -139,9 +139,9 @@ class MemorySummary:
         agent = context.agents.own
         found: Sequence[MapLabel] = ()  # memories with shortened texts
         if agent is not None:
-            reader = context.agents.reader(agent)
+            viewer = context.agents.viewer(agent)
             found = await context.db.read(
-                memory_lists.for_summary, agent.id, reader, context.now(), MAX_LINES
+                memory_lists.for_summary, agent.id, viewer, context.now(), MAX_LINES
             )
         removed = context.residency.was_removed  # the in-memory index knows recent deletions
         file, memories = self._file, [each for each in found if not removed(each.id)]

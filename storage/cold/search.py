@@ -1,6 +1,6 @@
 """Searches of the cold index, by vector and by words.
 
-The index decides by itself what a reader may see and applies most filters, so that its results are
+The index decides by itself what a viewer may see and applies most filters, so that its results are
 nearly always hits. They remain candidates: the caller checks each against its record or row.
 """
 
@@ -55,25 +55,25 @@ EXACT_ROWS: Final = 2_048
 class Selection:
     """The conditions of one query on the rows of any segment."""
 
-    def __init__(self, reader: Viewer, filters: Filters, superseded: bool, now_ms: int) -> None:
-        self._reader, self._filters = reader, filters
+    def __init__(self, viewer: Viewer, filters: Filters, superseded: bool, now_ms: int) -> None:
+        self._reader, self._filters = viewer, filters
         self._superseded, self._now_ms = superseded, now_ms
-        agents, users = readable_agents(reader, filters.agents), reader.users
+        agents, users = readable_agents(viewer, filters.agents), viewer.users
         self._agent_keys = None if agents is None else set(map(key_of_id, agents))
         self._user = None if users.user_id is None or users.all_users else user_label(users.user_id)
-        self._own, self._project = key_of_id(reader.agent_id), _project_key(reader.project)
-        self._projects = {NO_PROJECT, *map(key_of_id, reader.projects)}
+        self._own, self._project = key_of_id(viewer.agent_id), _project_key(viewer.project)
+        self._projects = {NO_PROJECT, *map(key_of_id, viewer.projects)}
         if filters.projects:
             self._projects &= set(map(key_of_id, filters.projects))
         self._labels = required_labels(filters)
         self._since = _ms(filters.since)
         ends = [to_ms(each) for each in (filters.until, filters.as_of) if each is not None]
         self._until = min(ends, default=None)
-        is_plain = reader.user_id is None and not filters.has_other_filters
-        self._view = (reader, filters.agents, superseded) if is_plain else None
+        is_plain = viewer.user_id is None and not filters.has_other_filters
+        self._view = (viewer, filters.agents, superseded) if is_plain else None
 
     def parts(self, segment: Segment) -> list[Part]:
-        """The rows of a segment that can pass; those of the reader's user are a separate part."""
+        """The rows of a segment that can pass; those of the viewer's user are a separate part."""
         views = segment.views
         if self._view is not None and (known := views.get(self._view)) is not None:
             return [Part(segment, self, known[0], None, known[1])]
@@ -210,7 +210,7 @@ class Searcher:
 
     @property
     def has_users_rows(self) -> bool:
-        """Whether any row that can pass belongs to the reader's user."""
+        """Whether any row that can pass belongs to the viewer's user."""
         return any(part.is_exact for part in self._parts)
 
     def nearest(

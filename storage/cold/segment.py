@@ -136,7 +136,7 @@ class Segment:
         self.unwiped: list[Rows] = []
         """Rows that are hidden, and whose bytes remain."""
         self.views: dict[Hashable, tuple[NDArray[np.bool_], int]] = {}
-        """The classes and number of rows that recent readers of most rows may see."""
+        """The classes and number of rows that recent viewers of most rows may see."""
 
     @property
     def live(self) -> int:

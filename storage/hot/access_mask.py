@@ -1,6 +1,6 @@
-"""Which memories of the hot graph one reader may see, by access class.
+"""Which memories of the hot graph one viewer may see, by access class.
 
-An access class groups memories with the same agent, project, kind and visibility. A reader's rights
+An access class groups memories with the same agent, project, kind and visibility. A viewer's rights
 are evaluated once per class and kept in a mask, so that a search reads one byte for each neighbour
 instead of its record.
 """
@@ -23,7 +23,7 @@ UNTIL_EXPIRY: Final = 2
 
 
 class AccessMask:
-    """What one reader may see, as an array over the access classes of a graph.
+    """What one viewer may see, as an array over the access classes of a graph.
 
     `is_visible` is called once for each new class, with a resident of that class that does not
     expire, while the graph's lock is held: it must not call the graph.
@@ -67,7 +67,7 @@ class AccessMask:
 
 
 class UserMask(AccessMask):
-    """What a reader may see for one user. Cheap to create, since all users share both masks.
+    """What a viewer may see for one user. Cheap to create, since all users share both masks.
 
     `of` covers only the general memories, so code that knows no users never shows one's.
     `personal` has the values for the rows of this user, which `ResidentLookup` knows.

@@ -80,7 +80,7 @@ class Rows:
 
     A resident keeps its row when the table grows. `Residents` owns the columns `places` (position
     in the list of its user's or agent's rows) and `classes` (number of the access class: residents
-    with the same readers); `accesses` counts accesses since the last `take_accesses`. Not
+    with the same viewers); `accesses` counts accesses since the last `take_accesses`. Not
     thread-safe: guarded by the lock of the HNSW index.
     """
 

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from storage.hot.access_mask import HIDDEN, UNTIL_EXPIRY, AccessMask
 from storage.hot.columns import ROW_MASK
-from storage.hot.state import FEW_CANDIDATES, GraphState
+from storage.hot.state import FEW_CANDIDATES, HotState
 from storage.model import Resident
 
 ENTRY_BYTES: Final = 200
@@ -30,7 +30,7 @@ SPARE_NEIGHBOURS: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class FastQuery:
-    """What one reader may find: up to `k` residents with a cosine of at least `min_cosine`.
+    """What one viewer may find: up to `k` residents with a cosine of at least `min_cosine`.
 
     `agents` are the agents that `mask` allows, None for any. `is_removed(id)` excludes memories
     whose removal is not finished; None while there are none. It runs with the lock held.
@@ -113,7 +113,7 @@ class FastSearcher:
     record changes or leaves the graph.
     """
 
-    def __init__(self, state: GraphState, limit: int) -> None:
+    def __init__(self, state: HotState, limit: int) -> None:
         self.cache = RowCache(limit)
         self._state = state
         with state.lock:

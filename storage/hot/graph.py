@@ -26,7 +26,7 @@ from storage.hot.reports import HotStats
 from storage.hot.residents import OBJECT_BYTES, Residents
 from storage.hot.searcher import Searcher
 from storage.hot.settings import HotSettings, resident_bytes
-from storage.hot.state import START_CAPACITY, GraphState
+from storage.hot.state import START_CAPACITY, HotState
 from storage.hot.writer import Writer
 from storage.model import Resident
 from storage.vectors.flat_index import FlatIndex
@@ -53,7 +53,7 @@ class HotGraph:
     def __init__(self, dim: int, settings: HotSettings, now_ms: Callable[[], int]) -> None:
         if not 1 <= dim <= MAX_DIM:
             raise InvalidInput(f"dim must be between 1 and {MAX_DIM}")
-        self._state = GraphState(dim, settings, now_ms)
+        self._state = HotState(dim, settings, now_ms)
         self.lookup = ResidentLookup(self._state)
         searcher = Searcher(self._state)
         self.search = searcher.search

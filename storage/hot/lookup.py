@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from storage.filters import Filters
 from storage.hot.access_mask import HIDDEN, UNTIL_EXPIRY, AccessMask, UserMask
 from storage.hot.columns import ROW_MASK
-from storage.hot.state import FEW_CANDIDATES, GraphState
+from storage.hot.state import FEW_CANDIDATES, HotState
 from storage.hot.timeline import SequenceName
 from storage.model import AgentId, Resident
 from storage.users import UserId
@@ -47,7 +47,7 @@ def in_rows_of(chosen: Labels) -> Callable[[Labels], NDArray[np.bool_]]:
 class ResidentLookup:
     """Reads the residents of one graph. Thread-safe."""
 
-    def __init__(self, state: GraphState) -> None:
+    def __init__(self, state: HotState) -> None:
         self._state = state
 
     def __len__(self) -> int:
@@ -88,14 +88,14 @@ class ResidentLookup:
         return live
 
     def readable(self, labels: Labels, mask: AccessMask) -> NDArray[np.bool_]:
-        """Which labels belong to a resident of a class that the reader may see, expired or not."""
+        """Which labels belong to a resident of a class that the viewer may see, expired or not."""
         with self._state.lock:
             seen = self._seen(labels, mask)
         found: NDArray[np.bool_] = seen != HIDDEN
         return found
 
     def visible(self, labels: Labels, mask: AccessMask, now_ms: int) -> NDArray[np.bool_]:
-        """Which labels belong to a resident that the reader may see now."""
+        """Which labels belong to a resident that the viewer may see now."""
         with self._state.lock:
             return self._visible(labels, mask, now_ms)
 
@@ -142,7 +142,7 @@ class ResidentLookup:
         return self._state.residents.general
 
     def count_visible(self, mask: AccessMask) -> int:
-        """The number of residents of classes that the reader may see, without its user's."""
+        """The number of residents of classes that the viewer may see, without its user's."""
         classes = self._state.residents.classes
         with self._state.lock:
             seen = mask.of(classes)
@@ -151,7 +151,7 @@ class ResidentLookup:
             )
 
     def agents(self, mask: AccessMask) -> frozenset[AgentId] | None:
-        """The agents with general residents that the reader may see.
+        """The agents with general residents that the viewer may see.
 
         None if at least half of all residents are visible, or those of all users.
         """
@@ -170,7 +170,7 @@ class ResidentLookup:
         return frozenset(each.agent_id for each, _ in readable)
 
     def _within_reach(self, mask: AccessMask, most: int) -> NDArray[np.intp] | None:
-        """A superset of the rows that the reader may see; None unless there are at most `most`."""
+        """A superset of the rows that the viewer may see; None unless there are at most `most`."""
         agents, residents = self._agents(mask), self._state.residents
         if agents is None:
             return None
@@ -197,7 +197,7 @@ class ResidentLookup:
     def selected(self, filters: Filters, mask: AccessMask | None = None) -> Labels | None:
         """A superset of the residents that pass the filters; None unless these are selective.
 
-        For the mask of a user it may be what the reader sees instead, if that is less.
+        For the mask of a user it may be what the viewer sees instead, if that is less.
         """
         if not (filters.is_indexed or (isinstance(mask, UserMask) and filters.has_other_filters)):
             return None

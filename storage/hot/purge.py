@@ -9,7 +9,7 @@ from typing import Final
 from storage.hot.image import zero_dead_slots
 from storage.hot.rebuild import Rebuilder
 from storage.hot.reports import PurgeReport
-from storage.hot.state import GraphState
+from storage.hot.state import HotState
 from storage.hot.writer import Writer, parts_of
 from storage.vectors.linked_index import LabelIndex
 
@@ -26,7 +26,7 @@ REPLAY_S: Final = 0.005
 class Purger:
     """Removes memories from a graph with their vectors, for worker threads."""
 
-    def __init__(self, state: GraphState, writer: Writer, rebuilder: Rebuilder) -> None:
+    def __init__(self, state: HotState, writer: Writer, rebuilder: Rebuilder) -> None:
         self._state = state
         self._writer = writer
         self._rebuilder = rebuilder

@@ -19,7 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.hot.shadow_index import ShadowIndex
-from storage.hot.state import START_CAPACITY, GraphState
+from storage.hot.state import START_CAPACITY, HotState
 from storage.hot.trial import WANTED, Trial
 from storage.vectors.linked_index import LabelIndex
 
@@ -46,12 +46,12 @@ LEAST_MEASURED: Final = 100
 
 
 class Rebuilder:
-    """Replaces the HNSW index of a `GraphState` by a new one; one rebuild at a time.
+    """Replaces the HNSW index of a `HotState` by a new one; one rebuild at a time.
 
     For worker threads.
     """
 
-    def __init__(self, state: GraphState) -> None:
+    def __init__(self, state: HotState) -> None:
         self._state = state
         self._rebuild_lock = threading.Lock()
         self._tried_at = 0

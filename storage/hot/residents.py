@@ -116,7 +116,7 @@ class AccessClasses:
     """The classes of all memories in the graph, by number; numbers of empty classes are reused.
 
     `added` lists the numbers in the order in which they got a class. When it is compacted, `epoch`
-    changes, and cached masks of the classes that a reader may see are computed again. Not
+    changes, and cached masks of the classes that a viewer may see are computed again. Not
     thread-safe: guarded by the graph's lock.
     """
 

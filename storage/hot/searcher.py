@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from storage.errors import InvalidInput
 from storage.hot.columns import BLOCK_BYTES, ROW_MASK
 from storage.hot.reports import HotHit
-from storage.hot.state import GraphState
+from storage.hot.state import HotState
 from storage.model import Resident
 from storage.vectors.linked_index import clipped, unit_queries, unit_query
 
@@ -30,7 +30,7 @@ CANDIDATES_PER_K: Final = 4
 SPARE_CANDIDATES: Final = 256
 """An exact search compares at most CANDIDATES_PER_K * k + SPARE_CANDIDATES vectors."""
 SPARE_NEIGHBOURS: Final = 2
-"""Neighbours beyond `k` whose records are read first: most readers can see nearly all."""
+"""Neighbours beyond `k` whose records are read first: most viewers can see nearly all."""
 SORTED_FIRST: Final = 64
 """Candidates in the first sorted block of an exact search."""
 SORTED_BLOCK: Final = 1_024
@@ -73,7 +73,7 @@ class Searcher:
     Takes the lock for each step of a search; residents removed between two steps are skipped.
     """
 
-    def __init__(self, state: GraphState) -> None:
+    def __init__(self, state: HotState) -> None:
         self._state = state
 
     def search(

@@ -83,7 +83,7 @@ class FairLock:
         self._lock.release()
 
 
-class GraphState:
+class HotState:
     """Index, rows and residents of one graph, its settings and its counters.
 
     Every method, and every read of attributes that must agree, needs `lock`. A rebuild replaces

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from storage.foreground import pause
 from storage.hot.columns import ROW_MASK
-from storage.hot.state import GraphState
+from storage.hot.state import HotState
 from storage.vectors.linked_index import LabelIndex
 
 WANTED: Final = 10
@@ -43,7 +43,7 @@ class Trial:
     """Probes among some residents, with their true neighbours. `check` may raise to cancel."""
 
     def __init__(
-        self, state: GraphState, labels: NDArray[np.int64], count: int, check: Callable[[], object]
+        self, state: HotState, labels: NDArray[np.int64], count: int, check: Callable[[], object]
     ) -> None:
         self._state, self._check = state, check
         rows = labels & ROW_MASK

@@ -19,7 +19,7 @@ from storage.foreground import pause, slices
 from storage.hot.columns import first_heat, heat_after_access, plan_eviction
 from storage.hot.reports import InsertReport, LimitsReport
 from storage.hot.settings import RELOADABLE, HotSettings
-from storage.hot.state import GraphState
+from storage.hot.state import HotState
 from storage.model import EXEMPT_KINDS, Resident
 from storage.vectors.linked_index import unit_rows
 
@@ -80,7 +80,7 @@ class _Tally:
 class Writer:
     """Changes the residents of a graph within its limits. Thread-safe."""
 
-    def __init__(self, state: GraphState) -> None:
+    def __init__(self, state: HotState) -> None:
         self._state = state
         self._slice = SliceSize()
 

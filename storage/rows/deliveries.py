@@ -107,7 +107,7 @@ async def last_number(tx: Tx, agent_id: AgentId) -> int:
 
 
 async def delivered(
-    tx: Tx, agent_id: AgentId, reader: Viewer, now: datetime, *, after: int, limit: int, room: int
+    tx: Tx, agent_id: AgentId, viewer: Viewer, now: datetime, *, after: int, limit: int, room: int
 ) -> list[tuple[int, Memory | None]]:
     """Deliveries to an agent after number `after`; None for a memory that it may not see now.
 
@@ -119,7 +119,7 @@ async def delivered(
         after=after,
         limit=limit,
         room=room,
-        **memories.reader_arguments(reader, now, False),
+        **memories.viewer_arguments(viewer, now, False),
     )
     return [
         (row["number"], memories.from_row(row) if row["id"] is not None else None) for row in rows

@@ -19,7 +19,7 @@ from storage.model import MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories, node_state
-from storage.rows.memories import FoundRow, from_row, reader_arguments
+from storage.rows.memories import FoundRow, from_row, viewer_arguments
 from storage.words.terms import lexemes
 
 SQL = load("full_text")
@@ -48,7 +48,7 @@ async def search(
     terms: Mapping[str, float],
     vector: NDArray[np.float32],
     model: str,
-    reader: Viewer,
+    viewer: Viewer,
     now: datetime,
     *,
     limit: int,
@@ -66,9 +66,9 @@ async def search(
     `superseded` includes memories that another memory has replaced. Indexed filters and
     a user's rows are fast only inside a transaction.
     """
-    if filters.is_indexed or reader.user_id is not None:
+    if filters.is_indexed or viewer.user_id is not None:
         await tx.execute(memories.SQL.plan_for_values)
-    seen = reader_arguments(reader, now, superseded)
+    seen = viewer_arguments(viewer, now, superseded)
     best = await tx.fetch(
         SQL.ranked,
         terms=list(terms),

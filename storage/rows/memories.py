@@ -1,7 +1,7 @@
 """Rows of `memories` and `embeddings`.
 
 Functions work inside their caller's transaction. The SQL function `memory_visible` decides which
-rows a reader may see.
+rows a viewer may see.
 """
 
 from __future__ import annotations
@@ -333,7 +333,7 @@ async def search_vectors(
     tx: Tx,
     vector: NDArray[np.float32],
     model: str,
-    reader: Viewer,
+    viewer: Viewer,
     now: datetime,
     *,
     limit: int,
@@ -348,15 +348,15 @@ async def search_vectors(
         model=model,
         limit=limit,
         **arguments(filters),
-        **reader_arguments(reader, now, superseded),
+        **viewer_arguments(viewer, now, superseded),
     )
     return [FoundRow(from_row(row), _cosine(row["score"])) for row in rows]
 
 
-async def count_for_user(tx: Tx, reader: Viewer, now: datetime) -> int:
-    """The number of rows that the reader of a user sees, at most MAX_COUNTED."""
+async def count_for_user(tx: Tx, viewer: Viewer, now: datetime) -> int:
+    """The number of rows that the viewer of a user sees, at most MAX_COUNTED."""
     await tx.execute(SQL.plan_for_values)
-    seen = reader_arguments(reader, now, superseded=False)
+    seen = viewer_arguments(viewer, now, superseded=False)
     return int(await tx.fetchval(SQL.count_visible, most=MAX_COUNTED, **seen))
 
 
@@ -534,16 +534,16 @@ async def stored_model(tx: Tx) -> str | None:
     return str(model) if model is not None else None
 
 
-def reader_arguments(reader: Viewer, now: datetime, superseded: bool) -> dict[str, Any]:
+def viewer_arguments(viewer: Viewer, now: datetime, superseded: bool) -> dict[str, Any]:
     """The parameters of `memory_visible`."""
     return {
-        "reader": reader.agent_id,
-        "policy": reader.policy.value,
-        "group": sorted(reader.group),  # agents whose memories the policy `group` lets it read
-        "projects": sorted(reader.projects),
-        "project": reader.project,
-        "confined": reader.confined,  # reads even its own memories only in its project
-        **reader.users._asdict(),
+        "viewer": viewer.agent_id,
+        "policy": viewer.policy.value,
+        "group": sorted(viewer.group),  # agents whose memories the policy `group` lets it read
+        "projects": sorted(viewer.projects),
+        "project": viewer.project,
+        "confined": viewer.confined,  # reads even its own memories only in its project
+        **viewer.users._asdict(),
         "now": now,
         "with_superseded": superseded,
     }

@@ -1,4 +1,4 @@
-"""Lists of memories: those that the querying agent (reader) may see, and an agent's own ids."""
+"""Lists of memories: those that the querying agent (viewer) may see, and an agent's own ids."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from storage.model import (
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories
-from storage.rows.memories import from_row, reader_arguments
+from storage.rows.memories import from_row, viewer_arguments
 from storage.users import GENERAL, UserView
 
 SQL = load("memory_lists")
@@ -58,11 +58,11 @@ class MapLabel(msgspec.Struct, frozen=True):
 
 
 async def visible_by_ids(
-    tx: Tx, ids: Sequence[MemoryId], reader: Viewer, now: datetime, *, superseded: bool = False
+    tx: Tx, ids: Sequence[MemoryId], viewer: Viewer, now: datetime, *, superseded: bool = False
 ) -> list[Memory]:
-    """Those of `ids` that the reader may see, in no particular order."""
+    """Those of `ids` that the viewer may see, in no particular order."""
     rows = await tx.fetch(
-        SQL.visible_by_ids, ids=list(ids), **reader_arguments(reader, now, superseded)
+        SQL.visible_by_ids, ids=list(ids), **viewer_arguments(viewer, now, superseded)
     )
     return [from_row(row) for row in rows]
 
@@ -71,7 +71,7 @@ async def around(
     tx: Tx,
     found: Sequence[Resident],
     distance: int,
-    reader: Viewer,
+    viewer: Viewer,
     now: datetime,
     metadata: str | None = None,
 ) -> list[list[Memory]]:
@@ -93,7 +93,7 @@ async def around(
         distance=distance,
         of_metadata=metadata,
         longest=NEIGHBOUR_BYTES,
-        **reader_arguments(reader, now, superseded=False),
+        **viewer_arguments(viewer, now, superseded=False),
     )
     neighbours: list[list[Memory]] = [[] for _ in found]
     for row in rows:
@@ -103,7 +103,7 @@ async def around(
 
 async def page(
     tx: Tx,
-    reader: Viewer,
+    viewer: Viewer,
     now: datetime,
     *,
     limit: int,
@@ -119,7 +119,7 @@ async def page(
     """
     # These conditions have indexes of their own, and sorting their few rows can be the best plan.
     indexed = filters.agents, filters.projects, filters.sequence, filters.source_id, filters.pinned
-    in_order = not (any(indexed) or reader.user_id) and reader.policy is not ReadPolicy.GROUP
+    in_order = not (any(indexed) or viewer.user_id) and viewer.policy is not ReadPolicy.GROUP
     await tx.execute(SQL.plan_in_index_order if in_order else memories.SQL.plan_for_values)
     if filters.sequence is None:
         query, bounds = SQL.page, _keyset_arguments("before", after)
@@ -134,22 +134,22 @@ async def page(
         offset=offset,
         words=list(words) or None,
         **arguments(filters),
-        **reader_arguments(reader, now, superseded=filters.as_of is not None),
+        **viewer_arguments(viewer, now, superseded=filters.as_of is not None),
     )
     return [from_row(row) for row in rows]
 
 
 async def export_page(
-    tx: Tx, agent_id: AgentId, reader: Viewer, now: datetime, *, after: SortKey | None, limit: int
+    tx: Tx, agent_id: AgentId, viewer: Viewer, now: datetime, *, after: SortKey | None, limit: int
 ) -> list[Memory]:
     """Visible memories of one agent after `after`, oldest first."""
-    await tx.execute(memories.SQL.plan_for_values if reader.user_id else SQL.plan_in_index_order)
+    await tx.execute(memories.SQL.plan_for_values if viewer.user_id else SQL.plan_in_index_order)
     rows = await tx.fetch(
         SQL.export_page,
         agent_id=agent_id,
         limit=limit,
         **_keyset_arguments("after", after),
-        **reader_arguments(reader, now, True),
+        **viewer_arguments(viewer, now, True),
     )
     return [from_row(row) for row in rows]
 
@@ -196,7 +196,7 @@ async def ids_of_agent(
 
 
 async def map_ids(
-    tx: Tx, agent_id: AgentId | None, reader: Viewer, now: datetime, model: str, limit: int
+    tx: Tx, agent_id: AgentId | None, viewer: Viewer, now: datetime, model: str, limit: int
 ) -> tuple[int, list[MemoryId]]:
     """The number of memories that a map can show, and the newest ids; agent None means all."""
     await tx.execute(memories.SQL.plan_for_values)
@@ -205,7 +205,7 @@ async def map_ids(
         agent_id=agent_id,
         model=model,
         limit=limit,
-        **reader_arguments(reader, now, False),
+        **viewer_arguments(viewer, now, False),
     )
     return rows[0]["total"] if rows else 0, [row["id"] for row in rows]
 
@@ -213,13 +213,13 @@ async def map_ids(
 async def map_matches(
     tx: Tx,
     ids: Sequence[MemoryId],
-    reader: Viewer,
+    viewer: Viewer,
     now: datetime,
     filters: Filters,
     text: str,
     importance_max: float | None,
 ) -> set[MemoryId]:
-    """Those of `ids` that the reader may see, match the filters and have `text` in a field."""
+    """Those of `ids` that the viewer may see, match the filters and have `text` in a field."""
     await tx.execute(memories.SQL.plan_for_values)
     rows = await tx.fetch(
         SQL.map_matches,
@@ -227,7 +227,7 @@ async def map_matches(
         text=text,
         importance_max=importance_max,
         **arguments(filters),
-        **reader_arguments(reader, now, False),
+        **viewer_arguments(viewer, now, False),
     )
     return {row["id"] for row in rows}
 
@@ -241,17 +241,17 @@ async def vectors_of(
 
 
 async def map_labels(
-    tx: Tx, ids: Sequence[MemoryId], reader: Viewer, now: datetime
+    tx: Tx, ids: Sequence[MemoryId], viewer: Viewer, now: datetime
 ) -> dict[MemoryId, MapLabel]:
-    """The map labels of those of `ids` that the reader may see."""
+    """The map labels of those of `ids` that the viewer may see."""
     rows = await tx.fetch(
-        SQL.map_labels, ids=list(ids), characters=LABEL, **reader_arguments(reader, now, False)
+        SQL.map_labels, ids=list(ids), characters=LABEL, **viewer_arguments(viewer, now, False)
     )
     return {row["id"]: MapLabel(**dict(row)) for row in rows}
 
 
 async def for_summary(
-    tx: Tx, agent_id: AgentId, reader: Viewer, now: datetime, limit: int
+    tx: Tx, agent_id: AgentId, viewer: Viewer, now: datetime, limit: int
 ) -> list[MapLabel]:
     """An agent's pinned memories, then the important ones among its newest 5,000.
 
@@ -263,7 +263,7 @@ async def for_summary(
         among=NEWEST,
         limit=limit,
         characters=LABEL,
-        **reader_arguments(reader, now, False),
+        **viewer_arguments(viewer, now, False),
     )
     return [MapLabel(**dict(row)) for row in rows]
 

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from storage.model import NO_DETAILS, MemoryId, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.memories import FoundRow, from_row, reader_arguments
+from storage.rows.memories import FoundRow, from_row, viewer_arguments
 
 SQL = load("neighbours")
 
@@ -22,7 +22,7 @@ async def around(
     reach: int,
     vector: NDArray[np.float32],
     model: str,
-    reader: Viewer,
+    viewer: Viewer,
     now: datetime,
     *,
     superseded: bool,
@@ -40,6 +40,6 @@ async def around(
         vector=vector,
         model=model,
         known=known,
-        **reader_arguments(reader, now, superseded),
+        **viewer_arguments(viewer, now, superseded),
     )
     return [FoundRow(from_row(row), row["score"]) for row in rows]

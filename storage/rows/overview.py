@@ -1,4 +1,4 @@
-"""How much a reader (the querying agent) may see, in total and for each end user."""
+"""How much a viewer (the querying agent) may see, in total and for each end user."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from storage.model import Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories
-from storage.rows.memories import reader_arguments
+from storage.rows.memories import viewer_arguments
 from storage.rows.user_scopes import use_indexes
 
 SQL = load("overview")
@@ -39,15 +39,15 @@ class UserRow(NamedTuple):
     place: UserPlace
 
 
-async def totals(tx: Tx, reader: Viewer, now: datetime) -> Counts:
-    """Count the memories that the reader may see, and its sessions."""
+async def totals(tx: Tx, viewer: Viewer, now: datetime) -> Counts:
+    """Count the memories that the viewer may see, and its sessions."""
     await tx.execute(memories.SQL.plan_for_values)
-    (row,) = await tx.fetch(SQL.totals, **reader_arguments(reader, now, superseded=False))
+    (row,) = await tx.fetch(SQL.totals, **viewer_arguments(viewer, now, superseded=False))
     return Counts(*row)
 
 
 async def users(
-    tx: Tx, reader: Viewer, now: datetime, contains: str, after: UserPlace | None, limit: int
+    tx: Tx, viewer: Viewer, now: datetime, contains: str, after: UserPlace | None, limit: int
 ) -> tuple[list[UserRow], int]:
     """A page of the users whose id contains a text, and how many of them there are in all."""
     await use_indexes(tx)
@@ -57,7 +57,7 @@ async def users(
         before_at=after and after.active_at,
         before_digest=after and after.digest,
         limit=limit,
-        **reader_arguments(reader, now, superseded=False),
+        **viewer_arguments(viewer, now, superseded=False),
     )
     found = [
         UserRow(

@@ -426,7 +426,7 @@ async def count_profiles(tx: Tx, erasure_id: str) -> int:
 
 
 async def count_live(tx: Tx, ids: Sequence[MemoryId]) -> int:
-    """The number of these memories that readers can see."""
+    """The number of these memories that viewers can see."""
     return int(await tx.fetchval(SQL.count_live, ids=list(ids)))
 
 

@@ -12,7 +12,7 @@ from storage.model import Hlc, Memory, MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import graphs
-from storage.rows.memories import from_row, reader_arguments
+from storage.rows.memories import from_row, viewer_arguments
 from storage.statements.cues import Weight
 
 SQL = load("standing")
@@ -47,17 +47,17 @@ class Text(msgspec.Struct, frozen=True):
     content: str
 
 
-async def pinned(tx: Tx, reader: Viewer, now: datetime, as_of: datetime | None) -> list[Memory]:
-    """The reader's pinned memories and its team's pinned constraints, the most important first."""
-    arguments = reader_arguments(reader, now, as_of is not None)
+async def pinned(tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None) -> list[Memory]:
+    """The viewer's pinned memories and its team's pinned constraints, the most important first."""
+    arguments = viewer_arguments(viewer, now, as_of is not None)
     return [from_row(row) for row in await tx.fetch(SQL.pinned, limit=MOST, **arguments)]
 
 
 async def claims(
-    tx: Tx, reader: Viewer, names: Sequence[str], as_of: datetime | None
+    tx: Tx, viewer: Viewer, names: Sequence[str], as_of: datetime | None
 ) -> list[Claim]:
     """Current claims: about the entities with these canonical `names`, pinned ones, the user's."""
-    arguments = graphs.reader_arguments(reader) | {"names": names, "limit": MOST, "as_of": as_of}
+    arguments = graphs.viewer_arguments(viewer) | {"names": names, "limit": MOST, "as_of": as_of}
     return [
         Claim(
             from_row(row),
@@ -70,9 +70,9 @@ async def claims(
 
 
 async def with_statements(
-    tx: Tx, reader: Viewer, now: datetime, as_of: datetime | None, repository: str | None
+    tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None, repository: str | None
 ) -> list[Memory]:
-    """The agent's memories with standing statements of the reader's user, or without a user."""
+    """The agent's memories with standing statements of the viewer's user, or without a user."""
     rows = await tx.fetch(
         SQL.statements,
         weights=[*map(int, MOST_STATEMENTS)],
@@ -80,7 +80,7 @@ async def with_statements(
         most_bytes=MOST_BYTES,
         as_of=as_of,
         repository=repository,
-        **reader_arguments(reader, now, as_of is not None),
+        **viewer_arguments(viewer, now, as_of is not None),
     )
     return [from_row(row) for row in rows]
 

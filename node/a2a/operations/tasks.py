@@ -105,7 +105,7 @@ def _is_readable(call: Call, task: StoredTask) -> bool:
     others can have ids of memories outside the project.
     """
     try:
-        agent = call.reader(id_text(task.agent_id))
+        agent = call.viewer(id_text(task.agent_id))
     except AccessDenied:
         return False
     in_reach = not agent.confined or "confined" in task.payload
@@ -129,7 +129,7 @@ async def list_tasks(call: Call, given: TaskListInput) -> TaskPage:
     """The tasks of an agent, last changed first."""
     rows, total = await call.services.db.read(
         a2a_tasks.page,
-        call.reader(given.agent_id),
+        call.viewer(given.agent_id),
         TaskFilter(state=given.state, context=given.context, since=given.since),
         given.cursor,
         given.limit + 1,

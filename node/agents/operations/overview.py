@@ -110,10 +110,10 @@ async def list_users(call: Call, given: UsersQuery) -> UserPage:
     Users who are restricted or being erased are left out.
     """
     services = call.services
-    reader = services.agents.reader(replace(call.reader(given.agent_id), users=EVERYONE))
+    viewer = services.agents.viewer(replace(call.viewer(given.agent_id), users=EVERYONE))
     await services.spool.catch_up()
     rows, total = await services.db.read(
-        overview.users, reader, services.memory.now(), given.contains, given.cursor, given.limit + 1
+        overview.users, viewer, services.memory.now(), given.contains, given.cursor, given.limit + 1
     )
     shown = rows[: given.limit]
     return UserPage(
@@ -129,8 +129,8 @@ async def list_users(call: Call, given: UsersQuery) -> UserPage:
 async def totals(call: Call, given: TotalsQuery) -> Totals:
     """Count the memories that an agent may read, and its sessions."""
     services = call.services
-    reader = services.agents.reader(call.reader(given.agent_id))
-    found = await services.db.read(overview.totals, reader, services.memory.now())
+    viewer = services.agents.viewer(call.viewer(given.agent_id))
+    found = await services.db.read(overview.totals, viewer, services.memory.now())
     return Totals(found.memories, found.sessions, iso_time(found.active_at))
 
 

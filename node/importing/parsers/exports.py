@@ -41,9 +41,9 @@ def read_file(file: SourceFile) -> Iterator[ReadResult]:
 
 
 def read_value(value: Any, file: SourceFile) -> Iterator[ReadResult]:
-    """Read a value with the first matching reader; a damaged conversation does not stop others."""
-    for reader in EXPORTS:
-        if conversations := reader.conversations(value):
+    """Read a value with the first matching parser; a damaged conversation does not stop others."""
+    for parser in EXPORTS:
+        if conversations := parser.conversations(value):
             break
     else:
         yield Skipped(UNKNOWN)
@@ -51,7 +51,7 @@ def read_value(value: Any, file: SourceFile) -> Iterator[ReadResult]:
     for number, conversation in enumerate(conversations, 1):
         at = f"[{number}]" if len(conversations) > 1 else ""
         try:
-            for found in reader.read(conversation, file):
+            for found in parser.read(conversation, file):
                 yield found if isinstance(found, Skipped) else replace(found, at=f"{at}{found.at}")
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             yield Fault(at, f"is damaged: {type(error).__name__} {error}")

@@ -1,6 +1,6 @@
 """The file formats of `mnemesh import`.
 
-A reader is a module with `read(file)`. It is imported on first use, so that the command line starts
+A parser is a module with `read(file)`. It is imported on first use, so that the command line starts
 without loading parsers, and works without the `documents` extra.
 """
 
@@ -33,7 +33,7 @@ _SIGNATURES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class FileFormat:
-    """A format and its reader."""
+    """A format and its parser."""
 
     module: str  # in this package
     suffixes: tuple[str, ...]
@@ -43,7 +43,7 @@ class FileFormat:
         return not self.module.startswith("documents.")
 
     def read(self, file: SourceFile) -> Iterator[ReadResult]:
-        """The reader's results; an error that stops the reader becomes a Fault."""
+        """The parser's results; an error that stops the parser becomes a Fault."""
         file.times.survey = lambda: self._date_orders(file)
         return self._read(file)
 
@@ -55,7 +55,7 @@ class FileFormat:
 
     def _read(self, file: SourceFile) -> Iterator[ReadResult]:
         try:
-            reader = import_module(f"{__package__}.{self.module}")
+            parser = import_module(f"{__package__}.{self.module}")
         except ModuleNotFoundError:
             if self.is_text:
                 raise
@@ -68,7 +68,7 @@ class FileFormat:
             if self.is_text and (reason := _not_text(file.path)):
                 yield Skipped(reason)
             else:
-                yield from reader.read(file)
+                yield from parser.read(file)
         except OSError as error:
             yield Fault("", f"cannot be read: {error.strerror}")
         except RecursionError:

@@ -1,4 +1,4 @@
-"""What readers take and return."""
+"""What parsers take and return."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class SourceFile:
     path: Path
     encoding: str | None = None  # applies if the file is not UTF-8
     times: Times = field(default_factory=Times)
-    is_format_given: bool = False  # by `--format`, so readers must not switch to another one
+    is_format_given: bool = False  # by `--format`, so parsers must not switch to another one
     header_row: int | None = None  # from `--header-row`; 0 means that tables have no header
     projects: Collection[str] = ()  # names and ids of the node's projects
     share: bool = False  # from `--share`

@@ -199,7 +199,7 @@ async def draw_graph(call: Call, given: ConstellationInput) -> GraphSketch:
         min_mentions=given.min_mentions,
         entity=given.entity,
     )
-    agent, is_operator = call.reader(given.agent_id), call.credential.bound is None
+    agent, is_operator = call.viewer(given.agent_id), call.credential.bound is None
     found = await draw(call.services.memory, agent, limits, is_operator=is_operator)
     names = {id_text(each.id): each.name for each in found.entities}
     ids = {each.canonical_name: id_text(each.id) for each in reversed(found.entities)}
@@ -280,7 +280,7 @@ async def draw_network(call: Call, given: NetworkInput) -> GraphNetwork:
     """Thousands of entities and the links between them, without their claims."""
     found = await read_network(
         call.services.memory,
-        call.reader(given.agent_id),
+        call.viewer(given.agent_id),
         given.limit,
         given.link_limit,
         is_operator=call.credential.bound is None,

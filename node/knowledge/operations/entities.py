@@ -353,7 +353,7 @@ async def read_graph(
     **kwargs: P.kwargs,
 ) -> R:
     """The result of `work` on the graphs that the agent of the request may read."""
-    agent = call.reader(given.agent_id)
+    agent = call.viewer(given.agent_id)
     return await navigation.read_graph(call.services.memory, agent, work, *args, **kwargs)
 
 
@@ -473,7 +473,7 @@ def _group_line(slots: Sequence[SlotSummary]) -> GroupLine:
 
 async def expand_entity(call: Call, given: ExpandInput) -> Expansion:
     """What is known about an entity, the most important first."""
-    agent, now = call.reader(given.agent_id), call.services.memory.now()
+    agent, now = call.viewer(given.agent_id), call.services.memory.now()
 
     async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Expansion:
         found = await navigation.expand(

@@ -485,7 +485,7 @@ async def get_evidence(call: Call, given: ProposalInput) -> ProposalEvidence:
             excerpt=each.excerpt,
             memory_id=id_text(each.memory.id) if each.memory else None,
         )
-        for each in await quotes_of(call.services.memory, call.reader(given.agent_id), proposal)
+        for each in await quotes_of(call.services.memory, call.viewer(given.agent_id), proposal)
     ]
     return ProposalEvidence(proposal_info(proposal), items, len(items))
 

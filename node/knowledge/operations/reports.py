@@ -159,7 +159,7 @@ async def check_graph(call: Call, given: HygieneInput) -> GraphHygiene:
 
 async def last_walk(call: Call, given: GraphInput) -> LastWalk:
     """The knowledge graph traversal of the agent's last recall."""
-    report = call.services.memory.last_walks.get(call.reader(given.agent_id).id)
+    report = call.services.memory.last_walks.get(call.viewer(given.agent_id).id)
     if report is None or report.user_id != call.user_id:
         return LastWalk(None)
     reasons = dict(report.begun_at)
@@ -184,7 +184,7 @@ async def last_walk(call: Call, given: GraphInput) -> LastWalk:
 async def list_communities(call: Call, given: CommunityListInput) -> CommunityPage:
     """Groups of entities that are linked with each other, the largest first."""
     found = await community_detection.list_communities(
-        call.services.memory, call.reader(given.agent_id), given.limit, given.offset
+        call.services.memory, call.viewer(given.agent_id), given.limit, given.offset
     )
     return CommunityPage(given.limit, given.offset, [*map(_community_info, found)], len(found))
 

@@ -108,7 +108,7 @@ class Feed:
         rows = await self._context.db.read(
             deliveries.delivered,
             agent.id,
-            self._context.agents.reader(agent),
+            self._context.agents.viewer(agent),
             self._context.now(),
             after=self.after,
             limit=size,

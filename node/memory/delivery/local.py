@@ -31,7 +31,7 @@ class LocalAgent(msgspec.Struct, frozen=True, eq=False):
     """The interest vector and the read rights of an agent of this node."""
 
     interests: Quantised
-    reader: Viewer
+    viewer: Viewer
     is_mean: bool = False  # of its memories; else the vector is of its description
 
 
@@ -52,7 +52,7 @@ class LocalDelivery:
         `threshold_ppm` is the minimum cosine between memory and interest vector, in millionths. It
         is `mean_margin_ppm` higher for a mean.
         """
-        self._agents = tuple(sorted(agents, key=lambda agent: agent.reader.agent_id))
+        self._agents = tuple(sorted(agents, key=lambda agent: agent.viewer.agent_id))
         self._threshold_ppm, self._mean_margin_ppm = threshold_ppm, mean_margin_ppm
 
     def recipients(self, memory: Memory, vector: Quantised) -> list[AgentId]:
@@ -62,13 +62,13 @@ class LocalDelivery:
         resident = Resident.of(memory, self._node.node_id)  # its form in the in-memory index
         now_ms = wall_ms(self._node.wall)
         return [
-            agent.reader.agent_id
+            agent.viewer.agent_id
             for agent in self._agents
-            if agent.reader.agent_id != memory.agent_id
+            if agent.viewer.agent_id != memory.agent_id
             and agent.interests.values.size == vector.values.size
             and cos_ppm(agent.interests, vector)
             >= self._threshold_ppm + agent.is_mean * self._mean_margin_ppm
-            and visible(resident, agent.reader, now_ms)
+            and visible(resident, agent.viewer, now_ms)
         ]
 
     async def deliver(self, tx: Tx, batch: Sequence[Announced]) -> set[AgentId]:

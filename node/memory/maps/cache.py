@@ -23,16 +23,16 @@ MAX_MAPS: Final = 32
 class MapKey(NamedTuple):
     """Identifies a map: the key changes when the agent's read permissions change."""
 
-    reader: Viewer
+    viewer: Viewer
     dimensions: int
     others: bool = False
     """Whether it includes other agents' memories that the agent may read."""
 
     def shows(self, memory: Memory) -> bool:
         """Whether a memory belongs on this map, ignoring expiry."""
-        if not self.others and memory.agent_id != self.reader.agent_id:
+        if not self.others and memory.agent_id != self.viewer.agent_id:
             return False
-        return visible(Resident.of(memory, memory.origin_node), self.reader, 0)
+        return visible(Resident.of(memory, memory.origin_node), self.viewer, 0)
 
 
 @dataclass(slots=True)
@@ -89,7 +89,7 @@ class MapCache:
         """Mark maps as stale after memories were stored, changed or loaded.
 
         Only maps that contain or should contain them become stale. Recomputing any other map would
-        reveal to its reader that unreadable memories were written.
+        reveal to its viewer that unreadable memories were written.
         """
         changed = list(memories)
         for key, each in [*self._maps.items()]:
@@ -112,7 +112,7 @@ class MapCache:
 
     def holding(self, ids: Collection[MemoryId]) -> list[str]:
         """Names (agent id and key hash) of the maps that contain one of these memories."""
-        return [f"{id_text(key.reader.agent_id)}:{hash(key):x}" for key in self._holding(ids)]
+        return [f"{id_text(key.viewer.agent_id)}:{hash(key):x}" for key in self._holding(ids)]
 
     def count(self, ids: Collection[MemoryId]) -> int:
         """The number of cached points for these memories."""

@@ -63,7 +63,7 @@ class MapMaker:
         `others` adds other agents' memories that it may read. Later pages use the same map as the
         first, even if it is stale. Raises MapFailed, or Unavailable when the queue is full.
         """
-        key = MapKey(self._context.agents.reader(agent), dimensions, others)
+        key = MapKey(self._context.agents.viewer(agent), dimensions, others)
         found = self._cache.get(key)
         if found is not None and not (first_page and found.is_stale and found.was_served):
             found.was_served = True
@@ -115,9 +115,9 @@ class MapMaker:
 
     async def _lay_out(self, agent: AgentProfile, key: MapKey) -> MemoryMap:
         context, now, dimensions = self._context, self._context.now(), key.dimensions
-        reader, model = key.reader, context.embedder.model_id
+        viewer, model = key.viewer, context.embedder.model_id
         total, ids = await context.db.read(
-            memory_lists.map_ids, None if key.others else agent.id, reader, now, model, MAX_PLACED
+            memory_lists.map_ids, None if key.others else agent.id, viewer, now, model, MAX_PLACED
         )
         if not ids:
             none = np.zeros((0, 2), np.int32)
@@ -180,8 +180,8 @@ async def labels_of(
 ) -> dict[MemoryId, MapLabel]:
     """The point labels of the memories that the agent may still see."""
     found: dict[MemoryId, MapLabel] = {}
-    reader = context.agents.reader(agent)
+    viewer = context.agents.viewer(agent)
     for start in range(0, len(ids), READ_AT_ONCE):
         chosen = ids[start : start + READ_AT_ONCE]
-        found |= await context.db.read(memory_lists.map_labels, chosen, reader, context.now())
+        found |= await context.db.read(memory_lists.map_labels, chosen, viewer, context.now())
     return found

@@ -35,7 +35,7 @@ from node.memory.forget import (
 )
 from node.memory.operations.reads import GetInput
 from node.memory.operations.results import ChangedMemory, HitInfo, changed_memory, hit_info
-from node.memory.operations.search import RECALL, OwnFilters, resolve_filters
+from node.search.operations.recall import RECALL, OwnFilters, resolve_filters
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
 from node.search.recall import RecallResult, recall
 from storage.errors import InvalidInput

@@ -23,7 +23,7 @@ from node.api.operation import Call, Operation, project_label
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
 from node.memory.maps.maker import labels_of
-from node.memory.operations.search import OwnFilters, resolve_filters
+from node.search.operations.recall import OwnFilters, resolve_filters
 from storage.filters import NO_FILTERS
 from storage.model import id_text, iso_time
 from storage.rows import memory_lists
@@ -115,7 +115,7 @@ async def map_memories(call: Call, given: MapInput) -> Reply[MapPage | MapPendin
         matching = await context.db.read(
             memory_lists.map_matches,
             made.ids,
-            context.agents.reader(agent),
+            context.agents.viewer(agent),
             context.now(),
             filters,
             given.q,

@@ -41,7 +41,7 @@ from node.memory.operations.results import (
     memory_info,
     tagged_memory,
 )
-from node.memory.operations.search import HitFilters, resolve_filters
+from node.search.operations.recall import HitFilters, resolve_filters
 from node.validation import expected
 from storage.errors import InvalidInput
 from storage.model import Memory, MemoryId, SortKey, id_text, iso_time
@@ -186,7 +186,7 @@ class MemoryHistory(CursorPage):
 
 async def get(call: Call, given: GetInput) -> Memory:
     """One memory."""
-    return await reads.get(call.services.memory, call.reader(given.agent_id), given.id)
+    return await reads.get(call.services.memory, call.viewer(given.agent_id), given.id)
 
 
 class FoundMemories(msgspec.Struct, frozen=True):
@@ -199,7 +199,7 @@ class FoundMemories(msgspec.Struct, frozen=True):
 async def get_many(call: Call, given: GetManyInput) -> FoundMemories:
     """Up to 200 memories by id."""
     ids = list(dict.fromkeys(given.ids))
-    found = await reads.get_many(call.services.memory, call.reader(given.agent_id), ids)
+    found = await reads.get_many(call.services.memory, call.viewer(given.agent_id), ids)
     return FoundMemories(
         [found[each] for each in ids if each in found], [each for each in ids if each not in found]
     )
@@ -217,7 +217,7 @@ async def history(call: Call, given: HistoryInput) -> HistoryPage:
     """The events of a memory, also of a deleted one."""
     events, more = await reads.events_page(
         call.services.memory,
-        call.reader(given.agent_id),
+        call.viewer(given.agent_id),
         given.id,
         limit=given.limit,
         after=given.cursor,
@@ -235,7 +235,7 @@ class MemoryPage(msgspec.Struct, frozen=True):
 
 async def page(call: Call, given: ListInput) -> MemoryPage:
     """A page of memories, newest first; those of a sequence in its order."""
-    agent = call.reader(given.agent_id)
+    agent = call.viewer(given.agent_id)
     if given.about is not None and given.agent:
         raise InvalidInput("about is given twice")
     filters = resolve_filters(call, agent, given)

@@ -502,7 +502,7 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     if is_adopted and line.visibility is Visibility.GLOBAL:  # it was shared as a general memory
         line = replace(line, visibility=None)
     if line.id is not None and call.credential.bound is not None:
-        named = call.reader(line.agent_id)
+        named = call.viewer(line.agent_id)
         if line.project is not None:
             call.project(line.project, named)
     agent_id, project = line.to_agent or line.agent_id, line.project

@@ -54,7 +54,6 @@ from node.memory.operations.results import (
     changed_memory,
     stored_memory,
 )
-from node.memory.operations.search import OwnFilters, resolve_filters
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import (
     MAX_BATCH,
@@ -68,6 +67,7 @@ from node.memory.writing.remember import (
     remember_each,
 )
 from node.memory.writing.writer import RememberResult
+from node.search.operations.recall import OwnFilters, resolve_filters
 from node.validation import field_error, validation_message
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError
 from storage.model import AgentProfile, Memory, ProjectId, default_visibility, id_text

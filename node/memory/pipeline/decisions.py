@@ -129,10 +129,10 @@ async def _with_memories(
 ) -> list[DecisionWithMemories]:
     """The decisions for which the agent may see both memories, superseded or not."""
     ids = [one for row in rows for one in (row.memory_id, row.target_id)]
-    reader, now = context.agents.reader(agent), context.now()
+    viewer, now = context.agents.viewer(agent), context.now()
     found = {
         each.id: each
-        for each in await memory_lists.visible_by_ids(tx, ids, reader, now, superseded=True)
+        for each in await memory_lists.visible_by_ids(tx, ids, viewer, now, superseded=True)
     }
     return [
         DecisionWithMemories(row, found[row.memory_id], found[row.target_id])

@@ -208,7 +208,7 @@ class Pipeline:
         search = PreparedQuery(
             row.vector,
             NEAR,
-            context.agents.reader(agent.for_user(new.user_id)),
+            context.agents.viewer(agent.for_user(new.user_id)),
             Filters(agents=frozenset([agent.id])),
             superseded=False,
         )

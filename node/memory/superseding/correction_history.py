@@ -27,10 +27,10 @@ async def correction_events(
     For a colleague's memory, which has no history that the agent may read, its creation comes
     first. Empty for a memory that takes no part in a correction.
     """
-    reader, now = context.agents.reader(agent), context.now()
+    viewer, now = context.agents.viewer(agent), context.now()
 
     async def readable(*ids: MemoryId) -> list[Memory]:
-        return await memory_lists.visible_by_ids(tx, ids, reader, now, superseded=True)
+        return await memory_lists.visible_by_ids(tx, ids, viewer, now, superseded=True)
 
     found = await readable(memory_id)
     if not found or not (found[0].corrects or found[0].corrected):

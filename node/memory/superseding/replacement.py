@@ -93,9 +93,9 @@ def _may_replace(context: MemoryContext, new: Memory, old: Memory, *, confined: 
     agent = context.agents.get(new.agent_id)
     if agent is None or new.project_id is None or old.project_id != new.project_id:
         return False
-    reader = context.agents.reader(agent.for_user(new.user_id))
+    viewer = context.agents.viewer(agent.for_user(new.user_id))
     resident = Resident.of(old, context.node.node_id)
-    return visible(resident, reader, to_ms(context.now()), superseded=True)
+    return visible(resident, viewer, to_ms(context.now()), superseded=True)
 
 
 def _found_remotely(

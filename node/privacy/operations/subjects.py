@@ -40,12 +40,12 @@ from node.api.operation import Call, Operation, project_label
 from node.api.results import CursorPage, Result, Time
 from node.api.route import Route
 from node.memory.forget import checked_filters
-from node.memory.operations.search import OwnFilters, resolve_filters
 from node.privacy.finder import Conditions
 from node.privacy.members import Officer
 from node.privacy.operations.erasures import RequestInput, read_request, start_erasure
 from node.privacy.operations.holdings import Holdings, describe_holdings
 from node.privacy.operations.results import begun_erasure
+from node.search.operations.recall import OwnFilters, resolve_filters
 from node.search.query import MAX_QUERY_CHARACTERS
 from storage.errors import InvalidInput, NotFound
 from storage.identity.records import MAX_SELECTED

@@ -118,7 +118,7 @@ async def _recall_mesh(
         third = answers[DECIDING_RANK - 1].score if len(answers) >= DECIDING_RANK else 0.0
         answer = await _ask(mesh, question, ends, third)
     else:  # only when asked for, since the user's id is sent to other nodes
-        question = msgspec.structs.replace(question, user=write_user(search.reader.users))
+        question = msgspec.structs.replace(question, user=write_user(search.viewer.users))
         own, answer = await _search_both(context, mesh, query, question, ends)
     ranking = None
     if (finish := answer.finish) is not None:  # the replies; None if no member was queried
@@ -168,15 +168,15 @@ def _is_routine(answer: MeshAnswer | None) -> bool:
 
 def _project_to_ask(context: MemoryContext, search: PreparedQuery) -> ProjectId | None:
     """The project whose members may have hits; None when every possible hit is local."""
-    reader, filters = search.reader, search.filters
-    agents = readable_agents(reader, filters.agents)
+    viewer, filters = search.viewer, search.filters
+    agents = readable_agents(viewer, filters.agents)
     if (
         (agents is not None and all(map(context.node.keys.has_agent, agents)))
         or filters.visibility is Visibility.PRIVATE
-        or (filters.projects and reader.project not in filters.projects)
+        or (filters.projects and viewer.project not in filters.projects)
     ):
         return None
-    return reader.project
+    return viewer.project
 
 
 def _question(context: MemoryContext, search: PreparedQuery, project: ProjectId) -> MeshQuestion:

@@ -22,7 +22,7 @@ NO_AGENT = bytes(16)
 
 
 def member_of(project: ProjectId, users: UserView = GENERAL) -> Viewer:
-    """A reader that sees only a project's global (not private) memories of these users."""
+    """A viewer that sees only a project's global (not private) memories of these users."""
     return Viewer(  # confined: it reads only within `project`
         NO_AGENT,
         ReadPolicy.SHARED,

@@ -15,7 +15,7 @@ from node.search.ranking.context import Floats
 from node.search.ranking.dates import Period
 from node.search.ranking.question import Words
 from node.search.sources.files import InIndex
-from node.search.sources.ram import IN_SEQUENCES, InGraph
+from node.search.sources.ram import IN_SEQUENCES, InRam
 from node.search.sources.source import Labels, Matches, Near
 from storage.model import Resident
 from storage.words.best import descending
@@ -33,7 +33,7 @@ class InBoth:
         cold: InIndex,
     ) -> None:
         self._context, self._search, self._near, self._matches = context, search, near, matches
-        self._hot, self._cold = InGraph(context, search, matches), cold
+        self._hot, self._cold = InRam(context, search, matches), cold
 
     def joined(self, near: Near, matches: Matches) -> tuple[Near, Matches]:
         """The results of the hot graph with these of the cold memories, as if from one search."""

@@ -70,7 +70,7 @@ class InIndex:
 
     @property
     def is_empty(self) -> bool:
-        """Whether the reader sees none of the memories."""
+        """Whether the viewer sees none of the memories."""
         return not self._weighing.visible
 
     def nearest(self, count: int, least: float = -np.inf) -> Near:
@@ -277,5 +277,5 @@ class InIndex:
 
     def _searcher_for(self, filters: Filters) -> Searcher:
         search = self._search
-        selection = Selection(search.reader, filters, search.superseded, now_ms(self._context))
+        selection = Selection(search.viewer, filters, search.superseded, now_ms(self._context))
         return Searcher(self._segments, selection)

@@ -37,7 +37,7 @@ from storage.words.word_index import Counts, term_weights, word_frequencies
 GROWTH: Final = 8
 """Factor by which a search increases its candidates when too few pass the filters."""
 SCANNED: Final = 2_000
-"""A reader that sees at most this many residents, and under half of all, scans them."""
+"""A viewer that sees at most this many residents, and under half of all, scans them."""
 MOST_STALE: Final = 0.03
 """Share of evicted memories in the word index up to which its frequencies are used as they are."""
 IN_SEQUENCES: Final = 2
@@ -45,7 +45,7 @@ IN_SEQUENCES: Final = 2
 among weak matches."""
 
 
-class InGraph:
+class InRam:
     """The `Source` of residents. The label 0 stands for a memory that was read from its row."""
 
     def __init__(self, context: MemoryContext, search: PreparedQuery, matches: Matches) -> None:
@@ -116,7 +116,7 @@ class InGraph:
 
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
-    """The `wanted` nearest residents, all visible to the reader."""
+    """The `wanted` nearest residents, all visible to the viewer."""
     found = None if context.residency.graph.is_busy else _nearest_by_mask(context, [search])[0]
     return found or _near(context, await search_hot(context, search))
 
@@ -146,7 +146,7 @@ def _nearest_by_mask(context: MemoryContext, alike: Sequence[PreparedQuery]) -> 
     few = lookup.few_visible(context.masks.of(first), now_ms(context), SCANNED)
     if few is not None:
         return [_scan(lookup, few, each) for each in alike]
-    if first.reader.user_id is not None or first.reader.users.all_users:  # compared exactly
+    if first.viewer.user_id is not None or first.viewer.users.all_users:  # compared exactly
         return [None] * len(alike)
     units = np.array([each.vector for each in alike])
     found = lookup.nearest(units, first.wanted, context.masks.of(first), now_ms(context))
@@ -193,7 +193,7 @@ def search_words_blocking(
     frequencies: range | None = None,
     cold: Counts | None = None,
 ) -> Matches:
-    """About `wanted` best full-text matches among the residents that the reader may see.
+    """About `wanted` best full-text matches among the residents that the viewer may see.
 
     Filters apply before the limit, however few memories pass. The result is empty for a query
     without words. `given` and `frequencies` are those of `WordIndex.search`, and `cold` has the
@@ -205,11 +205,11 @@ def search_words_blocking(
     residency, lookup = context.residency, context.residency.graph.lookup
     mask = context.masks.of(search)
     visible = lookup.count_visible(mask)
-    # Pre-filter only if the reader sees too few of the indexed ones; `passing` post-filters.
+    # Pre-filter only if the viewer sees too few of the indexed ones; `passing` post-filters.
     allowed = None if visible >= MOSTLY * lookup.general else partial(lookup.readable, mask=mask)
     own = None
-    if search.reader.user_id is not None:
-        labels = lookup.of_user(search.reader.user_id, mask)
+    if search.viewer.user_id is not None:
+        labels = lookup.of_user(search.viewer.user_id, mask)
         own = UserWords(labels, lookup.records(labels), cold.mean_words if cold else 0.0)
         visible += own.size
     count = search.wanted * word_pool(visible + (cold.total if cold else 0))
@@ -258,7 +258,7 @@ def with_row_counts(
     counts: Mapping[str, int],
     total: int,
 ) -> Matches:
-    """Repeat the search with document frequencies over all rows that the reader may see.
+    """Repeat the search with document frequencies over all rows that the viewer may see.
 
     `counts` come from `full_text.search` and are exact for rare terms. For terms whose count
     reached the cap, the frequency is extrapolated from the residents. `total` is the number of

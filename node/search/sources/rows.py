@@ -33,18 +33,18 @@ async def nearest(
     context: MemoryContext, search: PreparedQuery, filters: Filters, limit: int
 ) -> Sequence[FoundRow]:
     """The nearest general rows, and the nearest of the user's, which are compared exactly."""
-    reader = search.reader
+    viewer = search.viewer
     rows: list[FoundRow] = []
-    if reader.users.general:
+    if viewer.users.general:
         rows += await _nearest_general(
-            context, search, replace(reader, users=GENERAL), filters, limit
+            context, search, replace(viewer, users=GENERAL), filters, limit
         )
-    if reader.users != GENERAL:
+    if viewer.users != GENERAL:
         rows += await context.db.read(
             memories.search_vectors,
             search.vector,
             context.embedder.model_id,
-            replace(reader, users=reader.users._replace(general=False)),
+            replace(viewer, users=viewer.users._replace(general=False)),
             context.now(),
             limit=limit,
             filters=filters,
@@ -54,13 +54,13 @@ async def nearest(
 
 
 async def _nearest_general(
-    context: MemoryContext, search: PreparedQuery, reader: Viewer, filters: Filters, limit: int
+    context: MemoryContext, search: PreparedQuery, viewer: Viewer, filters: Filters, limit: int
 ) -> Sequence[FoundRow]:
-    asked = search.vector, context.embedder.model_id, reader, context.now()
+    asked = search.vector, context.embedder.model_id, viewer, context.now()
     if not filters.has_other_filters:  # a scan of the vectors alone is several times as fast
-        general = msgspec.structs.replace(search, reader=reader, filters=filters)
+        general = msgspec.structs.replace(search, viewer=viewer, filters=filters)
         accept, node_id = ResidentFilter(general, now_ms(context)), context.node.node_id
-        agents = readable_agents(reader, filters.agents)
+        agents = readable_agents(viewer, filters.agents)
         rows, is_all = await context.db.read(cold_rows.nearest, *asked[:2], agents, 2 * limit)
         rows = [row for row in rows if accept(Resident.of(row.memory, node_id))]
         if is_all or len(rows) >= limit:
@@ -78,19 +78,19 @@ async def matches(
     context: MemoryContext, search: PreparedQuery, words: Matches
 ) -> tuple[Sequence[FoundRow], Matches]:
     """The rows that match by words, and the residents' matches weighted by all rows."""
-    user_id = search.reader.user_id
+    user_id = search.viewer.user_id
     read = context.db.read if search.filters.is_indexed or user_id else context.db.read_committed
     if user_id is None:
-        agents = readable_agents(search.reader, search.filters.agents)
+        agents = readable_agents(search.viewer, search.filters.agents)
         total = await context.db.read(cold_rows.count, agents)
     else:
-        total = await context.db.read(memories.count_for_user, search.reader, context.now())
+        total = await context.db.read(memories.count_for_user, search.viewer, context.now())
     rows, counts = await read(
         full_text.search,
         words.weights,
         search.vector,
         context.embedder.model_id,
-        search.reader,
+        search.viewer,
         context.now(),
         limit=search.wanted,
         alpha=context.settings.alpha,
@@ -118,7 +118,7 @@ async def around(
         REACH,
         search.vector,
         context.embedder.model_id,
-        search.reader,
+        search.viewer,
         context.now(),
         superseded=search.superseded or search.as_of is not None,
         known=known,

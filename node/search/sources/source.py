@@ -36,9 +36,9 @@ class Matches(NamedTuple):
     words: Sequence[tuple[str, ...]] = ()
     """The terms of each query word: its exact form, then its stems."""
     shares: Sequence[float] = ()
-    """For each term of `words`, the fraction of the reader's residents that contain it."""
+    """For each term of `words`, the fraction of the viewer's residents that contain it."""
     frequencies: Sequence[int] = ()
-    """For each word, the number of the reader's memories that contain it."""
+    """For each word, the number of the viewer's memories that contain it."""
     by_term: TermScores = TermScores()
     cosines: Scores | None = None
     """Within 0.01, if the search has computed them."""

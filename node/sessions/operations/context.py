@@ -28,9 +28,9 @@ from node.api.operation import Call, Operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import Route
 from node.knowledge.traversal import walk_from
-from node.memory.operations.recall_results import MeshSummary, mesh_summary
-from node.memory.operations.search import HitFilters, RecallInput, filters_of, recall_memories
 from node.memory.settings import RecallReach
+from node.search.operations.recall import HitFilters, RecallInput, filters_of, recall_memories
+from node.search.operations.results import MeshSummary, mesh_summary
 from node.search.query import MAX_LIMIT, reads_graph
 from node.search.recall import RecallResult
 from node.sessions.context import (
@@ -176,7 +176,7 @@ class UserProfile(Result):
 async def build_context(call: Call, given: ContextInput) -> PromptContext:
     """What a model should know to answer a prompt, as one text within a budget of tokens."""
     services, memory = call.services, call.services.memory
-    agent = call.reader(given.agent_id)
+    agent = call.viewer(given.agent_id)
     key = None if given.session is None else session_key(agent, given.session)
     await _prepare(call)
     asked = _recall_input(agent, given)
@@ -222,7 +222,7 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
 
 async def show_profile(call: Call, given: ProfileInput) -> UserProfile:
     """What is known about a user whatever the prompt, as a text and as data."""
-    memory, agent = call.services.memory, call.reader(given.agent_id)
+    memory, agent = call.services.memory, call.viewer(given.agent_id)
     await _prepare(call)
     entries = Entries(memory, agent.for_user(agent.user_id), given.repository)
     filters = Filters(as_of=given.as_of, repository=given.repository)

@@ -275,8 +275,8 @@ async def get_session(call: Call, given: SessionQuery) -> Transcript:
     await services.spool.catch_up()
     await services.sessions.store_contexts()
     session = await services.sessions.get(session_key(agent, given.session))
-    reader, now = services.agents.reader(agent), services.memory.now()
-    turns, contexts, rows = await services.db.read(_transcript, session, given, reader, now)
+    viewer, now = services.agents.viewer(agent), services.memory.now()
+    turns, contexts, rows = await services.db.read(_transcript, session, given, viewer, now)
     info = await _info(call, session)
     return Transcript(
         **structs.asdict(info),
@@ -295,13 +295,13 @@ async def forget_session(call: Call, given: SessionName) -> Count:
 
 
 async def _transcript(
-    tx: Tx, session: Session, given: SessionQuery, reader: Viewer, now: datetime
+    tx: Tx, session: Session, given: SessionQuery, viewer: Viewer, now: datetime
 ) -> tuple[list[Memory], list[LoggedContext], dict[MemoryId, Memory]]:
     turns = await sessions.turns(tx, session, now, given.limit + 1, given.position)
     last = (turns[-1].position or 0) - 1 if len(turns) > given.limit else LAST_POSITION
     contexts = await sessions.contexts(tx, session.id, given.position, last, MAX_CONTEXTS)
     ids = {memory_id for each in contexts for memory_id in each.ids}
-    rows = await memory_lists.visible_by_ids(tx, list(ids), reader, now, superseded=True)
+    rows = await memory_lists.visible_by_ids(tx, list(ids), viewer, now, superseded=True)
     return turns, contexts, {row.id: row for row in rows}
 
 

@@ -143,10 +143,10 @@ async def aspects(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list[Drawn
 
 
 async def claims(
-    tx: Tx, aspect_ids: Sequence[bytes], reader: Mapping[str, Any], limit: int
+    tx: Tx, aspect_ids: Sequence[bytes], viewer: Mapping[str, Any], limit: int
 ) -> list[DrawnClaim]:
-    """The most important claims of each aspect; `reader` is from `memories.reader_arguments`."""
-    rows = await tx.fetch(SQL.drawn_claims, aspects=list(aspect_ids), limit=limit, **reader)
+    """The most important claims of each aspect; `viewer` is from `memories.viewer_arguments`."""
+    rows = await tx.fetch(SQL.drawn_claims, aspects=list(aspect_ids), limit=limit, **viewer)
     return [DrawnClaim(*row.values()) for row in rows]
 
 
@@ -169,10 +169,10 @@ async def network_links(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list
 
 
 async def assertions(
-    tx: Tx, entity_ids: Sequence[bytes], reader: Mapping[str, Any], limit: int
+    tx: Tx, entity_ids: Sequence[bytes], viewer: Mapping[str, Any], limit: int
 ) -> list[DrawnAssertion]:
-    """The newest assertions about the given entities; `reader` as for `claims`."""
-    rows = await tx.fetch(SQL.drawn_assertions, entities=list(entity_ids), limit=limit, **reader)
+    """The newest assertions about the given entities; `viewer` as for `claims`."""
+    rows = await tx.fetch(SQL.drawn_assertions, entities=list(entity_ids), limit=limit, **viewer)
     return [DrawnAssertion(*row.values()) for row in rows]
 
 

@@ -56,7 +56,7 @@ class WalkStart(msgspec.Struct, frozen=True):
     filters: Filters = NO_FILTERS
     """For the claims and memories; `as_of` also applies to links."""
     session: str | None = None
-    """The key of the reader's session, whose checkpoint is the last resort."""
+    """The key of the viewer's session, whose checkpoint is the last resort."""
     words: Sequence[Sequence[str]] = ()
     """The forms of each word of the query, for hints."""
 
@@ -95,23 +95,23 @@ Step: TypeAlias = tuple[list[Visited], list[WalkedClaim]]
 
 
 async def walk(
-    tx: Tx, reader: Viewer, start: WalkStart, config: TraversalConfig, steps: list[Step]
+    tx: Tx, viewer: Viewer, start: WalkStart, config: TraversalConfig, steps: list[Step]
 ) -> None:
     """Read the start entities, then their most strongly linked neighbours.
 
     Each step is appended to `steps` at once, so a caller that stops waiting keeps the first. A step
     has the constraints, which no limit applies to, then attributes and mentioning memories.
     """
-    entities, near = await _step(tx, reader, start, config, 0, [])
+    entities, near = await _step(tx, viewer, start, config, 0, [])
     steps.append((entities, near))
     if any(each.hop for each in entities):
         known = [each.id for each in near if each.kind not in ("constraint", HINT)]
-        steps.append(await _step(tx, reader, start, config, 1, known))
+        steps.append(await _step(tx, viewer, start, config, 1, known))
 
 
 async def _step(
     tx: Tx,
-    reader: Viewer,
+    viewer: Viewer,
     start: WalkStart,
     config: TraversalConfig,
     hop: int,
@@ -119,7 +119,7 @@ async def _step(
 ) -> Step:
     rows = await tx.fetch(
         SQL.walk,
-        **graphs.reader_arguments(reader),
+        **graphs.viewer_arguments(viewer),
         given=list(start.entities),
         folders=list(start.folders),
         names=list(start.names),

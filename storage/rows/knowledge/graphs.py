@@ -28,26 +28,26 @@ class OpenGraphs(msgspec.Struct, frozen=True):
     current: int
 
 
-async def readable(tx: Tx, reader: Viewer) -> tuple[int, ...]:
+async def readable(tx: Tx, viewer: Viewer) -> tuple[int, ...]:
     """The graphs of an agent, without those of erased scopes and of projects that the node left."""
-    return tuple(await tx.fetchval(SQL.open_graphs, **reader_arguments(reader)))
+    return tuple(await tx.fetchval(SQL.open_graphs, **viewer_arguments(viewer)))
 
 
-async def own(tx: Tx, reader: Viewer) -> tuple[int, ...]:
-    """The readable graphs that the reader may change: for a user, not the general one."""
-    alone = UserView(reader.user_id, general=reader.user_id is None)
-    return await readable(tx, replace(reader, users=alone))
+async def own(tx: Tx, viewer: Viewer) -> tuple[int, ...]:
+    """The readable graphs that the viewer may change: for a user, not the general one."""
+    alone = UserView(viewer.user_id, general=viewer.user_id is None)
+    return await readable(tx, replace(viewer, users=alone))
 
 
-def reader_arguments(reader: Viewer) -> dict[str, Any]:
+def viewer_arguments(viewer: Viewer) -> dict[str, Any]:
     """The parameters of the SQL function `open_graphs`."""
     return {
-        "agent_id": reader.agent_id,
-        "project_id": reader.project,
-        "projects": sorted(reader.projects),
-        "confined": reader.confined,  # whether it may read in its own project only
-        "user_id": reader.user_id,
-        "general": reader.users.general,
+        "agent_id": viewer.agent_id,
+        "project_id": viewer.project,
+        "projects": sorted(viewer.projects),
+        "confined": viewer.confined,  # whether it may read in its own project only
+        "user_id": viewer.user_id,
+        "general": viewer.users.general,
     }
 
 
@@ -56,22 +56,22 @@ async def owners(tx: Tx) -> set[AgentId]:
     return {row["agent_id"] for row in await tx.fetch(SQL.owners)}
 
 
-async def lock(tx: Tx, reader: Viewer, epochs: Epochs) -> OpenGraphs:
+async def lock(tx: Tx, viewer: Viewer, epochs: Epochs) -> OpenGraphs:
     """The graphs of an agent, locked until the commit, so that its writers are serialised.
 
     `epochs` are the current ones of the agent and its project. Inserts their graph if missing.
     """
     current = {
-        "agent_id": reader.agent_id,
-        "project_id": reader.project,
+        "agent_id": viewer.agent_id,
+        "project_id": viewer.project,
         "agent_epoch": epochs.agent,
         "project_epoch": epochs.project,
-        "user_id": reader.user_id,
+        "user_id": viewer.user_id,
     }
     await tx.execute(SQL.ensure_graph, **current)
     rows = await tx.fetch(SQL.lock_graphs, **current)
     (newest,) = (row["graph_id"] for row in rows if row["is_current"])
-    return OpenGraphs(tuple({newest, *await own(tx, reader)}), newest)
+    return OpenGraphs(tuple({newest, *await own(tx, viewer)}), newest)
 
 
 async def lock_user(tx: Tx, agent_id: AgentId, user_id: UserId | None) -> None:

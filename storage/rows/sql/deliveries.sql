@@ -61,7 +61,7 @@ WITH page AS MATERIALIZED (
 )
 SELECT s.number, m.* FROM sized s
 LEFT JOIN live_rows m ON m.id = s.memory_id
-     AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+     AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                         :all_users, :now, :with_superseded)
 WHERE s.before <= :room
 ORDER BY s.number;

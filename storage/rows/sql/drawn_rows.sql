@@ -30,7 +30,7 @@ CROSS JOIN LATERAL (SELECT a.* FROM entity_aspects a WHERE a.entity_id = e.id AN
 ORDER BY p.weight DESC, p.canonical_name, p.id;
 
 -- name: drawn_claims
--- The most important claims of each aspect that the reader may see. LIMIT 1 fixes the join order:
+-- The most important claims of each aspect that the viewer may see. LIMIT 1 fixes the join order:
 -- the planner has no statistics on a graph that was just filled.
 WITH placed AS MATERIALIZED (
     SELECT * FROM entity_attributes WHERE aspect_id = ANY (:aspects::bytea[])
@@ -40,7 +40,7 @@ WITH placed AS MATERIALIZED (
     FROM placed c CROSS JOIN LATERAL (
         SELECT m.content, m.importance FROM live_rows m
         WHERE m.id = c.id
-          AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+          AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                              :all_users, :now, :with_superseded)
         LIMIT 1) t
 )
@@ -78,7 +78,7 @@ WHERE d.archived_at IS NULL AND (d.memory_id IS NULL OR NOT is_restricted(ARRAY[
 ORDER BY d.strength DESC, d.id LIMIT :limit;
 
 -- name: drawn_assertions
--- The newest active assertions about the given entities that the reader may see; the join order is
+-- The newest active assertions about the given entities that the viewer may see; the join order is
 -- fixed as in `drawn_claims`.
 WITH placed AS MATERIALIZED (
     SELECT id FROM epistemic_assertions WHERE entity_id = ANY (:entities::bytea[])
@@ -88,7 +88,7 @@ SELECT s.id, s.entity_id, s.predicate, s.content, s.speaker, s.claim_id,
 FROM placed p CROSS JOIN LATERAL (
     SELECT q.* FROM assertions q JOIN live_rows m ON m.id = q.id
     WHERE q.id = p.id AND q.status = 'active'
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+      AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     LIMIT 1) s
 LEFT JOIN ontology_proposals o ON o.id = s.proposal_id

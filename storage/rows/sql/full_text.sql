@@ -13,10 +13,10 @@ WITH matches AS MATERIALIZED (
           AND (:with_superseded::boolean OR w.superseded_by IS NULL)
           AND w.visibility <> 'archived'
           AND w.kind <> 'agent'
-          AND (w.agent_id = :reader
+          AND (w.agent_id = :viewer
                OR (w.visibility = 'global' AND (:policy = 'shared' OR w.agent_id = ANY (:group::bytea[]))))
           AND CASE WHEN w.project_id IS NULL THEN true ELSE w.project_id = ANY (:projects::bytea[]) END
-          AND CASE WHEN w.agent_id = :reader AND NOT :confined THEN true
+          AND CASE WHEN w.agent_id = :viewer AND NOT :confined THEN true
                    ELSE w.project_id IS NOT DISTINCT FROM :project END
           AND (:of_agents::bytea[] IS NULL OR w.agent_id = ANY (:of_agents::bytea[]))
           AND (:of_projects::bytea[] IS NULL OR w.project_id = ANY (:of_projects::bytea[]))
@@ -64,7 +64,7 @@ SELECT m.*, b.rank, b.score FROM (
 ) b CROSS JOIN LATERAL (
     SELECT m.* FROM live_rows m
     WHERE m.id = b.id
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+      AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     OFFSET 0
 ) m

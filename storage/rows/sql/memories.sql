@@ -127,7 +127,7 @@ WITH near AS MATERIALIZED (
                         :of_sequence, :of_metadata)
       AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
       AND true_at(m.created_at, m.superseded_at, :as_of)
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+      AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     ORDER BY distance
     LIMIT :limit
@@ -140,7 +140,7 @@ ORDER BY n.distance, m.id;
 SELECT count(*) FROM (
     SELECT FROM live_rows m
     WHERE m.kind <> 'agent'
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+      AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     LIMIT :most
 ) v;

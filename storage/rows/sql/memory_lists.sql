@@ -2,11 +2,11 @@
 -- memory is a part of. A map is a plot of memories as points.
 
 -- name: visible_by_ids
--- Rows by id that the reader may see. The sub-select hides the number of ids from the planner, so
+-- Rows by id that the viewer may see. The sub-select hides the number of ids from the planner, so
 -- that it keeps one generic plan.
 SELECT m.* FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded);
 
 -- name: plan_in_index_order
@@ -17,7 +17,7 @@ SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('ena
 -- name: page
 -- Visible memories before a (created_at, first_hlc, id) cursor, newest first.
 SELECT m.* FROM live_rows m
-WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded)
   AND m.kind = 'cell'
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
@@ -37,7 +37,7 @@ LIMIT :limit OFFSET :offset;
 -- Visible memories of a sequence after a (position, first_hlc, id) cursor; those without a position
 -- are last.
 SELECT m.* FROM live_rows m
-WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded)
   AND m.kind = 'cell'
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
@@ -67,7 +67,7 @@ CROSS JOIN LATERAL (
       AND m.agent_id = p.agent_id AND m.project_id IS NOT DISTINCT FROM p.project_id
       AND m.scope_label IS NOT DISTINCT FROM p.scope_label AND octet_length(m.content) <= :longest
       AND metadata_passes(m.metadata, :of_metadata::jsonb)
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+      AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     ORDER BY m.position, m.first_hlc, m.id
 ) n
@@ -76,7 +76,7 @@ ORDER BY p.place, n.position;
 -- name: export_page
 -- Visible memories of an agent after a (created_at, first_hlc, id) cursor, oldest first.
 SELECT m.* FROM live_rows m
-WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded)
   AND m.agent_id = :agent_id AND m.kind = 'cell'
   AND (:after_at::timestamptz IS NULL
@@ -124,7 +124,7 @@ ORDER BY id LIMIT :limit;
 -- The newest visible memories with a vector, of one agent or of all, and their total number.
 SELECT m.id, count(*) OVER () AS total FROM live_rows m
 WHERE (:agent_id::bytea IS NULL OR m.agent_id = :agent_id::bytea) AND m.kind = 'cell'
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded)
   AND EXISTS (SELECT FROM embeddings e WHERE e.memory_id = m.id AND e.model = :model)
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id LIMIT :limit;
@@ -133,7 +133,7 @@ ORDER BY m.created_at DESC, m.first_hlc DESC, m.id LIMIT :limit;
 -- Those of the memories on a map that are visible, match the filters and contain `text` in a field.
 SELECT m.id FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded)
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                     :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
@@ -150,12 +150,12 @@ WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
 SELECT memory_id, vector FROM embeddings WHERE memory_id = ANY (:ids::bytea[]) AND model = :model;
 
 -- name: map_labels
--- The labels on a map of those of the given memories that the reader may see.
+-- The labels on a map of those of the given memories that the viewer may see.
 SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.type, m.tags, m.pinned,
        m.source_type, m.source_id, m.created_at, m.project_id, m.agent_id
 FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded);
 
 -- name: for_summary
@@ -173,7 +173,7 @@ SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.typ
 FROM (SELECT id FROM newest UNION SELECT id FROM pinned) c CROSS JOIN LATERAL (
     SELECT m.* FROM live_rows m
     WHERE m.id = c.id
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+      AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     OFFSET 0
 ) m

@@ -10,7 +10,7 @@ CROSS JOIN LATERAL (
     WHERE m.sequence = p.sequence AND user_key(m.user_id) = user_key(p.user_id) AND m.agent_id = p.agent_id
       AND m.position BETWEEN p.position - :reach::integer AND p.position + :reach::integer
       AND m.id <> ALL (:known::bytea[])
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+      AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     LIMIT 8 * :reach::integer
 ) n;

@@ -1,15 +1,15 @@
--- Counts of what a reader may see. They have the conditions of the lists of memories and sessions, so
+-- Counts of what a viewer may see. They have the conditions of the lists of memories and sessions, so
 -- that a count is the length of its list.
 
 -- name: totals
--- The reader's memories and sessions, with the latest time of each.
+-- The viewer's memories and sessions, with the latest time of each.
 SELECT m.n AS memories, s.n AS sessions, greatest(m.at, s.at) AS active_at
 FROM (SELECT count(*) AS n, max(m.created_at) AS at FROM live_rows m
-      WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+      WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                            :all_users, :now, :with_superseded)
         AND m.kind = 'cell') m,
      (SELECT count(*) AS n, max(active_at) AS at FROM sessions
-      WHERE agent_id = :reader AND project_id IS NOT DISTINCT FROM :project
+      WHERE agent_id = :viewer AND project_id IS NOT DISTINCT FROM :project
         AND CASE WHEN :all_users THEN :general OR user_id IS NOT NULL
                  ELSE coalesce(user_id, '') = coalesce(:user_id, '') END) s;
 
@@ -26,24 +26,24 @@ WITH RECURSIVE known (user_id) AS (
     CROSS JOIN LATERAL (
         SELECT m.created_at FROM live_rows m
         WHERE m.user_id = k.user_id AND m.kind = 'cell'
-          AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+          AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                              :all_users, :now, :with_superseded)
         ORDER BY m.created_at DESC LIMIT 1) newest
     UNION ALL
     SELECT user_id, max(active_at), count(*) FROM sessions
-    WHERE agent_id = :reader AND project_id IS NOT DISTINCT FROM :project AND user_id IS NOT NULL GROUP BY user_id
+    WHERE agent_id = :viewer AND project_id IS NOT DISTINCT FROM :project AND user_id IS NOT NULL GROUP BY user_id
 ), users AS (
     SELECT user_id, user_digest(user_id) AS digest, max(at) AS active_at, sum(sessions)::bigint AS sessions FROM events
     WHERE strpos(lower(upper(user_id COLLATE unicode_case)), lower(upper(:contains::text COLLATE unicode_case))) > 0
       AND user_digest(user_id) NOT IN (
           SELECT user_digest FROM scopes
-          WHERE user_digest IS NOT NULL AND owner_id IN (:reader, :project) AND (restricted OR open_epoch IS NULL))
+          WHERE user_digest IS NOT NULL AND owner_id IN (:viewer, :project) AND (restricted OR open_epoch IS NULL))
     GROUP BY user_id
 )
 SELECT t.total, p.*,
        (SELECT count(*) FROM live_rows m
         WHERE m.user_id = p.user_id AND m.kind = 'cell'
-          AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+          AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                              :all_users, :now, :with_superseded)) AS memories
 FROM (SELECT count(*) AS total FROM users) t
 LEFT JOIN (SELECT * FROM users

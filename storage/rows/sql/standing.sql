@@ -5,17 +5,17 @@
 SELECT m.* FROM live_rows m
 WHERE m.id = ANY (ARRAY(
     SELECT id FROM memories
-    WHERE agent_id = :reader AND pinned AND user_key(user_id) = ANY (ARRAY[user_key(:user_id), user_key(NULL)])
+    WHERE agent_id = :viewer AND pinned AND user_key(user_id) = ANY (ARRAY[user_key(:user_id), user_key(NULL)])
     UNION ALL
     SELECT id FROM memories
-    WHERE pinned AND type = 'constraint' AND visibility = 'global' AND :policy <> 'isolated' AND agent_id <> :reader))
+    WHERE pinned AND type = 'constraint' AND visibility = 'global' AND :policy <> 'isolated' AND agent_id <> :viewer))
   AND m.kind = 'cell' AND m.source_type IS DISTINCT FROM 'store-item'
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
                      :with_superseded)
 ORDER BY m.user_id IS NULL, m.importance DESC, m.created_at DESC, m.id LIMIT :limit;
 
 -- name: statements
--- For each weight, the newest memories with standing statements of the reader's user, or without a user. With a
+-- For each weight, the newest memories with standing statements of the viewer's user, or without a user. With a
 -- repository, its own and all others are counted apart. Long texts are left out beyond `most_bytes`.
 SELECT m.* FROM (
     SELECT s.id, s.size, sum(s.size) OVER (ORDER BY s.size, s.id) AS total
@@ -23,7 +23,7 @@ SELECT m.* FROM (
     CROSS JOIN unnest(CASE WHEN :repository::text IS NULL THEN ARRAY[true] ELSE ARRAY[true, false] END) AS r (is_here)
     CROSS JOIN LATERAL (
         SELECT id, octet_length(content) AS size FROM memories
-        WHERE agent_id = :reader AND user_key(user_id) = user_key(:user_id) AND standing = w.weight
+        WHERE agent_id = :viewer AND user_key(user_id) = user_key(:user_id) AND standing = w.weight
           AND deleted_at IS NULL AND true_at(created_at, superseded_at, :as_of)
           AND (:with_superseded OR superseded_by IS NULL)
           AND in_repository(metadata, source_type, project_id, visibility, :repository, false) = r.is_here
@@ -32,7 +32,7 @@ SELECT m.* FROM (
 ) found
 CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = found.id OFFSET 0) m
 WHERE found.total <= :most_bytes::integer AND m.kind = 'cell'
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
                      :with_superseded);
 
 -- name: unexamined

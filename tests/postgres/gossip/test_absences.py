@@ -9,10 +9,10 @@ import pytest
 
 from gossip.cores import quarantine
 from node.memory.modify import Changes, modify
-from node.memory.operations.recall_results import recalled
 from node.memory.operations.results import memory_info
 from node.search.degraded import CATCHING_UP
 from node.search.mesh.recall import recall_mesh
+from node.search.operations.results import recalled
 from node.search.query import RecallQuery
 from node.search.recall import recall
 from storage.model import MemoryId, ReadPolicy

@@ -14,7 +14,7 @@ from node.access.authority import TRUSTED_LOCAL
 from node.api.operation import Call
 from node.api.route import Reply
 from node.http.fast_recall import FastRecalls
-from node.memory.operations.search import RECALL
+from node.search.operations.recall import RECALL
 from storage.model import ReadPolicy
 from tests.support.services import Edge, edge
 

@@ -58,7 +58,7 @@ async def by_cold_vectors(world: World, agent: AgentProfile, memory_id: MemoryId
         memories.search_vectors,
         vector,
         world.context.embedder.model_id,
-        world.context.agents.reader(agent),
+        world.context.agents.viewer(agent),
         world.context.now(),
         limit=10,
         superseded=False,
@@ -73,7 +73,7 @@ async def by_words(world: World, agent: AgentProfile, memory_id: MemoryId) -> se
         {"harbour": 1.0},
         vector,
         world.context.embedder.model_id,
-        world.context.agents.reader(agent),
+        world.context.agents.viewer(agent),
         world.context.now(),
         limit=10,
         superseded=False,
@@ -504,7 +504,7 @@ async def test_a_page_of_rows_without_statistics_reads_few_of_them(
 ) -> None:
     agent, now = await world.agent("a1", policy), world.now[0]
     await remember_batch(world.context, [Draft(f"note {n}", agent.id) for n in range(200)])
-    reader, facts = world.context.agents.reader(agent), Filters(types=frozenset({"fact"}))
+    reader, facts = world.context.agents.viewer(agent), Filters(types=frozenset({"fact"}))
 
     async def fetched(tx: Tx) -> tuple[int, int]:
         before = await tx.fetchval(statement(FETCHED))

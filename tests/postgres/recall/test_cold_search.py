@@ -108,7 +108,7 @@ async def test_the_planner_judges_rows_by_their_columns(world: World, query: Que
         "offset": 0,
         **dict.fromkeys(("before_at", "before_hlc", "before_id", "words")),
         **arguments(NO_FILTERS),
-        **memories.reader_arguments(reader, START, superseded=False),
+        **memories.viewer_arguments(reader, START, superseded=False),
     }
     explain = Query("explain", f"EXPLAIN {query.text}", query.params)
 

@@ -87,7 +87,7 @@ async def test_cold_rows_are_found_by_index(world: World) -> None:
         await tx.execute(statement("SET LOCAL enable_seqscan = off"))
         scans = statement(f"SELECT pg_stat_get_xact_numscans('{index}'::regclass)")
         before = await tx.fetchval(scans)
-        model, reader = world.context.embedder.model_id, world.context.agents.reader(agent)
+        model, reader = world.context.embedder.model_id, world.context.agents.viewer(agent)
         rows = await memories.search_vectors(
             tx, vector, model, reader, world.now[0], limit=10, filters=wanted, superseded=False
         )

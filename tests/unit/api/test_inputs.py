@@ -13,8 +13,8 @@ from pydantic_core import PydanticCustomError
 
 from node.api.inputs import exceeds_elements, parse, parse_json, parse_query
 from node.memory.operations.reads import GetManyInput, ListInput, read_cursor, write_cursor
-from node.memory.operations.search import SearchQuery
 from node.memory.operations.writes import BatchInput, MemoryInput
+from node.search.operations.recall import SearchQuery
 from storage.errors import InvalidInput
 from storage.model import SortKey
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from node.api.inputs import parse, parse_json
 from node.http.fast_recall import FastBody, read
-from node.memory.operations.search import HitFilters, RecallInput
+from node.search.operations.recall import HitFilters, RecallInput
 from node.search.query import MAX_LIMIT
 
 anything = st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=5)

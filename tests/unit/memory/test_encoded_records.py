@@ -19,9 +19,9 @@ from node.agentport import views
 from node.agentport.fast_recall import AnswerEncoder
 from node.api.results import as_json
 from node.http import fast_recall
-from node.memory.operations.recall_results import recalled
 from node.search.encoded_records import MAX_CACHED_RECORD, EncodedAnswer, EncodedRecords
 from node.search.hits import RecallHit, Source
+from node.search.operations.results import recalled
 from node.search.prepared_query import PreparedQuery
 from node.search.query import search_hot_blocking
 from node.search.recall import RecallResult

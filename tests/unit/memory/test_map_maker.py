@@ -26,7 +26,7 @@ async def test_an_agent_that_forgets_all_the_time_holds_up_no_other(
     cache = MapCache()
     context: Any = SimpleNamespace(
         node=SimpleNamespace(health=Health()),
-        agents=SimpleNamespace(reader=lambda agent: Viewer(agent.id)),
+        agents=SimpleNamespace(viewer=lambda agent: Viewer(agent.id)),
     )
     maker = MapMaker(context, cache, Path())
     busy, calm = AgentProfile(b"b" * 16, "busy"), AgentProfile(b"c" * 16, "calm")
@@ -62,7 +62,7 @@ async def test_a_failure_drops_the_expired_ones(
 ) -> None:
     context: Any = SimpleNamespace(
         node=SimpleNamespace(health=Health()),
-        agents=SimpleNamespace(reader=lambda agent: Viewer(agent.id)),
+        agents=SimpleNamespace(viewer=lambda agent: Viewer(agent.id)),
     )
     maker = MapMaker(context, MapCache(), Path())
 
@@ -76,7 +76,7 @@ async def test_a_failure_drops_the_expired_ones(
             maker.find(AgentProfile(agent_id, "ann"), 2, first_page=True)
             await trio.sleep(RETRY_S + 1)
         nursery.cancel_scope.cancel()
-    assert [key.reader.agent_id for key in maker._failed] == [b"b" * 16]
+    assert [key.viewer.agent_id for key in maker._failed] == [b"b" * 16]
 
 
 @pytest.mark.parametrize(

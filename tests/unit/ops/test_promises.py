@@ -17,12 +17,12 @@ import msgspec
 from node.cli.main import cli
 from node.config.reload import is_hot
 from node.knowledge.change_table import PAYLOADS
-from node.memory.operations.search import HitFilters
 from node.privacy.operations.erasures import EraseInput
 from node.privacy.operations.holds import HoldInput
 from node.privacy.operations.requests import ChangeRequestInput, NewRequestInput
 from node.privacy.operations.subjects import SubjectSearchInput
 from node.privacy.operations.users import EraseUserInput, UserInput
+from node.search.operations.recall import HitFilters
 from node.telemetry.log_lines import DATA_KEYS
 from ops.reference import commands
 from tests.support.promises import Program, planted, product

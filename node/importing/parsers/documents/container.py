@@ -1,4 +1,4 @@
-"""Limits and error handling that the document readers share."""
+"""Limits and error handling that the document parsers share."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Parser: TypeAlias = Callable[[SourceFile], Iterator[ReadResult]]
 
 
 def document_parser(kind: str) -> Callable[[Parser], Parser]:
-    """Decorates a reader: checks the file size, and turns its library's errors into a Fault."""
+    """Decorates a parser: checks the file size, and turns its library's errors into a Fault."""
 
     def decorate(read: Parser) -> Parser:
         @wraps(read)
@@ -54,7 +54,7 @@ def document_parser(kind: str) -> Callable[[Parser], Parser]:
 def check_archive(file: SourceFile, markup_limit: int | None = MAX_MARKUP) -> list[str]:
     """The member names of a ZIP file. Raises TextError if it unpacks to more than the limits.
 
-    The declared sizes can be trusted, because `zipfile` never reads beyond them. A reader that
+    The declared sizes can be trusted, because `zipfile` never reads beyond them. A parser that
     streams its XML needs no `markup_limit`.
     """
     with ZipFile(file.path) as archive:

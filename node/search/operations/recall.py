@@ -36,11 +36,11 @@ from node.api.inputs import (
 )
 from node.api.operation import Call, Operation, count_call
 from node.api.route import Route
-from node.memory.operations.recall_results import Recalled, recalled
 from node.memory.settings import RecallReach
 from node.search.hits import RecallHit
 from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
+from node.search.operations.results import Recalled, recalled
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
 from node.search.recall import RecallResult, recall, with_neighbours
 from node.validation import not_allowed, one_of
@@ -173,7 +173,7 @@ _NONE: Final = HitFilters()
 
 async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
     """Search memories by text or vector."""
-    agent = call.reader(given.agent_id or session_agent(given.session_key))
+    agent = call.viewer(given.agent_id or session_agent(given.session_key))
     filters = filters_of(call, agent, given)
     as_of = filters.as_of
     query = RecallQuery(

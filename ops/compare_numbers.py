@@ -2,8 +2,9 @@
 
     python -m ops.compare_numbers FOLDER
 
-It needs pdftotext, pandoc and LibreOffice, and no node. Numbers are compared by value, without
-thousands separators. The exit code is 1 if a stored number is in none of a file's references.
+It needs pdftotext with poppler-data, pandoc and LibreOffice, and no node. Numbers are compared by
+value, without thousands separators. The exit code is 1 if a stored number is in none of a file's
+references.
 """
 
 from __future__ import annotations
@@ -11,11 +12,14 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 from unicodedata import normalize
+
+from defusedxml.ElementTree import parse
 
 from node.importing.sources import Findings, ImportItem, read_items
 
@@ -26,8 +30,8 @@ COMMANDS: Final = {".pdf": _PDF} | {
 }
 _CSV: Final = "csv:Text - txt - csv (StarCalc):9,34,76,1,,0,false,true,{},false,false,-1"
 EXPORTS: Final = {
-    ".docx": ["txt:Text (encoded):UTF8"],
-    ".pptx": ['pdf:impress_pdf_Export:{"ExportNotesPages":{"type":"boolean","value":"true"}}'],
+    ".docx": ["txt:Text (encoded):UTF8", "fodt"],  # only the second has text boxes and headers
+    ".pptx": ["pdf", "fodp"],  # only the first has automatic numbers, and only the second notes
     ".xlsx": [_CSV.format("true"), _CSV.format("false")],  # as shown, and unrounded
 }
 """LibreOffice's filters."""
@@ -45,8 +49,23 @@ def numbers(text: str) -> set[str]:
 
 def _output(command: Sequence[str], file: Path) -> str:
     words = [str(file) if word == "{}" else word for word in command]
-    done = subprocess.run(words, capture_output=True, timeout=120, check=False)
+    data = None
+    if command == _PANDOC and file.read_bytes().startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        words[-1], data = "--from=html", file.read_text("utf-16").encode()  # it reads only UTF-8
+    done = subprocess.run(words, input=data, capture_output=True, timeout=120, check=False)
     return done.stdout.decode(errors="replace")
+
+
+def _text_of(made: Path) -> str:
+    if made.suffix == ".pdf":
+        return _output(_PDF[1], made)
+    if made.suffix in (".fodt", ".fodp"):
+        body = parse(made).getroot()
+        for data in body.iterfind(".//{*}binary-data"):
+            data.clear()
+        found = (each for name in "ph" for each in body.iterfind(f".//{{*}}{name}"))
+        return "\n".join("".join(each.itertext()) for each in found)
+    return f"{made.stem.partition('-')[2]}\n{made.read_text('utf-8')}"  # with the sheet's name
 
 
 def _exported(files: Sequence[Path], scratch: Path) -> dict[Path, str]:
@@ -62,8 +81,8 @@ def _exported(files: Sequence[Path], scratch: Path) -> dict[Path, str]:
             subprocess.run(command, capture_output=True, timeout=60 * len(links), check=True)
             for link, file in links.items():
                 for made in scratch.glob(f"out/{link.stem}*"):
-                    is_pdf = made.suffix == ".pdf"
-                    texts[file] += _output(_PDF[1], made) if is_pdf else made.read_text("utf-8")
+                    texts[file] += f"\n{_text_of(made)}"
+                    made.unlink()
     return texts
 
 

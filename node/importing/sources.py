@@ -293,6 +293,8 @@ class _Sources:
         elif piece.raw or not (piece.titles or piece.key):  # as in the first release
             digest = _digest(piece.raw) if piece.raw and not is_damaged(piece.raw) else key
             earlier.append(label(f"{self._name[-200:]}#{digest}"))
+        if piece.earlier_id:
+            earlier.append(label(piece.earlier_id))
         fields["previous_source_ids"] = earlier[:MAX_PREVIOUS]
         if "sequence" not in body and "position" not in body:
             fields["sequence"] = origin.sequence(part) if is_in_file else label(part)

@@ -6,12 +6,20 @@ import json
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from node.config.yaml_file import MAX_FILE_BYTES, YamlProblem, parse_yaml_text
 from node.importing.parsers.piece import Fault, SourceFile
-from node.importing.parsers.record import RESTRICTING, Shape, field_name, read_record
+from node.importing.parsers.record import (
+    PLACEHOLDER,
+    RESTRICTING,
+    Shape,
+    as_text,
+    field_name,
+    read_record,
+)
 from node.importing.parsers.splitter import MAX_TITLE
 from node.text_files import is_damaged
 
@@ -28,7 +36,7 @@ _LITERAL: Final = re.compile(
 """A value that YAML would misread: `Issue #4`, `#todo`, `[[Link]]` or a placeholder."""
 _BLOCK: Final = re.compile(r"( *+(?:- ++)*+)(?:([^#\n]*?): ++)?[|>][-+\d]{0,2}(?: ++#.*| *+)")
 """A line such as `summary: |`, after which the indented lines are one text."""
-_PLACEHOLDER: Final = re.compile(r"\{[{%]|<%")
+_TOML_TEMPLATE: Final = re.compile(r"^([^=\n]++=[ \t]*+)(?=.*(?:\{[{%]|<%))(.*)", re.MULTILINE)
 _FOR_PROGRAMS: Final = re.compile(
     r"layout|template|slug|permalink|draft|publish(?:ed)?|weight|toc|comments|lang|u?u?id|image"
     r"|cover|banner|icon|css_?class(?:es)?|(?:sidebar|nav|hide|redirect)_\w+|updated|modified|lastmod"
@@ -54,18 +62,9 @@ class FrontMatter:
         lines = (
             f"{name.removeprefix('front_matter.')}: {text}"
             for name, value in self.fields.get("metadata", {}).items()
-            if not _FOR_PROGRAMS.fullmatch(field_name(name)) and (text := _as_text(value))
+            if not _FOR_PROGRAMS.fullmatch(field_name(name)) and (text := as_text(value))
         )
         return "\n".join(line for line in lines if len(line) <= 1_000)
-
-
-def _as_text(value: Any) -> str:
-    if isinstance(value, dict):
-        value = [f"{name}: {text}" for name, each in value.items() if (text := _as_text(each))]
-    if isinstance(value, list):
-        return ", ".join(filter(None, map(_as_text, value)))
-    text = str(value).lower() if isinstance(value, bool) else str(value)
-    return "" if value is None or _PLACEHOLDER.search(text) else text
 
 
 def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
@@ -80,8 +79,7 @@ def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
     try:
         if len(source) > MAX_FILE_BYTES:
             raise YamlProblem(f"it is larger than the limit of {MAX_FILE_BYTES // 1024} KiB")
-        is_toml = found[1] == "+++"
-        values = tomllib.loads(source, parse_float=_as_typed) if is_toml else _parse_yaml(found[2])
+        values = _parse_toml(source) if found[1] == "+++" else _parse_yaml(found[2])
     except (YamlProblem, ValueError) as error:
         if not keys.isdisjoint(RESTRICTING):
             return FrontMatter(rest, error=f"the front matter is invalid: {error}", is_refused=True)
@@ -96,10 +94,10 @@ def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
             and not isinstance(value, list | dict | None)
             and len(str(value)) <= MAX_TITLE
         ):
-            title = None if _PLACEHOLDER.match(str(value)) else str(values.pop(key)).strip()
-        elif name == "tags" and _PLACEHOLDER.search(str(value)):
+            title = None if PLACEHOLDER.match(str(value)) else str(values.pop(key)).strip()
+        elif name == "tags" and PLACEHOLDER.search(str(value)):
             values[key] = re.split("[,;|]", value.strip("[]")) if isinstance(value, str) else value
-            values[key] = [tag for tag in values[key] if not _PLACEHOLDER.search(str(tag))]
+            values[key] = [tag for tag in values[key] if not PLACEHOLDER.search(str(tag))]
         elif name == "tags" and isinstance(value, str) and not re.search("[,;|]", value):
             values[key] = value.split()  # as in Jekyll
         elif key == "section":  # imports use this metadata key for the headings
@@ -108,6 +106,20 @@ def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
     if isinstance(piece, Fault):
         return FrontMatter(rest, lines, error=piece.error, is_refused=True)
     return FrontMatter(rest, lines, source, title, piece.fields)
+
+
+def _parse_toml(source: str) -> dict[str, Any]:
+    """Parse TOML; a value with a placeholder, as in Hugo's archetypes, may lack its quotes."""
+
+    def quoted(line: re.Match[str]) -> str:
+        with suppress(ValueError):
+            tomllib.loads(line[0])
+            return line[0]
+        return line[1] + json.dumps(line[2].strip().strip("\"'"), ensure_ascii=False)
+
+    with suppress(ValueError):
+        return tomllib.loads(source, parse_float=_as_typed)
+    return tomllib.loads(_TOML_TEMPLATE.sub(quoted, source), parse_float=_as_typed)
 
 
 def _as_typed(text: str) -> float | str:

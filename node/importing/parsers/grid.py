@@ -21,6 +21,8 @@ VALUE: Final = re.compile(
     r"(?:[A-Z]{3} |[A-Z]{0,2}[$€£¥₹] ?)?[-−+$€£(]{0,2}\d[\d\s.,:/T%+Z)-]*(?:[$€£]| \w{1,3})?"
     r"|\S+@\S+\.\w+|https?://\S+"
 )
+_STACKED: Final = re.compile(r"(?<=\d)[^\S\n]*+\n\s*+(?=\d)")
+"""A line break between two numbers, which a space would turn into one: `1 200`."""
 _PERIOD: Final = re.compile(r"(?:19|20)\d\d(?:[-/]\d\d)?")
 
 
@@ -60,7 +62,7 @@ def _spread(rows: Iterable[Sequence[Cell]]) -> Iterable[list[str]]:
         row = {column: text for column, (text, _) in above.items()}
         is_alone, column = len(cells) == 1 and not row, 0
         for cell in cells:
-            text = " ".join(cell.text.split())
+            text = " ".join(_STACKED.sub("; ", cell.text).split())
             again = shortened(text)
             while column in row:
                 column += 1

@@ -5,14 +5,15 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Final, TypeAlias
 from urllib.parse import unquote
 
-from selectolax.lexbor import LexborHTMLParser, LexborNode
+from selectolax.lexbor import LexborHTMLParser, LexborNode, SelectolaxError
 
 from node.importing.parsers.grid import Cell
-from node.importing.parsers.outline import Outline, fenced, raised
+from node.importing.parsers.outline import Outline, fenced, joined, lowered, raised, written
 from node.importing.parsers.piece import SourceFile
 from node.text_files import TextError
 
@@ -27,6 +28,8 @@ _BLOCKS: Final = frozenset(
     textarea tfoot th thead tr table""".split()  # noqa: SIM905
 )
 _SPACED: Final = frozenset({"button", "label", "svg", "text", "title", "desc", "mtd", "mn"})
+_SPANS: Final = ("span", "font", "small")
+_NEUTRAL: Final = ("inline", "none", "baseline", "visible", "underline", "0", "0px", "0pt")
 _MARKS: Final = {
     "b": "**",
     "strong": "**",
@@ -49,8 +52,14 @@ _TAG: Final = re.compile(
     r"<!--.*?(?:-->|\Z)|<(script|style)\b.*?(?:</\1|\Z)|<(/?)([a-z][^\s/<>]*+)([^<>]*+)",
     re.DOTALL | re.IGNORECASE,
 )
-_UNSEEN: Final = re.compile(r"display\s*:\s*none|visibility\s*:\s*hidden", re.IGNORECASE)
-_STYLED: Final = re.compile(r"line-through|vertical-align\s*:\s*(?:super|sub)")
+_RULE: Final = re.compile(r"/\*.*?(?:\*/|\Z)|([^{};/]*+)([{}])([^{}]*+(?=\}))?", re.DOTALL)
+_DECLARED: Final = re.compile(
+    r"(?<![\w-])(display|visibility|text-decoration|vertical-align|top|float|(?:margin|padding)-left)"
+    r"(?:-line)?\s*:\s*([^;!]*)"
+)
+"""The properties of CSS that hide a text, change its meaning or set it apart."""
+MAX_MATCHES: Final = 5_000_000
+"""The most rules times elements that are compared."""
 _BLANKS: Final = re.compile(r"[ \t\r\n\f]+")
 _LANGUAGE: Final = re.compile(r"(?:language|lang|highlight)-([\w+#-]{1,30})")
 _Step: TypeAlias = Callable[[], None]
@@ -103,11 +112,12 @@ class _Converter:
         self._outline = Outline()
         self._text: list[str] = []  # of the open paragraph, cell or heading
         self._flat = 0  # open cells and headings, in which blocks only add a space
-        self._lists: list[int | None] = []  # the next number of each open list
+        self._lists: list[tuple[int, int, str] | None] = []  # the next number, step and form
         self._marker = ""  # of a list item that has no text yet
         self._quotes = 0
         self._marks: set[str] = set()
         self._rows: list[list[Cell]] | None = None  # of the open table
+        self._styles = _styles(page, file)
         self._layout = _layout_tables(page)
 
     def run(self) -> Outline:
@@ -135,7 +145,8 @@ class _Converter:
         if tag in _INVISIBLE:
             return False
         is_hidden = "hidden" in given and given["hidden"] != "until-found"
-        if is_hidden or _UNSEEN.search(given.get("style") or ""):
+        style = self._styles.get(node.mem_id, {})
+        if is_hidden or style.get("display") == "none" or style.get("visibility") == "hidden":
             if node.text().strip():
                 self._file.note("left out: hidden text")
             return False
@@ -150,7 +161,7 @@ class _Converter:
         """Write an element that is not walked into; False for any other."""
         tag = node.tag
         if tag == "br":
-            self._text.append(" " if self._flat else "\n")
+            self._text.append("\n")
         elif tag == "img":
             self._text.append(f" {alt} " if (alt := node.attributes.get("alt")) else "")
         elif tag == "input":
@@ -192,30 +203,55 @@ class _Converter:
         tag = node.tag or ""
         if tag == "math":
             self._file.note("a formula lost its layout, such as fractions and powers")
-        if tag in ("span", "font") and (
-            style := _STYLED.search(node.attributes.get("style") or "")
-        ):
-            tag = {"gh": "s", "er": "sup", "ub": "sub"}[style[0][-2:]]
+        if style := self._styles.get(node.mem_id):
+            return self._enter_styled(node, tag, style)
+        return self._enter_as(node, tag)
+
+    def _enter_styled(self, node: LexborNode, tag: str, style: dict[str, str]) -> _Step | None:
+        look, position = None, style.get("vertical-align")
+        if "line-through" in style.get("text-decoration", ""):
+            look = "s"
+        elif tag in _SPANS and (position in ("super", "sub") or style.get("top", "")[:1] == "-"):
+            look = "sub" if position == "sub" else "sup"
+        elif tag in _SPANS and any(value not in _NEUTRAL for value in style.values()):
+            look = "apart"
+        outer = self._enter_as(node, tag)
+        inner = self._enter_inline(node, look) if look else None
+
+        def leave() -> None:
+            for step in filter(None, (inner, outer)):
+                step()
+
+        return leave
+
+    def _enter_as(self, node: LexborNode, tag: str) -> _Step | None:
         if tag in _MARKS or tag in ("a", "sup", "sub", "rt", "q"):
             return self._enter_inline(node, tag)
         is_structure = tag in _HEADINGS or tag in _LISTS or tag in ("li", "blockquote", "pre")
         if tag in _SPACED or (self._flat and (is_structure or tag in _BLOCKS)):
-            self._text.append(" ")
-            return self._space
+            space = partial(self._space, " " if tag in _SPACED else "\n")
+            space()
+            return space
         if not is_structure and tag not in _BLOCKS:
             return None
         self._flush()
         if tag in _HEADINGS:
             return self._capture(partial(self._outline.heading, _HEADINGS[tag]))
         if tag in _LISTS:
-            self._lists.append(_integer(node, "start", 1) if tag == "ol" else None)
+            step = -1 if "reversed" in node.attributes else 1
+            first = 1 if step > 0 else sum(each.tag == "li" for each in node.iter())
+            numbering = _integer(node, "start", first), step, node.attributes.get("type") or ""
+            self._lists.append(numbering if tag == "ol" else None)
             return self._leave_list
         if tag == "li" and self._lists:
-            number = self._lists[-1]
-            if number is not None:
+            self._marker = "-"
+            if self._lists[-1]:
+                number, step, form = self._lists[-1]
                 number = _integer(node, "value", number)
-                self._lists[-1] = number + 1
-            self._marker = "-" if number is None else f"{number}."
+                self._lists[-1], self._marker = (
+                    (number + step, step, form),
+                    f"{written(number, form)}.",
+                )
         elif tag == "blockquote":
             self._quotes += 1
             return self._leave_quote
@@ -247,9 +283,8 @@ class _Converter:
         def leave() -> None:
             self._marks.remove(mark)
             if parts is self._text and (inner := (text := "".join(parts[start:])).strip()):
-                before = parts[start - 1][-1:] if start else ""
                 lead, trail = text[: text.index(inner)], text[len(text.rstrip()) :]
-                parts[start:] = [f"{lead}{_marked(node, tag, inner, before)}{trail}"]
+                parts[start:] = [f"{lead}{_marked(node, tag, inner)}{trail}"]
 
         return leave
 
@@ -261,8 +296,8 @@ class _Converter:
         self._flat += 1
         return leave
 
-    def _space(self) -> None:
-        self._text.append(" ")
+    def _space(self, space: str) -> None:
+        self._text.append(space)
 
     def _leave_list(self) -> None:
         self._flush()
@@ -280,7 +315,7 @@ class _Converter:
         self._rows = None
 
     def _take(self) -> str:
-        text, self._text = self._file.without_embedded("".join(self._text)), []
+        text, self._text = self._file.without_embedded(joined(self._text)), []
         return "\n".join(_BLANKS.sub(" ", line).strip() for line in text.strip().split("\n"))
 
     def _flush(self) -> None:
@@ -295,14 +330,14 @@ class _Converter:
             self._outline.paragraph(text)
 
 
-def _marked(node: LexborNode, tag: str, text: str, before: str) -> str:
-    """Inline text with what is needed to keep its meaning; `before` is the preceding character."""
+def _marked(node: LexborNode, tag: str, text: str) -> str:
+    """Inline text with what is needed to keep its meaning."""
     if tag in _MARKS:
         return f"{_MARKS[tag]}{text}{_MARKS[tag]}"
-    if tag == "sup":
-        return raised(text)
-    if tag == "sub":
-        return f"_{text}" if before.isdigit() else text
+    if tag in ("sup", "sub"):
+        return raised(text) if tag == "sup" else lowered(text)
+    if tag == "apart":
+        return f"\0{text}\0"
     if tag != "a":
         return f"“{text}”" if tag == "q" else f"({text})"
     target = (node.attributes.get("href") or "").strip()
@@ -310,13 +345,42 @@ def _marked(node: LexborNode, tag: str, text: str, before: str) -> str:
         address = unquote(target.partition(":")[2].partition("?")[0])
         return text if address in text else f"{text} ({address})"
     if not target.startswith("http"):
-        return text
+        is_note = "noteref" in f"{node.attributes.get('role')}{node.attributes.get('epub:type')}"
+        return (
+            f"[{text}]" if is_note and text.isdigit() else f"\0{text}\0" if text[0] != "^" else text
+        )
     return f"<{target}>" if text == target else f"[{text}]({target})"
 
 
 def _integer(node: LexborNode, name: str, default: int) -> int:
     text = (node.attributes.get(name) or "").strip()
     return int(text) if text.isascii() and text.isdigit() and len(text) < 10 else default
+
+
+def _styles(page: LexborHTMLParser, file: SourceFile) -> dict[int, dict[str, str]]:
+    """The properties by element, from `style` attributes and the page's unconditional rules."""
+    rules, depth = [], 0
+    for found in _RULE.finditer(
+        " ".join(sheet.text() for sheet in page.css("style:not([media=print])"))
+    ):
+        depth += {"{": 1, "}": -1, None: 0}[found[2]]
+        if depth == 1 and found[2] == "{" and _DECLARED.search(found[3] or ""):
+            rules.append((found[1].strip(), found[3]))
+    declared = []
+    if rules and len(rules) * len(page.css("*")) > MAX_MATCHES:
+        file.note("the style sheet is too large to apply, so text that it hides is included")
+        rules = []
+    # A selector with more classes and ids overrides one with fewer.
+    rules.sort(key=lambda rule: len(re.findall(r"[.#\[]", rule[0].partition(",")[0])))
+    for selector, text in rules:
+        with suppress(SelectolaxError):  # a browser, too, ignores a selector that it does not know
+            declared += [(node, text) for node in page.css(selector)]
+    declared += [(node, node.attributes["style"] or "") for node in page.css("[style]")]
+    styles: dict[int, dict[str, str]] = {}
+    for node, text in declared:
+        for name, value in _DECLARED.findall(text.lower()):
+            styles.setdefault(node.mem_id, {})[name] = value.strip()
+    return styles
 
 
 def _layout_tables(page: LexborHTMLParser) -> set[int]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -12,6 +12,14 @@ from node.importing.parsers.piece import Piece
 from node.importing.parsers.splitter import Block, Heading, Kind, has_title, split
 
 _TICKS: Final = re.compile("`+")
+_ROMAN: Final = (
+    ("", "m", "mm", "mmm"),
+    *(
+        ("", i, i * 2, i * 3, i + v, v, v + i, v + i * 2, v + i * 3, i + x)
+        for i, v, x in (tuple("cdm"), tuple("xlc"), tuple("ivx"))
+    ),
+)
+_EDGE: Final = re.compile(r"(?<=\d)\0(?=\d)")
 
 
 def fenced(code: str, language: str = "") -> list[str]:
@@ -23,7 +31,33 @@ def fenced(code: str, language: str = "") -> list[str]:
 def raised(text: str) -> str:
     """A superscript, marked so that it cannot be read as further digits of a number."""
     is_plain = text in ("st", "nd", "rd", "th") or not (text[:1].isalnum() or text[:1] in "-−+")
-    return text if is_plain or not text else f"^{text}"
+    return text if is_plain or not text else f"^{text}\0"
+
+
+def lowered(text: str) -> str:
+    """A subscript; `joined` marks it only after a digit, so that `H2O` stays a word."""
+    return f"\0_{text}\0"
+
+
+def joined(parts: Iterable[str]) -> str:
+    """The runs of a paragraph as one text. A run ends in NUL if no digit may follow it directly."""
+    text = "".join(parts).replace("~~~~", "")
+    if "\0" not in text:
+        return text
+    text = text.replace("\0^", "").replace("\0\0_", "")  # one mark in several runs
+    text = re.sub(r"(?<!\d)\0_|\0_(?!\d)", "", text)
+    return _EDGE.sub(" ", text).replace("\0", "")
+
+
+def written(number: int, form: str | None) -> str:
+    """The number of a list item in the form `a`, `A`, `i`, `I`, `01` or `1`."""
+    if form in ("a", "A") and 0 < number < 4_000:
+        text = chr(ord("a") + (number - 1) % 26) * ((number + 25) // 26)
+    elif form in ("i", "I") and 0 < number < 4_000:
+        text = "".join(signs[int(n)] for signs, n in zip(_ROMAN, f"{number:04}", strict=True))
+    else:
+        return f"{number:02}" if form == "01" else str(number)
+    return text.upper() if form.isupper() else text
 
 
 class Outline:

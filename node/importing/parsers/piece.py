@@ -19,6 +19,10 @@ MAX_NOTES: Final = 200
 """Distinct notes per file; further ones are counted together."""
 NOT_UTF8: Final = "is not UTF-8 text; give its encoding, such as --encoding windows-1252"
 NO_TEXT: Final = "contains NUL characters; if it is UTF-16 text, use --encoding utf-16-le"
+_ROUTINE: Final = re.compile(
+    "guessed: this row is|left out: (images|navigation|page numbers|chapters without|embedded"
+    "|hidden files|media, notices|notices|lines without a speaker|the message fields)"
+)
 _EMBEDDED: Final = re.compile(
     r"(?:^\[[^\[\]\n]{1,100}\]: ?<?)?"  # Google Docs defines its images as link references
     r"data:[\w.+-]{1,40}/[\w.+-]{1,80}(?:;[\w=.-]{1,40}){0,4};base64,"
@@ -29,8 +33,7 @@ _EMBEDDED: Final = re.compile(
 
 def is_routine(note: str) -> bool:
     """Whether a note is one that most files of a format get, and so is listed last."""
-    omissions = ("images", "navigation", "page numbers", "chapters without", "embedded images")
-    return note.startswith(("guessed: this row is", *(f"left out: {each}" for each in omissions)))
+    return _ROUTINE.match(note) is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +51,7 @@ class Piece:
     other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
     whole: str | None = None  # stored instead of `text`, which still identifies it
     caption: tuple[str, ...] = ()  # the sheet and title of a row; unlike titles, not its id
+    earlier_id: str | None = None  # the source id that release 0.3 took from a column
     raw: str | None = None  # the text that the first release stored for it, if that differs
 
 

@@ -12,6 +12,7 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, date, datetime
 from enum import Enum, auto
 from functools import lru_cache
@@ -39,6 +40,8 @@ TIME: Final = (
 )
 """In each of these tuples, the first field with a usable value wins."""
 TITLE: Final = ("title", "subject", "heading", "headline", "topic", "question")
+VAGUE: Final = ("message", "body", "contents")
+"""Names of a text that may be just one of a record's facts, as the message of an order is."""
 IDENTIFYING: Final = ("source_type", "source_id", "idempotency_key", "sequence", "position")
 """Fields that identify a single memory, so a document's sections cannot share them."""
 RESTRICTING: Final = ("visibility", "expires_at", "ttl_seconds", "user_id")
@@ -51,8 +54,15 @@ EXPORTED: Final = frozenset(
     }
 )
 """The fields of a line of `mnemesh export`, which are passed to the node unchanged."""
+PLACEHOLDER: Final = re.compile(r"\{[{%]|<%")
 
 _ALIASES: Final = {"tag": "tags"}
+_FOR_PROGRAMS: Final = re.compile(
+    r"u?u?id|role|to|subtype|attachments?|reactions?|edited(?:_at)?|updated_at|tokens|avatar"
+    r"|(?:is|has|channel|thread|chat|conversation|session|message|msg|sender|author|user|parent"
+    r"|reply|event|client)(?:_\w+)?|room_id"
+)
+"""Fields that chat programs add, which say nothing about the subject."""
 _MEM0: Final = frozenset({"hash", "user_id", "agent_id", "run_id", "created_at"})
 _MEM0_NAMES: Final = {"categories": "tags", "actor_id": "who", "expiration_date": "expires_at"}
 _VISIBILITIES: Final = {"private": "private", "global": "global", "public": "global"}
@@ -91,6 +101,12 @@ def text_field(names: Mapping[str, Any] | set[str]) -> str | None:
     if "memory" in names and "id" in names and not _MEM0.isdisjoint(names):
         return "memory"
     return next((name for name in TEXT if name in names), None)
+
+
+def is_fact(name: str) -> bool:
+    """Whether a field that is not one of a memory's own describes the subject of its record."""
+    is_known = name in EXPORTED or name in (*SPEAKER, *TIME, *TITLE)
+    return not is_known and not _FOR_PROGRAMS.fullmatch(name)
 
 
 def text_in(body: Any) -> str:
@@ -154,7 +170,7 @@ class _Record:
                 with suppress(ValueError):
                     self._move(each, _speaker, "who")
         self._take_time()
-        key = self._row_key() if self._shape is Shape.ROW else None
+        row_id = self._row_id() if self._shape is Shape.ROW else None
         for each in self._keys.keys() & _READERS.keys():
             if is_single or each not in (*IDENTIFYING, "vector", "replaces"):
                 self._take(each, _READERS[each])
@@ -163,13 +179,27 @@ class _Record:
         self._take_metadata()
         fields = dict(sorted(self._fields.items()))
         whole = self._with_title(text) if self._shape is not Shape.MESSAGE else None
-        return Piece(self._at, text, fields=fields, key=key, is_message=is_message, whole=whole)
+        if name in VAGUE and text and self._shape is not Shape.MESSAGE and (facts := self._facts()):
+            whole = f"{whole or text}\n\n{facts}"
+        piece = Piece(self._at, text, fields=fields, is_message=is_message, whole=whole)
+        return replace(piece, key=f"row {row_id}", earlier_id=row_id) if row_id else piece
 
-    def _row_key(self) -> str | None:
+    def _facts(self) -> str:
+        """The short values that set no field, a line each, so that recall finds them."""
+        facts = {
+            key: as_text(value)
+            for key, value in self._fields.get("metadata", {}).items()
+            if key in self._rest
+            and (name := field_name(key)) not in TITLE
+            and not _FOR_PROGRAMS.fullmatch(name)
+        }
+        return "\n".join(f"{key}: {text}" for key, text in facts.items() if 0 < len(text) <= 1_000)
+
+    def _row_id(self) -> str | None:
         """Two tables may both have a `Source ID` of 7, so it names a row only within its file."""
         if self._keys.get("source_id", "source_id") == "source_id":
             return None
-        return f"row {self._rest[self._keys.pop('source_id')]}"
+        return str(self._rest[self._keys.pop("source_id")])
 
     def _with_title(self, text: str) -> str | None:
         title = next(filter(None, map(self._value, TITLE)), None)
@@ -302,6 +332,16 @@ class _Record:
                 del sizes[key]
                 self._note(f"left out: {_shown(key)}, since metadata is limited to 16 KiB")
         return {key: value for key, value in values.items() if key in sizes}
+
+
+def as_text(value: Any) -> str:
+    """A value on one line, without the placeholders of a template."""
+    if isinstance(value, dict):
+        value = [f"{name}: {text}" for name, each in value.items() if (text := as_text(each))]
+    if isinstance(value, list):
+        return ", ".join(filter(None, map(as_text, value)))
+    text = str(value).lower() if isinstance(value, bool) else str(value)
+    return "" if value is None or PLACEHOLDER.search(text) else text
 
 
 def _shown(value: Any) -> str:

@@ -11,7 +11,6 @@ from typing import Final, TypeAlias
 from node.importing.parsers.grid import VALUE, is_value, joined_header
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
-    EXPORTED,
     RESTRICTING,
     SPEAKER,
     TIME,
@@ -19,6 +18,7 @@ from node.importing.parsers.record import (
     WRITER,
     Shape,
     field_name,
+    is_fact,
     read_record,
     text_field,
 )
@@ -30,7 +30,8 @@ Row: TypeAlias = tuple[str, list[str]]
 """A row's location and its cells, of which at least one is not blank."""
 _MAX_NAME: Final = 500
 _KNOWN: Final = frozenset({*SPEAKER, *TIME, *RESTRICTING, "id", "tags", "type", "title"})
-_DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
+_PERIOD: Final = re.compile(r"\d{1,4}([./-])\d\d?\1\d{1,4}|\d\d?/\d{4}|\d\d?:\d\d(?::00)?")
+_DIGIT: Final = re.compile(r"\d")
 _MISSING: Final = ("", "-", "–", "?", "N/A", "NA", "NONE", "NULL", "TBD", "UNKNOWN", "PENDING")
 _TOTAL: Final = re.compile(r"(?:grand |sub)?totals?:?", re.IGNORECASE)
 _EFFECTS: Final = {
@@ -39,6 +40,7 @@ _EFFECTS: Final = {
     "ttl_seconds": "says when the memory of each row is deleted",
 }
 _OVERRIDE: Final = "--header-row overrides this"
+_UNDIVIDED: Final = "read as a row; if another table starts here, import that table separately"
 
 
 class Bold(list[str]):
@@ -50,14 +52,14 @@ def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadRes
     if file.header_row is not None:
         yield from _read_table(rows, file)
         return
-    for number, table in groupby(_by_table(iter(rows)), lambda each: each[0]):
+    for number, table in groupby(_by_table(iter(rows), file), lambda each: each[0]):
         first = next(table)[1]
         if number and not isinstance(first, Fault):
             file.note(f"another table seems to start here; {_OVERRIDE}", first[0])
         yield from _read_table(chain([first], (row for _, row in table)), file)  # noqa: B031
 
 
-def _by_table(rows: Iterator[Row | Fault]) -> Iterator[tuple[int, Row | Fault]]:
+def _by_table(rows: Iterator[Row | Fault], file: SourceFile) -> Iterator[tuple[int, Row | Fault]]:
     """Each row with the number of its table. A header below an empty row starts a new table."""
     ahead, number, full = [*islice(rows, 3)], 0, 0
     last: Row = ("0", [])
@@ -66,8 +68,13 @@ def _by_table(rows: Iterator[Row | Fault]) -> Iterator[tuple[int, Row | Fault]]:
         row = ahead[0]
         if not isinstance(row, Fault):
             end = _number(last[0]) + sum(cell.count("\n") for cell in last[1]) * (last[0][0] == ":")
-            if full > 1 and _number(row[0]) > end + 1 and _starts_table(ahead, body):
-                number, full = number + 1, 0
+            is_apart = _number(row[0]) > end + 1
+            if full > 1 and (is_apart or (_has_digit(body) and not _has_digit(row[1]))):
+                is_header = _starts_table(ahead, body)
+                if is_header and (is_apart or isinstance(row[1], Bold)):
+                    number, full = number + 1, 0
+                elif row[1][1:] and all(row[1]) and (is_header or not _has_digit([*body, *row[1]])):
+                    file.note(_UNDIVIDED, row[0])
             last = row
             if _filled(row[1])[1:] and (full or not _filled(row[1])[0].endswith(":")):
                 body, full = row[1], full + 1
@@ -75,10 +82,14 @@ def _by_table(rows: Iterator[Row | Fault]) -> Iterator[tuple[int, Row | Fault]]:
         ahead = [*ahead[1:], *islice(rows, 1)]
 
 
+def _has_digit(cells: Sequence[str]) -> bool:
+    return _DIGIT.search("".join(cells)) is not None
+
+
 def _starts_table(ahead: Sequence[Row | Fault], body: Sequence[str]) -> bool:
     """Whether a header comes next: bold, or with names where the last row had values."""
     rows = [row[1] for row in ahead if not isinstance(row, Fault) and _filled(row[1])[1:]]
-    if len(rows) < 2 or not _can_be_header(_filled(rows[0])):
+    if len(rows) < 2 or not _can_be_header(_filled(rows[0]), rows[1]):
         return False
     # A word in a column of numbers, such as `pending`, is not enough without a second sign.
     kinds = [[is_value(cell.strip()) for cell in row] for row in (body, rows[1])]
@@ -113,7 +124,7 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
             header, end = joined, end + 1
         upper = top[start - 1][1] if start else []
         if (
-            any(upper[1:])
+            any(upper[header.index(next(filter(None, header))) + 1 :])
             and not upper[0].endswith(":")
             and (joined := joined_header(upper, header))
         ):
@@ -121,10 +132,14 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
     if re.search("nn-+nn", shape := "".join("n" if name.strip() else "-" for name in header)):
         gap = shape.index("n-") + 1
         if not any(_filled(cells[gap : gap + 1]) for _, cells in top):
-            file.note("tables that stand side by side are read as one table", top[start][0])
+            file.note(
+                "several tables seem to stand side by side; each row is read across them",
+                top[start][0],
+            )
     above = {at for at, _ in top[:end]}
     title = " ".join(cell for _, cells in top[:start] for cell in _filled(cells))
-    names = _columns([" ".join(name.split()) for name in header])
+    labels = [" ".join(name.split())[:_MAX_NAME] for name in header]
+    names = _columns(labels)
     has_text = _has_text_column(names, [cells for at, cells in top if at not in above])
     for name in names:
         if (effect := _EFFECTS.get(field_name(name))) and name != field_name(name):
@@ -142,7 +157,7 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
             if has_text and _is_total(row[1]):
                 file.note("left out: rows of totals", row[0])
                 continue
-            found = _piece(row, names, file, has_text=has_text)
+            found = _piece(row, names, labels, file, has_text=has_text)
             yield replace(found, caption=(title,)) if title and isinstance(found, Piece) else found
     if not count:
         file.note(f"left out: the header, which has no rows below it; {_OVERRIDE}", top[0][0])
@@ -152,14 +167,14 @@ def _has_text_column(names: Sequence[str], rows: Sequence[Sequence[str]]) -> boo
     """Whether a column is the text of its row, unlike the optional `Message` of an order."""
     fields = [*map(field_name, names)]
     text = text_field({*fields})
-    own = {*fields} - {text, *EXPORTED, *_KNOWN, *TITLE}
+    own = {*filter(is_fact, fields)} - {text}
     if text is None or not own:
         return text is not None
     at = fields.index(text)
     is_filled = sum(any(map(str.strip, row[at : at + 1])) for row in rows) >= len(rows) * 3 / 4
     is_written = not {*WRITER, "role"}.isdisjoint(fields)
     is_named = text in ("content", "text", "memory") or not {*TITLE}.isdisjoint(fields)
-    return is_written or (is_filled and (is_named or len(own) < 2))
+    return is_filled and (is_written or is_named or len(own) < 2)
 
 
 def _is_total(cells: Sequence[str]) -> bool:
@@ -192,7 +207,9 @@ def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
             file.note(f"guessed: this row is the header; {_OVERRIDE}", top[index][0])
         return index
     index = next(at for at, cells in enumerate(filled) if not _is_title(cells, width))
-    is_header = _can_be_header(filled[index]) or isinstance(top[index][1], Bold)
+    below = [*chain(*filled[index + 1 : index + 2])]
+    is_header = _can_be_header(filled[index], below) and not _is_form(filled[index:])
+    is_header |= isinstance(top[index][1], Bold)
     if not is_header or (width == 1 and len(filled[index][0].split()) > 2):
         file.note(f"guessed: the table has no header; {_OVERRIDE}", top[0][0])
         return None
@@ -201,6 +218,14 @@ def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
         shown = ", ".join(filled[index])[:80]
         file.note(f"guessed: this row is the header ({shown}); {_OVERRIDE}", top[index][0])
     return index
+
+
+def _is_form(rows: Sequence[Sequence[str]]) -> bool:
+    """Whether each row is a label and its value, so that the second column has all kinds."""
+    if len(rows) < 3 or {*map(len, rows)} != {2} or _has_digit([row[0] for row in rows]):
+        return False
+    kinds = {(is_value(row[1]), bool(_PERIOD.fullmatch(row[1]))) for row in rows[1:]}
+    return all(row[0].endswith(":") for row in rows) or (len(kinds) == 3 and len(rows) < TOP)
 
 
 def _is_title(cells: Sequence[str], width: int) -> bool:
@@ -215,14 +240,13 @@ def _is_below_titles(filled: Sequence[Sequence[str]], index: int) -> bool:
     return all(len(cells) < width or cells[0].endswith(":") for cells in filled[:index])
 
 
-def _can_be_header(cells: Sequence[str]) -> bool:
+def _can_be_header(cells: Sequence[str], below: Sequence[str] = ()) -> bool:
     """Numbers, dates and addresses are values, but a header may have some, such as years."""
     if max(map(len, cells)) > _MAX_NAME:
         return False
     values = [cell for cell in cells if is_value(cell)]
-    # A name, and then only dates in their order: the columns are periods.
-    if len(values) > 1 and values == sorted({*cells[1:]}) and all(map(_DAY.fullmatch, values)):
-        return len(values) > 2 or all(day.endswith("-01") for day in values)
+    if values and all(map(_PERIOD.fullmatch, values)) and len({*values}) > 1:
+        return bool(below) and not any(map(_PERIOD.fullmatch, below))  # the columns are periods
     return not values or not {field_name(cell) for cell in cells}.isdisjoint(
         {*_KNOWN, "content", "text"}
     )
@@ -232,14 +256,14 @@ def _columns(names: Sequence[str]) -> list[str]:
     """The column names; missing and repeated ones get the column number."""
     first = {name: at for at, name in reversed([*enumerate(names)])}
     return [
-        name[:_MAX_NAME]
-        if name and first[name] == at
-        else f"{name[:_MAX_NAME] or 'column'} {at + 1}"
+        name if name and first[name] == at else f"{name or 'column'} {at + 1}"
         for at, name in enumerate(names)
     ]
 
 
-def _piece(row: Row, names: Sequence[str], file: SourceFile, *, has_text: bool) -> Piece | Fault:
+def _piece(
+    row: Row, names: Sequence[str], labels: Sequence[str], file: SourceFile, *, has_text: bool
+) -> Piece | Fault:
     at, cells = row
     if len(cells) > MAX_COLUMNS:
         return Fault(at, f"has more than the limit of {MAX_COLUMNS:,} columns")
@@ -255,12 +279,18 @@ def _piece(row: Row, names: Sequence[str], file: SourceFile, *, has_text: bool) 
         file.note("a row has more cells than the header; is a separator missing its quotes?", at)
     if has_text:
         found = read_record(dict.fromkeys(names[:50]) | record, at, file, Shape.ROW)
-        is_empty = isinstance(found, Piece) and not found.text
-        return Fault(at, "the text column is empty") if is_empty else found
+        if isinstance(found, Fault) or found.text:
+            return found
+        if not any(is_fact(field_name(name)) for name in record):
+            return Fault(at, "the text column is empty")
     text = file.without_embedded("\n".join(f"{name}: {cell}" for name, cell in record.items()), at)
+    whole = None
+    if names != labels or values[-1][0] >= len(names):  # the file has no numbers for its columns
+        shown = (f"{labels[n]}: {cell}" if any(labels[n : n + 1]) else cell for n, cell in values)
+        whole = file.without_embedded("\n".join(shown), at)
     known = {name: cell for name, cell in record.items() if field_name(name) in _DESCRIBING}
     found = read_record(known, at, file, Shape.PROPERTIES)
-    return found if isinstance(found, Fault) else replace(found, text=text)
+    return found if isinstance(found, Fault) else replace(found, text=text, whole=whole)
 
 
 _DESCRIBING: Final = frozenset(

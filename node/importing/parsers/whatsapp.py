@@ -61,8 +61,24 @@ _YEAR_FIRST: Final = re.compile("[\u4e00-\u9fff\uac00-\ud7af]")
 _NAME: Final = re.compile(r"\+\d[\d ()-]+|[^\W\d]\S* [^\W\d].*")
 _SPEAKER: Final = re.compile(r"([^:]{1,100}):(?:\s+(.*))?")
 _OMITTED: Final = re.compile(
-    r"<[^<>\n]{3,40}>|\S+ \(file attached\)|null"
-    r"|This message was deleted\.?|You deleted this message\.?"
+    r"<[^<>\n]{3,40}>|null|(?:\S+\.\w{3,4}|.{1,200}\.vcf) \([^\d()\n]{4,30}\)"  # an attached file
+    r"|(?:This message was deleted|You deleted this message|Missed (?:voice|video) call"
+    r"|Waiting for this message|Diese Nachricht wurde gelöscht|Du hast diese Nachricht gelöscht"
+    r"|Verpasster (?:Sprach|Video)anruf|Ce message a été supprimé|Vous avez supprimé ce message"
+    r"|Appel (?:vocal|vidéo) manqué|Se eliminó este mensaje|Este mensaje fue eliminado"
+    r"|Eliminaste este mensaje|(?:Llamada(?: de voz)?|Videollamada) perdida"
+    r"|(?:Es[st]a m|M)ensagem (?:foi )?apagada|Você apagou es[st]a mensagem"
+    r"|Chamada de (?:voz|vídeo) perdida|Questo messaggio è stato eliminato"
+    r"|Hai eliminato questo messaggio|(?:Chiamata vocale|Videochiamata) persa"
+    r"|Dit bericht is verwijderd|(?:U|Je) hebt dit bericht verwijderd"
+    r"|Gemiste (?:spraak|video)oproep"
+    r"|Данное сообщение удалено|Вы удалили данное сообщение|Bu mesaj silindi|Bu mesajı sildiniz"
+    r"|Pesan ini (?:telah )?dihapus|Anda (?:telah )?menghapus pesan ini)\.?"
+)
+"""What Android writes in place of a message. Unlike an iPhone, it does not mark these texts."""
+_EDITED: Final = re.compile(
+    r" <[^<>\n]{0,30}(?:edited|bearbeitet|modifié|editó|editad[ao]|modificato|bewerkt|изменено"
+    r"|düzenlendi|diedit)[^<>\n]{0,20}>\Z"
 )
 _MEDIA: Final = "left out: media, notices and deleted messages"
 _CHAT_NAME: Final = re.compile(r"whatsapp|^_chat\b", re.IGNORECASE)
@@ -117,7 +133,10 @@ def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
             file.note("left out: lines without a speaker, such as system messages", at)
             continue
         whole = "\n".join([speaker[2] or "", *more]).strip()
-        said = _without_added(whole)
+        said = _EDITED.sub("", _without_added(whole))
+        first, _, caption = said.partition("\n")
+        if caption and _OMITTED.fullmatch(first.removeprefix(_MARK)):
+            said = caption.strip()
         if said and said != whole:
             file.note(_MEDIA, at)
         said = said.removeprefix(_MARK).replace(f"\n{_MARK}", "\n")

@@ -111,11 +111,24 @@ async def find_earlier(context: MemoryContext, drafts: Sequence[Draft]) -> dict[
     taken = {row.id for row in found.values()}
     for at, draft in enumerate(drafts):
         free = [row for row in rows_of(draft, draft.previous_source_ids) if row.id not in taken]
+        free = [row for row in free if _names_a_file(row) or _has_text_of(draft, row)]
         if free and at not in found:
             found[at] = free[0]
             taken.add(free[0].id)
     _follow_texts(drafts, found)
     return found
+
+
+def _names_a_file(row: Imported) -> bool:
+    """Unlike an id from a column, such as `7`, which a row of any other table may have too."""
+    return any(sign in (row.key.source_id or "")[1:] for sign in "#…")
+
+
+def _has_text_of(draft: Draft, row: Imported) -> bool:
+    """Whether a draft has the memory's imported text, perhaps with titles and further columns."""
+    parts = draft.content.encode(errors="replace").decode().split("\n\n")
+    texts = ("\n\n".join(parts[start:end]) for start in range(3) for end in (None, -1))
+    return _text_of(row) in {*map(field_digest, texts)}
 
 
 def _follow_texts(drafts: Sequence[Draft], found: dict[int, Imported]) -> None:

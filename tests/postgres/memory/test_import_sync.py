@@ -113,3 +113,12 @@ async def test_an_import_of_the_first_release_is_recognised(served: Edge, tmp_pa
     await done(served, "import", write(tmp_path / "old", {"a.jsonl": json.dumps(line)}))
     told = await done(served, "import", write(tmp_path / "notes", {"a.md": text}))
     assert (told["stored"], len(await stored(served))) == (0, 1)
+
+
+async def test_a_row_is_recognised_under_the_id_that_its_column_once_gave_it(served, tmp_path):
+    earlier = '{"content": "pears", "source_id": "7"}\n{"content": "plums", "source_id": "8"}'
+    await done(served, "import", write(tmp_path / "earlier", {"a.jsonl": earlier}))
+    table = "Source ID,Title,Text\n7,Fruit,pears\n8,Fruit,figs"
+    report = await done(served, "import", write(tmp_path / "now", {"a.csv": table}))
+    assert (report["stored"], report["updated"]) == (1, 1)
+    assert await last_words(served) == ["figs", "pears", "plums"]

@@ -10,10 +10,13 @@ import openpyxl
 import pptx
 import pytest
 from docx.oxml import parse_xml
-from docx.oxml.ns import nsdecls
+from docx.oxml.ns import nsdecls, qn
+from openpyxl.cell.rich_text import CellRichText, TextBlock
+from openpyxl.cell.text import InlineFont
 from openpyxl.styles import Font
 
 from node.importing.parsers.documents.cell_format import shown
+from node.importing.parsers.documents.pdf_lines import Span, add_box
 from ops import samples
 from ops.compare_numbers import numbers
 from tests.unit.cli.test_import_readers import Read, in_a_folder_in_utc  # noqa: F401
@@ -24,7 +27,11 @@ from tests.unit.cli.test_import_readers import Read, in_a_folder_in_utc  # noqa:
     [
         (7, '0" %"', "7 %"),
         (0.075, "0.0%;[Red]-0.0%", "7.5%"),
-        (-12.345, "_-* #,##0.00\\ [$€-407]_-;\\-* #,##0.00", "-12.345 €"),
+        (-12.345, "_-* #,##0.00\\ [$€-407]_-;\\-* #,##0.00\\ €", "-12.345 €"),
+        (-8, "$0.00;($0.00)", "-$8.00"),
+        (-8, '0 "Dr";0 "Cr"', "8 Cr"),
+        (0, '"Yes";;"No"', "No (0)"),
+        (1500, '[>=1000]0.0," km";0" m"', "1.5 km"),
         (80, "[$SEK-41D]\\ #,##0", "SEK 80"),
         (2_500_000, '0.0,," m"', "2.5 m"),
         (2_500_000, "#,##0,", "2500000"),
@@ -73,6 +80,34 @@ def test_a_sheet_has_its_title_merged_cells_links_and_second_table():
     assert "guessed" not in read.notes
 
 
+def test_formatting_within_a_cell_keeps_its_meaning():
+    book = openpyxl.Workbook()
+    styles = [{"vertAlign": "superscript"}, {"strike": True}, {"rFont": "Symbol"}]
+    cells = [
+        CellRichText("2", TextBlock(InlineFont(**s), t)) for s, t in zip(styles, "34W", strict=True)
+    ]
+    book.active.append(["Cells", "Price", "Load", "Margin"])
+    book.active.append([*cells, 77])
+    book.active["D2"].number_format = ";;;"
+    book.save("a.xlsx")
+    assert Read("a.xlsx").texts == ["Cells: 2^3\nPrice: 2~~4~~\nLoad: 2Ω"]
+
+
+@pytest.mark.parametrize(
+    ("table", "last", "note"),
+    [
+        ("Fruit,31.01.2025,28.02.2025\nFig,1,2", "Fruit: Fig\n31.01.2025: 1\n28.02.2025: 2", ""),
+        (",Yield\n,Fruit,May\n,Fig,1", "Yield\n\nFruit: Fig\nMay: 1", ""),
+        ("Bill,A7\nBuyer,Ida\nDay,2025-01-02\nSum,9", "Sum, 9", "no header"),
+        ("Team,Lead\nRed,Ida\n\nRoom,Floor\nOak,top", "Team: Oak\nLead: top", "another table"),
+    ],
+)
+def test_a_header_is_found_or_the_doubt_is_named(table, last, note):
+    read = Read("a.csv", table)
+    assert read.texts[-1] == last
+    assert note in read.notes if note else not read.notes
+
+
 def test_an_empty_row_or_a_missing_number_does_not_start_a_table():
     read = Read("a.csv", "Fruit,Crates\nPear,4\nPlum,5\n\nQuince,pending\nFig,6\n")
     assert read.texts[2:] == ["Fruit: Quince\nCrates: pending", "Fruit: Fig\nCrates: 6"]
@@ -89,6 +124,12 @@ def test_an_empty_row_or_a_missing_number_does_not_start_a_table():
         ),
         ('<span style="text-decoration: line-through">8</span>6', "~~8~~6"),
         ('1<b style="display:none">99</b>2 pears', "12 pears"),
+        ("<style>.a{text-decoration:line-through}</style><b class=a>8</b> 6", "**~~8~~** 6"),
+        ("<style>p{display:none}p.on{display:block}</style><p>1<p class=on>2", "2"),
+        ("<style>@media print{p{display:none}}p::after{display:none}</style><p>1", "1"),
+        ('In 1990<a href="#n" role="doc-noteref">4</a>, <sup>2</sup>5', "In 1990[4], ^2 5"),
+        ("<ol type=a start=2><li>Pears</ol>", "b. Pears"),
+        ("<table><tr><th>Crates<tr><td>1<br>200", "| Crates |\n| --- |\n| 1; 200 |"),
         ("Size <select><option>4<option selected>6</select>", "Size 6"),
     ],
 )
@@ -168,12 +209,25 @@ def test_slides_are_read_by_position_and_hidden_ones_are_left_out():
     first, hidden = (deck.slides.add_slide(deck.slide_layouts[6]) for _ in range(2))
     for left, top, text in [(500, 200, "9"), (0, 0, "Pears"), (0, 200, "4"), (500, 9, "Figs")]:
         first.shapes.add_textbox(left, top, 400, 100).text = text
+    first.shapes.add_textbox(-900, 0, 400, 100).text = "Draft"
     hidden.shapes.add_textbox(0, 0, 9, 9).text = "Secret"
     hidden.element.set("show", "0")
     deck.save("a.pptx")
     read = Read("a.pptx")
-    assert [text.split() for text in read.texts] == [["Pears", "4", "Figs", "9"]]
+    assert read.texts == ["| Pears | Figs |\n| --- | --- |\n| 4 | 9 |"]
+    assert "beside the slide" in read.notes
     assert "hidden slides" in read.notes
+
+
+def test_a_slide_keeps_the_numbers_of_its_list():
+    deck = pptx.Presentation()
+    box = deck.slides.add_slide(deck.slide_layouts[6]).shapes.add_textbox(0, 0, 9, 9)
+    box.text = "Pick\nSell"
+    for each in box.text_frame.paragraphs:
+        style = each._p.get_or_add_pPr()
+        style.append(style.makeelement(qn("a:buAutoNum"), type="arabicPeriod", startAt="3"))
+    deck.save("a.pptx")
+    assert Read("a.pptx").texts == ["3. Pick\n4. Sell"]
 
 
 def page(*texts):
@@ -192,6 +246,21 @@ def test_a_pdf_table_keeps_its_columns_and_a_raised_digit_is_marked():
     read = Read("a.pdf", samples.pdf_of([page(*cells, ("120", 50, 600, 10), ("3", 66.7, 604, 6))]))
     assert read.texts[0].endswith("| Pears |  | 1.25 |\n| Figs | 7 |  |\n\n120^3")
     assert "table" in read.notes
+
+
+def test_the_lines_in_a_pdf_divide_cells_and_strike_out_text():
+    header = [("Fruit", 50, 700, 10), ("Fee", 150, 700, 10), ("No", 173, 700, 10)]
+    wrapped = [("Pears from", 50, 686, 10), ("the hill", 50, 675, 10)]
+    cells = [("2.50", 150, 686, 10), ("7", 173, 686, 10), ("18", 50, 500, 10), ("21", 65, 500, 10)]
+    rules = b" 0.5 w 171 670 m 171 712 l S 50 503 m 61 503 l S"
+    read = Read("a.pdf", samples.pdf_of([page(*header, *wrapped, *cells) + rules]))
+    assert read.texts[0].endswith("| Pears from the hill | 2.50 | 7 |\n\n~~18~~ 21")
+
+
+def test_a_check_box_of_a_pdf_form_stands_beside_its_label():
+    lines = [[Span("Ripe", 70, 90, 700, 11)], [Span("Sold", 70, 90, 686, 11)]]
+    assert add_box(lines, Span("[ ]", 50, 60, 685, 10))
+    assert [line[0].text for line in lines] == ["Ripe", "[ ] Sold"]
 
 
 def test_a_pdf_loses_its_margins_and_keeps_its_sentences_and_hyphens():

@@ -55,7 +55,34 @@ def test_an_optional_column_does_not_replace_its_row(column: str) -> None:
 
 
 def test_a_message_with_a_writer_is_the_text_of_its_row() -> None:
-    assert Read("a.csv", "Sender,Room,Floor,Message\nIda,A,2,Hello").texts == ["Hello"]
+    assert Read("a.csv", "Sender,Channel,Message ID,Message\nIda,A,2,Hello").texts == ["Hello"]
+
+
+def test_the_facts_beside_a_message_can_be_searched():
+    orders = "From,Fruit,Message\nIda,Pears,Ripe ones\nMax,Figs,"
+    assert Read("a.csv", orders).texts[1] == "From: Max\nFruit: Figs"
+    most = Read("a.csv", orders + "\nEva,Plums,Soon\nOle,Quinces,Late")
+    assert most.texts[:2] == ["Ripe ones\n\nFruit: Pears", "From: Max\nFruit: Figs"]
+    record = '{"order_id": 7, "fruit": ["Pears", "Figs"], "message": "Soon", "thread_ts": 1}'
+    assert Read("a.jsonl", record).texts == ["Soon\n\norder_id: 7\nfruit: Pears, Figs"]
+
+
+def test_toml_front_matter_may_have_placeholders():
+    front = 'title = "{{ replace .Name "-" " " }}"\ndate = {{ .Date }}\nvisibility = "private"'
+    read = Read("a.md", f"+++\n{front}\n+++\nPick the pears.")
+    assert (read.texts, read.field("visibility")) == (["Pick the pears."], ["private"])
+
+
+def test_the_notices_of_android_are_left_out_in_other_languages():
+    said = [
+        "Diese Nachricht wurde gelöscht.",
+        "Appel vocal manqué",
+        "IMG-20240319-WA0001.jpg (archivo adjunto)",
+        "IMG-20240319-WA0002.jpg (Datei angehängt)\nBirnen",
+        "Feigen <Diese Nachricht wurde bearbeitet.>",
+    ]
+    chat = "".join(f"19.03.24, 15:0{n} - Ida: {text}\n" for n, text in enumerate(said))
+    assert Read("_chat.txt", chat).texts == ["Birnen", "Feigen"]
 
 
 def test_a_title_is_searched_with_its_text() -> None:

@@ -227,7 +227,7 @@ def test_no_cell_of_a_table_is_lost(tmp_path: Path) -> None:
     (tmp_path / "d.csv").write_text("text,date,First name,first_name\nbuy milk,2999-01-01,a,b\n")
     found = items(tmp_path)
     assert contents(found) == [
-        "who: ann\nnote: one\nnote 3: two\ncolumn 4: three\ncolumn 5: four",
+        "who: ann\nnote: one\nnote: two\nthree\nfour",
         long,
         "a, b",
         "buy milk",

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import re
 from datetime import datetime, time, timedelta
+from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final
 
 _TOKEN: Final = re.compile(r'"[^"]*"|\\.|[_*].|\[[^\]]*\]|General|E[+-]|.', re.IGNORECASE)
+_CONDITION: Final = re.compile(r"\[([<>=]{1,2})(-?\d+(?:\.\d+)?)\]")
 
 
 def shown(value: Any, form: str) -> str:
@@ -27,31 +29,71 @@ def shown(value: Any, form: str) -> str:
         return str(value).lower()
     if not isinstance(value, int | float):
         return str(value)
-    before, digits, after, is_percent = _parts(form)
-    if is_percent:
+    tokens, is_signed = _section(value, form)
+    before, digits, after = _parts(tokens)
+    if not digits:  # a word for the number, such as `Yes` or `nil`
+        return f"{before} ({value})" if any(map(str.isalpha, before)) else str(value)
+    if "%" in tokens:
         value *= 100
-    elif digits.endswith(",") and after:  # in thousands or millions, which the unit names
+    elif digits.endswith(",") and after.strip(
+        ")"
+    ):  # in thousands or millions, which the unit names
         value /= 1_000 ** (len(digits) - len(digits.rstrip(",")))
-    text = str(abs(value)) if isinstance(value, int) else f"{abs(value):.15g}"
-    if text.isdigit() and re.fullmatch(r"[0#][-0#() /]*", digits):  # postal codes, phone numbers
+    text = str(abs(value)) if isinstance(value, int) else f"{Decimal(f'{abs(value):.15g}'):f}"
+    if decimals := re.search(r"\.(0+)[#,]*$", digits):
+        whole, _, fraction = text.partition(".")
+        text = f"{whole}.{fraction.ljust(len(decimals[1]), '0')}"
+    elif text.isdigit() and re.fullmatch(r"[0#][-0#() /]*", digits):  # postal codes, phone numbers
         text, places = text.zfill(digits.count("0")), len(re.findall("[0#]", digits))
         if len(text) == places and "/" not in digits:
             text = re.sub("[0#]", "{}", digits).format(*text)
+    if value < 0 and not is_signed:  # the format has its own sign: a minus, brackets or a word
+        before, after = re.sub("[-−(]", "", before), re.sub("[-−)]", "", after)
+        if re.findall(r"\w+", after) not in ([], re.findall(r"\w+", _parts(_sections(form)[0])[2])):
+            return f"{before}{text}{after}"
+    elif before.endswith("(") and ")" in digits and ")" not in text:
+        before = before[:-1]
     return f"{'-' * (value < 0)}{before}{text}{after}".strip()
 
 
+def is_blanked(form: str) -> bool:
+    """Whether a format hides every value, as `;;;` does."""
+    return len(form) > 1 and not form.strip(';"')
+
+
+def _section(value: float, form: str) -> tuple[tuple[str, ...], bool]:
+    """The part of a format that applies to a value, and whether it leaves the sign to the value."""
+    sections = _sections(form)
+    if not _CONDITION.search(form):
+        at = 1 if value < 0 else 2 if value == 0 else 0
+        return (sections[at], False) if at and any(sections[at:][:1]) else (sections[0], True)
+    for tokens in sections:
+        found = _CONDITION.search("".join(tokens))
+        if (
+            not found
+            or ("<" if value < (limit := float(found[2])) else ">" if value > limit else "=")
+            in found[1]
+        ):
+            return tokens, value >= 0
+    return ("#",), True
+
+
 @lru_cache(maxsize=1_024)
-def _parts(form: str) -> tuple[str, str, str, bool]:
-    """The text before the digits, their pattern, the text after them, and whether it is in %."""
-    tokens = _TOKEN.findall(form)
-    tokens = tokens[: tokens.index(";")] if ";" in tokens else tokens
+def _sections(form: str) -> list[tuple[str, ...]]:
+    sections: list[tuple[str, ...]] = [()]
+    for token in _TOKEN.findall(form[:255]):
+        sections[-1:] = [sections[-1], ()] if token == ";" else [(*sections[-1], token)]
+    return sections
+
+
+@lru_cache(maxsize=1_024)
+def _parts(tokens: tuple[str, ...]) -> tuple[str, str, str]:
+    """The text before the digits, their pattern, and the text after them."""
     places = [at for at, each in enumerate(tokens) if each.lower() in (*"0#?,", "general")]
-    if not places or any(each.startswith(("[<", "[>", "[=")) for each in tokens):
-        places, tokens = [0], ["#", *(["%"] * ("%" in tokens))]  # the unit depends on the value
     texts = [*map(_literal, tokens)]
-    first, end = places[0], places[-1] + 1
+    first, end = (places[0], places[-1] + 1) if places else (len(texts), len(texts))
     before, digits, after = map("".join, (texts[:first], texts[first:end], texts[end:]))
-    return before.lstrip().rstrip("."), digits, after.rstrip().lstrip("."), "%" in tokens
+    return before.lstrip().rstrip("."), digits, after.rstrip().lstrip(".")
 
 
 def _literal(token: str) -> str:

@@ -1,4 +1,4 @@
-"""The automatic numbers of Word's lists and headings, by which a text refers to its clauses."""
+"""The automatic numbers of lists and headings, by which a text refers to its clauses."""
 
 from __future__ import annotations
 
@@ -6,14 +6,17 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from node.importing.parsers.outline import written
+
 _WORD: Final = "{http://schemas.openxmlformats.org/wordprocessingml/2006/main}"
-_ROMAN: Final = (
-    ("", "m", "mm", "mmm"),
-    *(
-        ("", i, i * 2, i * 3, i + v, v, v + i, v + i * 2, v + i * 3, i + x)
-        for i, v, x in (tuple("cdm"), tuple("xlc"), tuple("ivx"))
-    ),
-)
+_SLIDE_FORMS: Final = {"alphaLc": "a", "alphaUc": "A", "romanLc": "i", "romanUc": "I"}
+_WORD_FORMS: Final = {
+    "lowerLetter": "a",
+    "upperLetter": "A",
+    "lowerRoman": "i",
+    "upperRoman": "I",
+    "decimalZero": "01",
+}
 
 
 def setting(element: Any, path: str, attribute: str = "val") -> str | None:
@@ -74,20 +77,28 @@ class Numbering:
 
         def number(found: re.Match[str]) -> str:
             at = int(found[1]) - 1
-            return _written(
-                counts.get(at, 1), "" if is_legal else setting(levels.get(at), "numFmt")
-            )
+            form = "" if is_legal else setting(levels.get(at), "numFmt")
+            return written(counts.get(at, 1), _WORD_FORMS.get(form or ""))
 
         return depth, re.sub(
             r"%(\d)", number, (setting(levels[depth], "lvlText") or "")[:100]
         ).strip()
 
 
-def _written(number: int, form: str | None) -> str:
-    if form in ("lowerLetter", "upperLetter") and 0 < number < 4_000:
-        text = chr(ord("a") + (number - 1) % 26) * ((number + 25) // 26)
-    elif form in ("lowerRoman", "upperRoman") and 0 < number < 4_000:
-        text = "".join(signs[int(n)] for signs, n in zip(_ROMAN, f"{number:04}", strict=True))
-    else:
-        return f"{number:02}" if form == "decimalZero" else str(number)
-    return text.upper() if form.startswith("upper") else text
+class SlideNumbering:
+    """Counts the paragraphs of one text box."""
+
+    def __init__(self) -> None:
+        self._counts: dict[int, int] = {}
+
+    def next(self, paragraph: Any) -> tuple[int, str]:
+        """The depth of a paragraph, and its number if it has one."""
+        style = paragraph.find("{*}pPr")
+        depth = 0 if style is None else int(style.get("lvl", 0))
+        auto = paragraph.find("{*}pPr/{*}buAutoNum")
+        kept = depth if auto is not None or paragraph.find("{*}r") is None else depth - 1
+        self._counts = {at: count for at, count in self._counts.items() if at <= kept}
+        if auto is None or paragraph.find("{*}r") is None:
+            return depth, ""
+        self._counts[depth] = self._counts.get(depth, int(auto.get("startAt", 1)) - 1) + 1
+        return depth, f"{written(self._counts[depth], _SLIDE_FORMS.get(auto.get('type')[:7]))}."

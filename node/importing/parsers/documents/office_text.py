@@ -1,17 +1,17 @@
-"""The text of Word's and PowerPoint's XML, with the formatting that changes its meaning."""
+"""The text of Office documents, with the formatting that changes its meaning."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from mammoth.docx.dingbats import dingbats
 
 from node.importing.parsers.documents.container import linked
-from node.importing.parsers.documents.numbering import Numbering, inherited, setting
-from node.importing.parsers.outline import raised
+from node.importing.parsers.documents.numbering import Numbering, SlideNumbering, inherited, setting
+from node.importing.parsers.outline import joined, lowered, raised
 from node.importing.parsers.piece import SourceFile
 
 SKIPPED: Final = frozenset({"pPr", "rPr", "del", "moveFrom", "Fallback", "sdtPr", "rt"})
@@ -19,6 +19,9 @@ SKIPPED: Final = frozenset({"pPr", "rPr", "del", "moveFrom", "Fallback", "sdtPr"
 _SIGNS: Final = {"tab": "\t", "ptab": "\t", "br": "\n", "cr": "\n", "noBreakHyphen": "-"}
 _LINK: Final = "{http://schemas.openxmlformats.org/officeDocument/2006/relationships}id"
 _OFF: Final = (None, "0", "false", "off", "noStrike")
+_SYMBOL_FONTS: Final = ("Symbol", "Wingdings", "Wingdings 2", "Wingdings 3", "Webdings")
+_SYMBOLS: Final = re.compile("[!-ÿ\uf020-\uf0ff]")
+_PRIVATE_SYMBOLS: Final = re.compile("[\uf020-\uf0ff]")
 _EQUATIONS: Final = {"sup": "^{}", "sub": "_{}", "num": " {}", "den": "/{} ", "lim": "_{} "}
 
 
@@ -36,6 +39,30 @@ def _grouped(text: str) -> str:
     return text if re.fullmatch(r"[\d.]+|\w", text := text.strip()) else f"({text})"
 
 
+def _symbol(font: str | None, code: int, file: SourceFile) -> str:
+    found = dingbats.get((font, code & 0xFF))
+    if found is None:
+        file.note("replaced by \ufffd: characters of an unknown symbol font")
+    return chr(found or 0xFFFD)
+
+
+class Run(NamedTuple):
+    """The formatting that changes what a text means."""
+
+    font: str | None
+    position: str | None  # `superscript` or `subscript`
+    is_struck: bool
+
+    def marked(self, text: str, file: SourceFile) -> str:
+        """The text with its symbols and marks; `joined` must be applied to it."""
+        signs = _SYMBOLS if self.font in _SYMBOL_FONTS else _PRIVATE_SYMBOLS
+        text = signs.sub(lambda sign: _symbol(self.font, ord(sign[0]), file), text)
+        if self.position in ("superscript", "subscript"):
+            text = raised(text) if self.position == "superscript" else lowered(text)
+        own = text.strip()
+        return text.replace(own, f"~~{own}~~", 1) if self.is_struck and own else text
+
+
 @dataclass
 class OfficeText:
     """Call it with the elements of a document in their order."""
@@ -43,8 +70,9 @@ class OfficeText:
     file: SourceFile
     links: Mapping[str, str]
     styles: Mapping[str | None, Any] = field(default_factory=dict)
-    numbering: Numbering | None = None
+    numbering: Numbering | SlideNumbering | None = None
     commented: dict[str | None, str] = field(default_factory=dict)  # by the id of the comment
+    notes: dict[tuple[str, str | None], str] = field(default_factory=dict)  # marks by kind and id
     _style: str | None = None  # of the open paragraph
 
     def __call__(self, element: Any) -> str:
@@ -57,17 +85,16 @@ class OfficeText:
             _, marker, text = self.paragraph(element)
             return f"{marker} {text}\n" if marker and text else f"{text}\n"
         if name in ("footnoteReference", "endnoteReference"):
-            return f"[{setting(element, '', 'id')}]"
+            key = name.removesuffix("Reference"), setting(element, "", "id")
+            return self.notes.setdefault(key, f"[{len(self.notes) + 1}]")
         if name == "sym":
-            return self._symbol(
-                setting(element, "", "font"), int(setting(element, "", "char") or "0", 16)
-            )
+            code = int(setting(element, "", "char") or "0", 16)
+            return _symbol(setting(element, "", "font"), code, self.file)
+        if name == "txBody":
+            self.numbering = SlideNumbering()
         if name == "checkBox":
-            return (
-                "[ ] "
-                if _own(element, "checked", _own(element, "default", "0")) in _OFF
-                else "[x] "
-            )
+            state = _own(element, "checked", _own(element, "default", "0"))
+            return "[ ] " if state in _OFF else "[x] "
         if name == "ddList":
             entries = [setting(each, "") or "" for each in element.iter("{*}listEntry")]
             return "".join(entries[int(_own(element, "result", "0")) :][:1])
@@ -88,9 +115,7 @@ class OfficeText:
         is_gone = setting(element, "pPr/rPr/del") is not None
         depth, marker = self.numbering.next(element) if self.numbering and not is_gone else (0, "")
         outer, self._style = self._style, setting(element, "pPr/pStyle")
-        text = "".join([self(child) for child in element]).replace("~~~~", "")
-        # A superscript ends with \0, so that it neither splits in two nor joins a following digit.
-        text = re.sub(r"\0(?=\d)", " ", text.replace("\0^", "")).replace("\0", "").strip()
+        text = joined([self(child) for child in element]).strip()
         self._style = outer
         for mark in element.iter("{*}commentRangeStart", "{*}commentReference"):
             self.commented.setdefault(setting(mark, "", "id"), text)
@@ -112,36 +137,19 @@ class OfficeText:
             self.file.note("left out: hidden text")
             return ""
         font = setting(word.get("rFonts"), "", "ascii") or word.get("latin", {}).get("typeface")
-        is_symbol = font in ("Symbol", "Wingdings", "Wingdings 2", "Webdings")
-        text = re.sub(
-            "[!-ÿ\uf020-\uf0ff]" if is_symbol else "[\uf020-\uf0ff]",
-            lambda sign: self._symbol(word.get("sym", {}).get("typeface", font), ord(sign[0])),
-            text,
-        )
-        position = setting(word.get("vertAlign"), "") or slide.get("baseline", "0")
-        if position == "superscript" or position[0] in "123456789":
-            text = f"{raised(text)}\0" if raised(text) != text else text
-        elif (position == "subscript" or position[0] == "-") and text[0].isdigit():
-            before = run.getprevious()
-            text = (
-                f"_{text}"
-                if before is not None and "".join(before.itertext())[-1:].isdigit()
-                else text
-            )
+        if _PRIVATE_SYMBOLS.search(text):
+            font = word.get("sym", {}).get("typeface", font)
+        rise = int(slide.get("baseline", "0").rstrip("%").partition(".")[0])
+        position = "superscript" if rise > 0 else "subscript" if rise else None
         strikes = (
-            setting(word.get("strike"), ""),
-            setting(word.get("dstrike"), ""),
+            *(setting(word.get(each), "") for each in ("strike", "dstrike")),
             slide.get("strike"),
         )
-        if any(each not in _OFF for each in strikes):
-            text = text.replace(text.strip(), f"~~{text.strip()}~~", 1)
+        is_struck = any(each not in _OFF for each in strikes)
+        text = Run(font, setting(word.get("vertAlign"), "") or position, is_struck).marked(
+            text, self.file
+        )
         return linked(text, self.links.get(word.get("hlinkClick", {}).get(_LINK), ""))
-
-    def _symbol(self, font: str | None, code: int) -> str:
-        found = dingbats.get((font, code & 0xFF))
-        if found is None:
-            self.file.note("replaced by \ufffd: characters of an unknown symbol font")
-        return chr(found or 0xFFFD)
 
     def _equation(self, element: Any, name: str, parts: list[str]) -> str:
         """An equation on one line, with brackets wherever its layout groups something."""

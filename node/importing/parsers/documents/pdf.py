@@ -16,6 +16,7 @@ from pypdfium2 import raw
 
 from node.importing.parsers.documents import pdf_layout
 from node.importing.parsers.documents.container import document_parser, located
+from node.importing.parsers.documents.pdf_lines import Line, Span, add_box, lines_of
 from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
 from node.text_files import MIB, TextError
 
@@ -73,7 +74,7 @@ def _check_streams(file: SourceFile) -> None:
                 raise TextError(f"has a page larger than the limit of {MAX_STREAM // MIB} MiB")
 
 
-def _pages(file: SourceFile) -> tuple[list[list[pdf_layout.Line]], list[str]]:
+def _pages(file: SourceFile) -> tuple[list[list[Line]], list[str]]:
     """The lines of each page, and its comments and form values."""
     with file.path.open("rb") as stream, closing(pypdfium2.PdfDocument(stream)) as document:
         if len(document) > MAX_PAGES:
@@ -81,21 +82,28 @@ def _pages(file: SourceFile) -> tuple[list[list[pdf_layout.Line]], list[str]]:
         pages, remarks = [], []
         for number in range(len(document)):
             with closing(document[number]) as page, closing(page.get_textpage()) as layer:
-                pages.append(pdf_layout.lines_of(layer))
-                remarks.append("\n".join(_annotations(page)))
+                pages.append(lines_of(page, layer))
+                remarks.append("\n".join(_annotations(page, pages[-1])))
                 if next(page.get_objects([raw.FPDF_PAGEOBJ_IMAGE]), None) is not None:
                     file.note("left out: images, and any text in them", f" page {number + 1}")
         return pages, remarks
 
 
-def _annotations(page: Any) -> Iterator[str]:
-    """The comments on a page, and the names and values of its filled-in form fields."""
+def _annotations(page: Any, lines: list[Line]) -> Iterator[str]:
+    """The comments on a page and its filled-in form fields. Check boxes are put into `lines`."""
     for index in range(raw.FPDFPage_GetAnnotCount(page)):
         annotation = raw.FPDFPage_GetAnnot(page, index)
         try:
             comment, name, value = (_string(annotation, key) for key in (b"Contents", b"T", b"V"))
             if raw.FPDFAnnot_GetSubtype(annotation) == raw.FPDF_ANNOT_LINK:
                 comment = ""
+            elif state := _string(annotation, b"AS"):
+                raw.FPDFAnnot_GetRect(annotation, box := raw.FS_RECTF())
+                value = "[ ]" if state == "Off" else "[x]"
+                if add_box(
+                    lines, Span(value, box.left, box.right, box.bottom, box.top - box.bottom)
+                ):
+                    value = ""
         finally:
             raw.FPDFPage_CloseAnnot(annotation)
         yield from filter(None, (comment, value and f"{name}: {value}"))

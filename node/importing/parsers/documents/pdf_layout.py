@@ -1,86 +1,26 @@
-"""Recovers from the positions of PDF text what the file does not say: cells, marks and margins."""
+"""Recovers from the lines of a PDF what the file does not say: tables, margins and sentences."""
 
 from __future__ import annotations
 
-import ctypes
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import groupby, pairwise
-from typing import Any, Final, NamedTuple, TypeAlias
+from itertools import chain, pairwise
+from typing import Final
 
-from pypdfium2 import raw
-
+from node.importing.parsers.documents.pdf_lines import HYPHEN, Line, Span
 from node.importing.parsers.grid import Cell, is_value
 from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import SourceFile
 
-HYPHEN: Final = "\ufffe"
-"""PDFium's mark for a hyphen at the end of a line."""
-_TOKEN: Final = re.compile(r"\n|\d|[^\s\d\ufffe]+\ufffe?|\ufffe")
-_WRAPPED: Final = re.compile(r"(?<=[\w,;])[ ]?\n(?=[a-zà-ÿа-я])")
+MAX_COLUMNS: Final = 100
+_WRAPPED: Final = re.compile(r"(?<=[\w,;])[ ]?\n(?=[a-zà-ÿа-я](?![.)] ))")
 _CONTROLS: Final = re.compile("[\x00-\x08\x0b-\x1f]")
 _BROKEN: Final = re.compile(r"\b(\w+)\ufffe\s?(?=(\w*))")
 _PAGE_NUMBER: Final = re.compile(
     r"(?:page|seite|p\.)? ?[-–]? ?#(?: ?(?:of|von|/) ?\d+)? ?[-–]?", re.I
 )
-
-
-class Span(NamedTuple):
-    """Text without a wide gap."""
-
-    text: str
-    left: float
-    right: float
-
-
-Line: TypeAlias = list[Span]
-
-
-def lines_of(layer: Any) -> list[Line]:
-    """The lines of a page. A gap ends a span, and a raised or lowered digit is marked."""
-    count = layer.count_chars()
-    text = layer.get_text_range()
-    if len(text) != count:  # the indexes must be those of the characters
-        codes = (raw.FPDFText_GetUnicode(layer, at) for at in range(count))
-        text = "".join(HYPHEN if code == 2 else chr(min(code, 0x10FFFF)) for code in codes)
-    lines: list[Line] = [[]]
-    box, x, y = raw.FS_RECTF(), ctypes.c_double(), ctypes.c_double()
-    base = size = end = 0.0
-    stop, is_broken, handle = 0, False, layer.raw
-    for found in _TOKEN.finditer(text):
-        word, at = found[0], found.start()
-        if word == "\n":
-            is_broken = True
-            continue
-        raw.FPDFText_GetLooseCharBox(handle, at, box)
-        raw.FPDFText_GetCharOrigin(handle, at, x, y)
-        left, height, line = box.left, box.top - box.bottom, lines[-1]
-        if len(word) > 1:
-            raw.FPDFText_GetLooseCharBox(handle, found.end() - 1, box)
-        gap, rise, em = left - end, y.value - base, max(size, height)
-        is_upright = not 0.1 < raw.FPDFText_GetCharAngle(handle, at) < 6.2
-        is_beside = abs(rise) < 0.6 * em and gap > -0.5 * em
-        is_new = not is_beside and (is_broken or (is_upright and abs(rise) >= 0.9 * em))
-        if line and (is_new or (is_broken and not is_upright)):
-            lines.append(line := [])
-        if not line or (is_upright and gap > 0.7 * em):
-            line.append(Span(word, left, box.right))
-        else:
-            before, joint = line[-1].text, " " * (at > stop)
-            if is_upright and abs(rise) > 0.15 * em and gap < 0.15 * em and height < 0.9 * size:
-                is_digits = before[-1].isdigit() and word[0].isdigit()
-                joint = "^" if rise > 0 and (word[0].isdigit() or word in "-−") else "_" * is_digits
-            elif (
-                is_upright
-                and before[-1].isdigit()
-                and word.isdigit()
-                and (gap > 0.2 * em or abs(rise) > 0.15 * em)
-            ):
-                joint = " "
-            line[-1] = Span(before + joint + word, line[-1].left, box.right)
-        base, size, end, stop, is_broken = y.value, height, box.right, found.end(), False
-    return [line for line in lines if line]
+_WITH_PAGE_NUMBER: Final = re.compile(r"(?:page|seite) #|[|–—·] #$", re.IGNORECASE)
 
 
 def _text(line: Line) -> str:
@@ -90,19 +30,23 @@ def _text(line: Line) -> str:
 def drop_margins(pages: Sequence[list[Line]], file: SourceFile) -> None:
     """Remove page numbers, and all but the first of the lines that head or end most pages."""
 
-    def keys(line: Line, number: int) -> Iterator[tuple[str, int | None]]:
-        text = _text(line)[:300]
-        if not _is_row(line) and (len(line) > 1 or not is_value(text)):
+    def keys(page: list[Line], at: int, number: int) -> Iterator[tuple[str, int | None]]:
+        line, text = page[at], _text(page[at])[:300]
+        # Browsers print their own header and footer last, and close to the text.
+        is_added = at >= len(page) - 2 > 2 and not 30 < line[0].base <= page[0][0].base
+        is_apart = is_added or not any(_is_near(line, x, 2) for x in page if x is not line)
+        if (is_apart or not _is_row(line)) and (len(line) > 1 or not is_value(text)):
             yield text, None
         for found in re.finditer(r"(?<![\w.,])\d{1,5}(?![\w.,])", text):
             rest = f"{text[: found.start()]}#{text[found.end() :]}"
-            if _PAGE_NUMBER.fullmatch(rest) or re.search(r"(?i)(page|seite) #|[|–—·] #$", rest):
+            is_last = is_apart and re.search(r" #(?: ?(?:/|of) ?\d+)$", rest)
+            if is_last or _PAGE_NUMBER.fullmatch(rest) or _WITH_PAGE_NUMBER.search(rest):
                 yield rest, int(found[0]) - number
 
-    edges = [
-        {at: {*keys(page[at], number)} for at in {*range(len(page))[:2], *range(len(page))[-2:]}}
-        for number, page in enumerate(pages)
-    ]
+    edges = []
+    for number, page in enumerate(pages):
+        order = sorted(range(len(page)), key=lambda at: page[at][0].base)
+        edges.append({at: {*keys(page, at, number)} for at in {*order[:2], *order[-2:]}})
     counts = Counter(key for edge in edges for key in set().union(*edge.values()))
     running = {key for key, count in counts.items() if count >= max(2, len(pages) * 0.4)}
     seen: set[tuple[str, int | None]] = set()
@@ -116,6 +60,10 @@ def drop_margins(pages: Sequence[list[Line]], file: SourceFile) -> None:
                 del page[at]
                 file.note("left out: page numbers, and repeated headers and footers")
             seen |= found
+
+
+def _is_near(one: Line, two: Line, heights: float) -> bool:
+    return abs(one[0].base - two[0].base) < heights * max(one[0].size, two[0].size)
 
 
 def _is_row(line: Line) -> bool:
@@ -137,43 +85,94 @@ def outline_of(lines: Sequence[Line], words: set[str], file: SourceFile, at: str
         text = _BROKEN.sub(mend, _CONTROLS.sub("", text)).replace(HYPHEN, "-")
         return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
-    outline, prose = Outline(), list[str]()
-    for is_row, group in groupby(lines, _is_row):
-        rows = [*group]
-        cells = _aligned(rows) if is_row and len(rows) > 1 else None
-        if is_row and len(rows) > 1:
-            file.note(
-                "the columns of a table were inferred from the layout; check them"
-                if cells
-                else "a table or form could not be read by column; its cells are in reading order",
-                at,
-            )
-        if cells:
+    outline, prose, start = Outline(), list[str](), 0
+    while start < len(lines):
+        rows = lines[start : _end_of_table(lines, start)]
+        start += len(rows)
+        if sum(map(_is_row, rows)) < 2:
+            prose += map(_text, rows)
+        elif cells := _cells(rows):
+            file.note("the columns of a table were inferred from the layout; check them", at)
             outline.paragraph(_WRAPPED.sub(" ", clean("\n".join(prose))))
             outline.table([[Cell(clean(text)) for text in row] for row in cells])
             prose = []
         else:
-            prose += (
-                (" | " if is_row and len(rows) > 1 else " ").join(s.text for s in row)
-                for row in rows
+            file.note(
+                "a table or form could not be read by column; its cells are in reading order", at
             )
+            prose += (" | ".join(span.text for span in row) for row in rows)
     outline.paragraph(_WRAPPED.sub(" ", clean("\n".join(prose))))
     return outline
 
 
-def _aligned(rows: Sequence[Line]) -> list[list[str]] | None:
-    """The cells by column; None unless clear gaps divide the columns in all rows."""
-    starts, end = list[float](), float("-inf")
-    for span in sorted((span for row in rows for span in row), key=lambda each: each.left):
-        if span.left > end:
-            starts.append(span.left)
-        end = max(end, span.right)
-    if len(starts) > min(100, max(map(len, rows)) + 1):
+def _end_of_table(lines: Sequence[Line], start: int) -> int:
+    """The index after the rows that begin at `start`, with the lines of their wrapped cells."""
+    end, full, lowest = start + 1, lines[start], lines[start]
+    for at in range(start + 1, len(lines)) if _is_row(full) or _goes_on(lines, start) else ():
+        line = lines[at]
+        is_beside = lowest[0].base <= line[0].base <= lines[start][0].base + 2 * line[0].size
+        if at > end + 12 or not (is_beside or _is_near(lowest, line, 4)):
+            break
+        if _is_row(line):
+            end, full = at + 1, max(full, line, key=len)
+        elif sum(_overlap(line[0], span) for span in full) > 1:
+            break  # a sentence across the columns
+        elif line[0].left > full[0].right and (is_beside or _is_near(lowest, line, 1.6)):
+            end = at + 1
+        elif not (_is_near(lowest, line, 2) or _goes_on(lines, at)):
+            break  # a heading
+        lowest = min(lowest, line, key=lambda each: each[0].base)
+    return end
+
+
+def _goes_on(lines: Sequence[Line], at: int) -> bool:
+    """Whether the next line stands to the right of a line, as the next cell of a row does."""
+    following = lines[at + 1 : at + 2]
+    return any(x[0].left > lines[at][-1].right and _is_near(lines[at], x, 3) for x in following)
+
+
+def _overlap(one: Span, two: Span) -> bool:
+    return one.left < two.right and two.left < one.right
+
+
+def _columns(rows: Sequence[Line]) -> list[Span]:
+    """The extent of each column. The fullest rows come first; others may have merged cells."""
+    columns: list[Span] = []
+    for span in chain(*sorted(rows, key=len, reverse=True)):
+        found = [at for at, column in enumerate(columns) if _overlap(span, column)]
+        if not found and len(columns) <= MAX_COLUMNS:
+            columns.append(span)
+        elif len(found) == 1:
+            _, left, right, *rest = columns[found[0]]
+            columns[found[0]] = Span("", min(left, span.left), max(right, span.right), *rest)
+    return sorted(columns, key=lambda column: column.left)
+
+
+def _cells(lines: Sequence[Line]) -> list[list[str]] | None:
+    """The cells by row and column; None unless each has a place of its own."""
+    columns = _columns(lines)
+    if len(columns) > min(MAX_COLUMNS, 2 * max(map(len, lines))):
         return None
-    placed = [{sum(start <= s.left for start in starts) - 1: s.text for s in row} for row in rows]
-    if any(len(cells) < len(row) for cells, row in zip(placed, rows, strict=True)):
-        return None
-    return [[cells.get(column, "") for column in range(len(starts))] for cells in placed]
+    rows: list[list[str]] = []
+    last = len(columns)
+    for line in lines:
+        places = [[at for at, each in enumerate(columns) if _overlap(s, each)] for s in line]
+        if not all(places) or any(one[-1] >= two[0] for one, two in pairwise(places)):
+            return None
+        # A row is drawn cell by cell, so a wrapped cell is continued before the next one starts.
+        first = places[0][0]
+        if first < last or (first == last == 0 and not line[0].text[0].islower()):
+            rows.append([""] * len(columns))
+        for span, covered in zip(line, places, strict=True):
+            for at in covered[:1] if is_value(span.text) else covered:
+                rows[-1][at] = f"{rows[-1][at]}\n{span.text}".strip()
+        last = places[-1][-1]
+    # A name that is aligned otherwise than its numbers seems to be a column of its own.
+    for at in reversed(range(len(columns) - 1)):
+        if rows[0][at] and not rows[0][at + 1] and not any(row[at] for row in rows[1:]):
+            for row in rows:
+                row[at : at + 2] = [row[at] or row[at + 1]]
+    return rows
 
 
 def join_sentences(pages: Sequence[list[Line]]) -> None:
@@ -186,7 +185,7 @@ def join_sentences(pages: Sequence[list[Line]]) -> None:
         if is_open and (first[0].islower() or (len(last) > 50 and last[-1].islower())):
             for count, line in enumerate(following[:6]):
                 if end := re.search(r"[.!?][\"”)]?(?: |$)", text := _text(line)):
-                    page += [*following[:count], [Span(text[: end.end()].strip(), 0, 0)]]
+                    page += [*following[:count], [line[0]._replace(text=text[: end.end()].strip())]]
                     rest = text[end.end() :]
-                    following[: count + 1] = [[Span(rest, 0, 0)]] if rest else []
+                    following[: count + 1] = [[line[0]._replace(text=rest)]] if rest else []
                     break

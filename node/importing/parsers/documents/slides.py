@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain, groupby
-from typing import Any
+from typing import Any, Final
 
 import pptx
 from pptx.shapes.group import GroupShape
@@ -22,6 +22,8 @@ from node.importing.parsers.grid import Cell
 from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import ReadResult, SourceFile
 
+_HIDDEN: Final = "*/*[local-name()='cNvPr'][@hidden='1' or @hidden='true']"
+
 
 @document_parser("PowerPoint")
 def read(file: SourceFile) -> Iterator[ReadResult]:
@@ -31,42 +33,63 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         file.note(IMAGES)
     if any("/comments/" in name for name in names):
         file.note("left out: comments on slides")
-    for number, slide in enumerate(pptx.Presentation(transitional(file)).slides, 1):
+    deck = pptx.Presentation(transitional(file))
+    for number, slide in enumerate(deck.slides, 1):
         if slide.element.get("show") in ("0", "false"):
             file.note("left out: hidden slides", f" slide {number}")
             continue
+        for wrapper in slide.element.findall(".//{*}AlternateContent"):  # around equations
+            for shape in wrapper.findall("{*}Choice/{*}sp"):
+                wrapper.addprevious(shape)
         outline, title = Outline(), slide.shapes.title
         links = {key: each.target_ref for key, each in slide.part.rels.items() if each.is_external}
         text = OfficeText(file, links)
         if title is not None:
             outline.heading(1, text(title.element))
-        for shape in _in_order(slide.shapes, file):
-            if rows := shape.element.findall(".//{*}tr"):
-                outline.table([[*_cells(row, text)] for row in rows])
-            elif shape != title:
-                outline.paragraph(text(shape.element))
+        shapes = [shape for shape in slide.shapes if shape != title]
+        beside = [shape for shape in shapes if _is_beside(shape, deck)]
+        if any(text(shape.element).strip() for shape in beside):
+            file.note("left out: text beside the slide", f" slide {number}")
+        _add_shapes([shape for shape in shapes if shape not in beside], outline, text)
         notes = slide.notes_slide.notes_placeholder if slide.has_notes_slide else None
         if notes is not None and (said := text(notes.element).strip()):
             outline.paragraph(f"Notes: {said}")
-        if slide.element.find("{*}cSld/{*}spTree/{*}AlternateContent//{*}t") is not None:
-            file.note("left out: shapes with equations", f" slide {number}")
         for piece in outline.pieces():
             yield replace(located(piece, "slide", number), is_untitled=True)
 
 
-def _in_order(shapes: Any, file: SourceFile) -> Iterator[Any]:
-    """The visible shapes from top to bottom; boxes that stand in columns are read by column."""
-    for shape in _by_position([*shapes]):
-        if shape.element.xpath("*/p:cNvPr[@hidden='1' or @hidden='true']"):
-            file.note("left out: hidden text")
-        elif isinstance(shape, GroupShape):
-            yield from _in_order(shape.shapes, file)
-        else:
-            yield shape
+def _is_beside(shape: Any, deck: Any) -> bool:
+    if None in (shape.left, shape.top, shape.width, shape.height, deck.slide_width):
+        return False
+    is_before = min(shape.left + shape.width, shape.top + shape.height) < 0
+    return bool(is_before or shape.left > deck.slide_width or shape.top > deck.slide_height)
 
 
-def _by_position(shapes: list[Any]) -> list[Any]:
-    """Bands of shapes side by side. A band continues the columns of an equal band above it."""
+def _add_shapes(shapes: list[Any], outline: Outline, text: OfficeText) -> None:
+    """Add shapes from top to bottom. A grid of short texts is a table, and others are columns."""
+    filled = [shape for shape in shapes if shape.element.find(".//{*}t") is not None]
+    shown = [each for each in filled if not each.element.xpath(_HIDDEN)]
+    text.file.note("left out: hidden text", count=len(filled) - len(shown))
+    for _, equal in groupby(_rows(shown), len):
+        band = [sorted(row, key=lambda each: each.left or 0) for row in equal]
+        if len(band) > 1 < len(band[0]) and all(map(_is_label, chain(*band))):
+            outline.table([[Cell(text(shape.element)) for shape in row] for row in band])
+            continue
+        for shape in chain(*zip(*band, strict=True)):
+            if isinstance(shape, GroupShape):
+                _add_shapes([*shape.shapes], outline, text)
+            elif rows := shape.element.findall(".//{*}tr"):
+                outline.table([[*_cells(row, text)] for row in rows])
+            else:
+                outline.paragraph(text(shape.element))
+
+
+def _is_label(shape: Any) -> bool:
+    return bool(shape.has_text_frame and len(shape.text_frame.paragraphs) == 1)
+
+
+def _rows(shapes: list[Any]) -> list[list[Any]]:
+    """The shapes that stand side by side."""
     rows: list[list[Any]] = []
     bottom = 0
     for shape in sorted(shapes, key=lambda each: each.top or 0):
@@ -74,12 +97,7 @@ def _by_position(shapes: list[Any]) -> list[Any]:
             rows.append([])
             bottom = (shape.top or 0) + (shape.height or 0) // 2
         rows[-1].append(shape)
-    ordered: list[Any] = []
-    for _, equal in groupby(rows, len):
-        band = [sorted(row, key=lambda each: each.left or 0) for row in equal]
-        # Many rows of boxes are a table or a form, which is read by row.
-        ordered += chain(*(zip(*band, strict=True) if len(band) <= 2 else band))
-    return ordered
+    return rows
 
 
 def _cells(row: Any, text: OfficeText) -> Iterator[Cell]:

@@ -69,7 +69,7 @@ def _note(element: Any, text: OfficeText) -> str:
     if own and name == "comment":
         about = shortened(text.commented.get(number, ""))
         return f"{element.get(qn('w:author')) or 'Comment'}{about and f' on “{about}”'}: {own}"
-    return f"[{number}] {own}" if own and name in ("footnote", "endnote") else own
+    return f"{text.notes.get((name, number), '')} {own}".strip() if own else ""
 
 
 def _add_blocks(parent: Any, outline: Outline, text: OfficeText) -> None:

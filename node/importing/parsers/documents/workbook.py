@@ -12,23 +12,26 @@ from zipfile import ZipFile
 
 import openpyxl
 from defusedxml.ElementTree import fromstring
+from openpyxl.cell.read_only import ReadOnlyCell
+from openpyxl.cell.rich_text import CellRichText
 from openpyxl.packaging.relationship import get_dependents, get_rels_path
 from openpyxl.utils import range_boundaries
+from openpyxl.worksheet._reader import WorkSheetParser
 
 from node.importing.parsers import table
-from node.importing.parsers.documents.cell_format import shown
+from node.importing.parsers.documents.cell_format import is_blanked, shown
 from node.importing.parsers.documents.container import (
     IMAGES,
     check_archive,
     document_parser,
     linked,
 )
+from node.importing.parsers.documents.office_text import Run
 from node.importing.parsers.grid import MAX_REPEATED
+from node.importing.parsers.outline import joined
 from node.importing.parsers.piece import Piece, ReadResult, SourceFile
 from node.text_files import MIB, TextError
 
-MAX_ROWS: Final = 1_048_576
-"""Excel's own limit. openpyxl yields every empty row before a far-away one."""
 MAX_STRINGS: Final = 64 * MIB
 """Maximum bytes of the shared strings, the only part that is not streamed."""
 _NO_RESULT: Final = re.compile(rb"</f>(?:<v ?/>|<v></v>)?</c>")
@@ -49,7 +52,9 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     _note_omissions(check_archive(file, markup_limit=None), file)
     with (
         file.path.open("rb") as stream,
-        closing(openpyxl.load_workbook(stream, read_only=True, data_only=True)) as book,
+        closing(
+            openpyxl.load_workbook(stream, read_only=True, data_only=True, rich_text=True)
+        ) as book,
     ):
         for sheet in book.worksheets:
             if sheet.sheet_state != "visible":
@@ -114,15 +119,24 @@ class _Layout:
                     self.links[left, top] = target
 
 
+def _cells(sheet: Any) -> Iterator[tuple[int, list[Any]]]:
+    """The filled cells of each row. openpyxl's own streaming drops the formatting within a cell."""
+    book = sheet.parent
+    dates = (book.epoch, book._date_formats, book._timedelta_formats)
+    with sheet._get_source() as source:
+        parser = WorkSheetParser(source, sheet._shared_strings, True, *dates, rich_text=True)
+        for number, row in parser.parse():
+            full = (
+                cell for cell in row if cell["value"] is not None and str(cell["value"]).strip()
+            )
+            yield number, [ReadOnlyCell(sheet, **cell) for cell in full]
+
+
 def _rows(sheet: Any, layout: _Layout, file: SourceFile) -> Iterator[table.Row]:
-    sheet.reset_dimensions()  # some programs declare wrong ones
     spans: list[tuple[int, int, int, str]] = []
-    for number, row in enumerate(sheet.iter_rows(), 1):
-        if number > MAX_ROWS:
-            raise TextError(f"has more than the limit of {MAX_ROWS:,} rows on a sheet")
+    for number, full in _cells(sheet):
         at = f" sheet {sheet.title}:{number}"
-        full = [cell for cell in row if cell.value is not None and str(cell.value).strip()]
-        texts = {cell.column: _text(cell, layout) for cell in full}
+        texts = {cell.column: _text(cell, layout, file) for cell in full}
         spans = [span for span in spans if span[2] >= number]
         spans += [(*span, texts.get(span[0], "")) for span in layout.merged.get(number, ())]
         for left, right, _, text in spans if texts else ():
@@ -141,8 +155,15 @@ def _rows(sheet: Any, layout: _Layout, file: SourceFile) -> Iterator[table.Row]:
             yield at, table.Bold(cells) if is_bold else cells
 
 
-def _text(cell: Any, layout: _Layout) -> str:
-    text = shown(cell.value, cell.number_format or "")
-    if cell.has_style and cell.font.strike:
-        text = f"~~{text}~~"
-    return linked(text, layout.links.get((cell.column, cell.row), ""))
+def _text(cell: Any, layout: _Layout, file: SourceFile) -> str:
+    form = cell.number_format or ""
+    if is_blanked(form):
+        file.note("left out: hidden text")
+        return ""
+    parts = cell.value if isinstance(cell.value, CellRichText) else [shown(cell.value, form)]
+    texts = []
+    for part in parts:
+        font = getattr(part, "font", cell.font)
+        name = font.rFont if hasattr(font, "rFont") else font.name
+        texts.append(Run(name, font.vertAlign, bool(font.strike)).marked(str(part), file))
+    return linked(joined(texts), layout.links.get((cell.column, cell.row), ""))

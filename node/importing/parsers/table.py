@@ -286,8 +286,9 @@ def _piece(
     text = file.without_embedded("\n".join(f"{name}: {cell}" for name, cell in record.items()), at)
     whole = None
     if names != labels or values[-1][0] >= len(names):  # the file has no numbers for its columns
-        shown = (f"{labels[n]}: {cell}" if any(labels[n : n + 1]) else cell for n, cell in values)
-        whole = file.without_embedded("\n".join(shown), at)
+        named = ((cell, "".join(labels[n : n + 1])) for n, cell in values)
+        shown = [f"{label}: {cell}" if label else cell for cell, label in named]
+        whole = file.without_embedded("\n".join(line for line, _ in groupby(shown)), at)
     known = {name: cell for name, cell in record.items() if field_name(name) in _DESCRIBING}
     found = read_record(known, at, file, Shape.PROPERTIES)
     return found if isinstance(found, Fault) else replace(found, text=text, whole=whole)

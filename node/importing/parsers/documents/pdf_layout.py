@@ -14,6 +14,8 @@ from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import SourceFile
 
 MAX_COLUMNS: Final = 100
+_FOOT: Final = 110
+"""Points above the bottom of a page, below which a line can be a footer."""
 _WRAPPED: Final = re.compile(r"(?<=[\w,;])[ ]?\n(?=[a-zà-ÿа-я](?![.)] ))")
 _CONTROLS: Final = re.compile("[\x00-\x08\x0b-\x1f]")
 _BROKEN: Final = re.compile(r"\b(\w+)\ufffe\s?(?=(\w*))")
@@ -35,7 +37,8 @@ def drop_margins(pages: Sequence[list[Line]], file: SourceFile) -> None:
         # Browsers print their own header and footer last, and close to the text.
         is_added = at >= len(page) - 2 > 2 and not 30 < line[0].base <= page[0][0].base
         is_apart = is_added or not any(_is_near(line, x, 2) for x in page if x is not line)
-        if (is_apart or not _is_row(line)) and (len(line) > 1 or not is_value(text)):
+        is_outside = line[0].base < _FOOT or sum(x[0].base > line[0].base for x in page) < 2
+        if is_outside and (is_apart or not _is_row(line)) and (line[1:] or not is_value(text)):
             yield text, None
         for found in re.finditer(r"(?<![\w.,])\d{1,5}(?![\w.,])", text):
             rest = f"{text[: found.start()]}#{text[found.end() :]}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import re
 from collections import defaultdict
+from math import inf
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from pypdfium2 import raw
@@ -50,10 +51,10 @@ class _Rules:
         return any(bottom < two.base and top > two.base + two.size / 2 for bottom, top in found)
 
     def strike(self, word: Span) -> float:
-        """Where a line ends that starts with a word and runs through it; 0 without one."""
+        """Where a line ends that starts with a word and runs through it; -inf without one."""
         places = range(round(word.left) - 3, round(word.left) + 2) if self._level else ()
         found = (each for x in places for each in self._level.get(x, ())[:500])
-        return next((end for y, end in found if 0.12 < (y - word.base) / word.size < 0.45), 0)
+        return next((end for y, end in found if 0.12 < (y - word.base) / word.size < 0.45), -inf)
 
 
 def lines_of(page: Any, layer: Any) -> list[Line]:
@@ -64,7 +65,7 @@ def lines_of(page: Any, layer: Any) -> list[Line]:
         text = "".join(HYPHEN if code == 2 else chr(min(code, 0x10FFFF)) for code in codes)
     lines: list[Line] = [[]]
     box, x, y = raw.FS_RECTF(), ctypes.c_double(), ctypes.c_double()
-    last, struck_until = Span("", 0, 0, 0, 0), 0.0
+    last, struck_until = Span("", 0, 0, 0, 0), -inf
     stop, is_broken, handle = 0, False, layer.raw
     for found in _TOKEN.finditer(text):
         own, at, line = found[0], found.start(), lines[-1]
@@ -83,7 +84,7 @@ def lines_of(page: Any, layer: Any) -> list[Line]:
         is_new = not is_beside and (is_broken or (is_upright and rise >= 0.9 * em))
         if line and (is_new or (is_broken and not is_upright)):
             lines.append(line := [])
-        struck_until = max(struck_until if line else 0, rules.strike(word))
+        struck_until = max(struck_until if line else -inf, rules.strike(word))
         if is_upright and (left + word.right) / 2 < struck_until:
             word = word._replace(text=f"~~{own}~~")
         if not line or (is_upright and (gap > 0.7 * em or rules.divide(last, word))):

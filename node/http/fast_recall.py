@@ -8,8 +8,9 @@ to embed fall back to the normal operation.
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final
 
 import msgspec
 import numpy as np
@@ -86,11 +87,26 @@ def read(raw: bytes) -> FastBody | None:
     return body if (body.vector and body.fast) or (body.query.strip() and not body.vector) else None
 
 
-class _Batch(NamedTuple):
-    """Default recalls of one caller, and the task that answers them."""
+class _Batch:
+    """Default recalls of one caller. More can join until the trio loop has time for them."""
 
-    queries: list[RecallQuery]
-    task: asyncio.Task[list[RecallResult | MnemeshError]]
+    def __init__(self, services: Services, call: Call, first: RecallQuery) -> None:
+        self._queries, self._is_open, self._lock = [first], True, threading.Lock()
+        self.task = asyncio.ensure_future(services.asyncio_thread.to_trio(self._run, call))
+
+    def join(self, query: RecallQuery) -> int | None:
+        """The position of the query among the results; None if the batch takes no more."""
+        with self._lock:
+            if not self._is_open or len(self._queries) >= MAX_RECALLS or self.task.done():
+                return None
+            self._queries.append(query)
+            return len(self._queries) - 1
+
+    async def _run(self, call: Call) -> list[RecallResult | MnemeshError]:
+        with self._lock:
+            self._is_open = False
+        call.set_database_caller()
+        return await recall_many(call.services.memory, self._queries)
 
 
 class FastRecalls:
@@ -103,7 +119,7 @@ class FastRecalls:
         self.encoded = EncodedRecords(services.memory, self._record)
         self._waiting: list[tuple[PreparedQuery, asyncio.Future[EncodedAnswer]]] = []
         self._batches: dict[str | None, _Batch] = {}
-        """The default recalls of each caller that have not begun."""
+        """The latest unanswered batch of each caller."""
 
     async def answer(self, call: Call, raw: bytes) -> Reply[bytes] | None:
         """The reply to a plain recall, None for any other body. Raises as `recall`."""
@@ -157,14 +173,7 @@ class FastRecalls:
         if services.recall_log.is_on():
             return None
         with count_call(services, call.operation.name):
-            caller = call.credential.actor
-            batch = self._batches.get(caller)
-            if batch is None or len(batch.queries) >= MAX_RECALLS:
-                queries: list[RecallQuery] = []
-                task = asyncio.ensure_future(self._run_batch(call, queries))
-                batch = self._batches[caller] = _Batch(queries, task)
-            position = len(batch.queries)
-            batch.queries.append(query)
+            batch, position = self._join(call, query)
             result = (await asyncio.shield(batch.task))[position]
             if isinstance(result, MnemeshError):
                 raise result
@@ -172,19 +181,20 @@ class FastRecalls:
         services.metrics.memory.recall_hits.observe(len(result.hits))
         return Reply(raw=self._encode_result(result, query.limit))
 
-    async def _run_batch(
-        self, call: Call, queries: list[RecallQuery]
-    ) -> list[RecallResult | MnemeshError]:
-        """Begins after all callbacks that the loop had scheduled, which may add queries."""
+    def _join(self, call: Call, query: RecallQuery) -> tuple[_Batch, int]:
+        """A batch with this query, and the query's position."""
         caller = call.credential.actor
-        if (batch := self._batches.get(caller)) is not None and batch.queries is queries:
-            del self._batches[caller]
+        batch = self._batches.get(caller)
+        if batch is not None and (position := batch.join(query)) is not None:
+            return batch, position
+        new = self._batches[caller] = _Batch(self._services, call, query)
 
-        async def work() -> list[RecallResult | MnemeshError]:
-            call.set_database_caller()
-            return await recall_many(self._services.memory, queries)
+        def forget(_: object) -> None:
+            if self._batches.get(caller) is new:
+                del self._batches[caller]
 
-        return await self._services.asyncio_thread.to_trio(work)
+        new.task.add_done_callback(forget)
+        return new, 0
 
     def _encode_result(self, result: RecallResult, limit: int) -> bytes:
         """The JSON of `Recalled`, from cached records if no hit has further fields."""

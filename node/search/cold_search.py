@@ -20,9 +20,7 @@ from node.search.prepared_query import PreparedQuery
 from node.search.ranking.recency import ranked_depth
 from node.search.sources.both import InBoth
 from node.search.sources.files import InIndex
-from node.search.sources.ram import (
-    GROWTH,
-)
+from node.search.sources.ram import GROWTH
 from node.search.sources.source import Labels, Matches, Near, Scores
 from storage.cold.segment import Damaged, Segment
 from storage.errors import Unavailable
@@ -60,7 +58,7 @@ class Scan(NamedTuple):
 
     @property
     def labels(self) -> Labels:
-        """Of both searches; some are in both."""
+        """Labels from both searches, with duplicates."""
         return np.concatenate((self.near.labels, self.matches.labels))
 
 
@@ -111,7 +109,7 @@ async def choose(
         has_links = await _in_index(context, candidates.follow_names, is_quick)
         return await read_all(candidates) if has_links else candidates
 
-    if len(found.near.labels):  # one may equal the query, which only floats can tell
+    if len(found.near.labels) and found.near.cosines[0] > ALMOST_SAME:  # it may equal the query
         await source.read(found.near.labels[found.near.cosines > ALMOST_SAME].tolist(), scored=True)
     is_quick = source.is_extract or not (question.periods or question.speakers)
     if _is_decided(search.filters):

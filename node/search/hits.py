@@ -53,9 +53,9 @@ class HitOrigin:
     """Whether its agent's signature was checked. A peer may lack it for an old replica."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one takes four times as long to make
 class RecallHit:
-    """A memory with its score and the parts of the score."""
+    """A memory with its score and the parts of the score; never changed."""
 
     memory: Resident  # the part of a memory that is kept in RAM
     score: float

@@ -26,10 +26,7 @@ from node.search.prepared_query import PreparedQuery
 from node.search.ranking.context import is_ordered
 from node.search.sources import rows
 from node.search.sources.files import InIndex
-from node.search.sources.ram import (
-    search_vectors,
-    search_words,
-)
+from node.search.sources.ram import search_vectors, search_words
 from node.search.sources.source import Matches, Near
 from storage.errors import MnemeshError
 from storage.filters import Filters

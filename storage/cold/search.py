@@ -56,19 +56,11 @@ class Selection:
     """The conditions of one query on the rows of any segment."""
 
     def __init__(self, viewer: Viewer, filters: Filters, superseded: bool, now_ms: int) -> None:
-        self._reader, self._filters = viewer, filters
+        self._viewer, self._filters = viewer, filters
         self._superseded, self._now_ms = superseded, now_ms
-        agents, users = readable_agents(viewer, filters.agents), viewer.users
-        self._agent_keys = None if agents is None else set(map(key_of_id, agents))
-        self._user = None if users.user_id is None or users.all_users else user_label(users.user_id)
-        self._own, self._project = key_of_id(viewer.agent_id), _project_key(viewer.project)
-        self._projects = {NO_PROJECT, *map(key_of_id, viewer.projects)}
-        if filters.projects:
-            self._projects &= set(map(key_of_id, filters.projects))
-        self._labels = required_labels(filters)
         self._since = _ms(filters.since)
-        ends = [to_ms(each) for each in (filters.until, filters.as_of) if each is not None]
-        self._until = min(ends, default=None)
+        until, as_of = filters.until, filters.as_of
+        self._until = _ms(min(until, as_of) if until and as_of else until or as_of)
         is_plain = viewer.user_id is None and not filters.has_other_filters
         self._view = (viewer, filters.agents, superseded) if is_plain else None
 
@@ -77,16 +69,17 @@ class Selection:
         views = segment.views
         if self._view is not None and (known := views.get(self._view)) is not None:
             return [Part(segment, self, known[0], None, known[1])]
-        users, allowed = self._reader.users, self._allowed(segment)
+        users, allowed = self._viewer.users, self._allowed(segment)
         is_personal = segment.owners[:, 2] & PERSONAL > 0
         shared = allowed & np.where(is_personal, users.all_users, users.general)
-        parts = [self._part(segment, shared, self._labels)]
+        labels = required_labels(self._filters)
+        parts = [self._part(segment, shared, labels)]
         if self._view is not None and parts[0].rows is None and parts[0].visible:
             if len(views) >= MAX_VIEWS:
                 views.clear()
             views[self._view] = shared, parts[0].visible
-        if self._user is not None:
-            own = self._part(segment, allowed & is_personal, [[self._user], *self._labels])
+        if users.user_id is not None and not users.all_users:
+            own = self._part(segment, allowed & is_personal, [[user_label(users.user_id)], *labels])
             parts.append(own._replace(is_exact=True))
         return [part for part in parts if part.visible]
 
@@ -124,12 +117,16 @@ class Selection:
     def _allowed(self, segment: Segment) -> NDArray[np.bool_]:
         """`storage.filters.visible` for each access class, apart from users."""
         agents, projects, flags = segment.owners.T
-        in_project, is_global = projects == self._project, flags & GLOBAL > 0
-        own = in_project | (not self._reader.confined)
-        allowed: NDArray[np.bool_] = np.where(agents == self._own, own, is_global & in_project)
-        allowed &= _is_in(projects, self._projects)
-        if self._agent_keys is not None:
-            allowed &= _is_in(agents, self._agent_keys)
+        viewer, filters = self._viewer, self._filters
+        in_project, is_global = projects == _project_key(viewer.project), flags & GLOBAL > 0
+        own, is_own = in_project | (not viewer.confined), agents == key_of_id(viewer.agent_id)
+        allowed: NDArray[np.bool_] = np.where(is_own, own, is_global & in_project)
+        readable = {NO_PROJECT, *map(key_of_id, viewer.projects)}
+        if filters.projects:
+            readable &= set(map(key_of_id, filters.projects))
+        allowed &= _is_in(projects, readable)
+        if (authors := readable_agents(viewer, filters.agents)) is not None:
+            allowed &= _is_in(agents, set(map(key_of_id, authors)))
         if not self._superseded:
             allowed &= flags & SUPERSEDED == 0
         if (visibility := self._filters.visibility) is not None:
@@ -208,6 +205,10 @@ class Searcher:
         self._postings: dict[tuple[int, bytes], _Postings] = {}
         self._known_spans: dict[tuple[int, bytes], tuple[NDArray[np.int64], NDArray[np.int64]]] = {}
 
+    def may_have(self, column: str) -> bool:
+        """False only if all rows have 0 in this column of `Segment`."""
+        return any(part.segment.may_have(column) for part in self._parts)
+
     @property
     def has_users_rows(self) -> bool:
         """Whether any row that can pass belongs to the viewer's user."""
@@ -230,10 +231,12 @@ class Searcher:
             self.compared += len(rows)
             cosines = segment.cosines(rows, unit)
             near = (cosines >= least).nonzero()[0]
+            rows, cosines = rows[near], cosines[near]
             if len(near):  # only now, since most rows are too far
-                near = near[segment.scales.take(rows[near]) > 0]
-                near = near if part.rows is not None else near[part.passes(rows[near])]
-            found.append((rows[near], cosines[near]))
+                passed = segment.scales.take(rows) > 0
+                passed = passed if part.rows is not None else passed & part.passes(rows)
+                rows, cosines = rows[passed], cosines[passed]
+            found.append((rows, cosines))
         return _best(found, count)
 
     def terms(self, words: Sequence[tuple[str, ...]], *, weighs: bool = True) -> Terms:
@@ -279,7 +282,10 @@ class Searcher:
 
     def cosines(self, places: Places, unit: NDArray[np.float32]) -> Scores:
         """The cosine of each row, within 0.01."""
-        unit, found = _padded(unit), np.zeros(len(places), np.float32)
+        unit = _padded(unit)
+        if len(self._parts) == 1:
+            return self._parts[0].segment.cosines(places & ROW_MASK, unit)
+        found = np.zeros(len(places), np.float32)
         for part, own, rows in self._by_part(places):
             found[own] = part.segment.cosines(rows, unit)
         return found
@@ -470,7 +476,7 @@ def _best(found: Sequence[tuple[Rows, Scores]], count: int) -> Hits:
     """The `count` best of the scored rows of each part."""
     if not any(len(rows) for rows, _ in found):
         return Hits()
-    scores = np.concatenate([scores for _, scores in found])
+    scores = found[0][1] if len(found) == 1 else np.concatenate([each for _, each in found])
     best = descending(scores, count)
     return Hits(_places([rows for rows, _ in found])[best], scores[best])
 

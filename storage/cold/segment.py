@@ -20,6 +20,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from storage.vectors import signs
 from storage.vectors.codes import estimate_cosines
+from storage.words.best import spans
 
 Rows = NDArray[np.intp]
 Keys = NDArray[np.int64]
@@ -137,11 +138,18 @@ class Segment:
         """Rows that are hidden, and whose bytes remain."""
         self.views: dict[Hashable, tuple[NDArray[np.bool_], int]] = {}
         """The classes and number of rows that recent viewers of most rows may see."""
+        self._filled: dict[str, bool] = {}
 
     @property
     def live(self) -> int:
         """The number of rows that were not removed."""
         return self.size - int(self.counts[0])
+
+    def may_have(self, column: str) -> bool:
+        """False only if all rows have 0 in this column. For a sealed segment."""
+        if column not in self._filled:
+            self._filled[column] = bool(getattr(self, column).any())
+        return self._filled[column]
 
     def find(self, keys: Keys) -> tuple[Rows, Rows]:
         """The positions of those keys that have a live row, and these rows."""
@@ -156,9 +164,7 @@ class Segment:
 
     def spans(self, terms: Keys) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
         """Where the postings of each term begin and end; an unknown term has none."""
-        at = np.minimum(self.terms.searchsorted(terms), len(self.terms) - 1)
-        starts = self.offsets[at]
-        return starts, np.where(self.terms[at] == terms, self.offsets[at + 1], starts)
+        return spans(self.terms, self.offsets, terms)
 
     def forward(self, rows: Rows) -> tuple[Rows, NDArray[np.int64]]:
         """The indexes in `places` of these rows' postings, and the number for each row."""

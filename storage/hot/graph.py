@@ -330,6 +330,7 @@ class HotGraph:
             state.rows, state.residents, state.index = rows, residents, index
             state.next_serial = image.next_serial  # serial number of the next index label
             state.has_erased_slots, state.moved = True, None
+            state.awaits_trial = not index.is_flat and state.is_worth_a_trial
 
     def _image(self) -> Image:
         state = self._state

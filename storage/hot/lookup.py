@@ -209,29 +209,26 @@ class ResidentLookup:
             return None if rows is None else self._state.rows.labels[rows]
 
     def nearest(
-        self, units: NDArray[np.float32], count: int, mask: AccessMask, now_ms: int
-    ) -> list[tuple[Labels, NDArray[np.float32], bool] | None]:
-        """Labels and cosines of the visible neighbours of each unit vector, of shape (n, dim).
+        self, unit: NDArray[np.float32], count: int, mask: AccessMask, now_ms: int
+    ) -> tuple[Labels, NDArray[np.float32], bool] | None:
+        """Labels and cosines of the visible neighbours of a unit vector.
 
-        The flag says that the cosines are within 0.01 only. None for a vector with less than half
-        of its `count` neighbours visible, which needs the wider or exact search of `Searcher`.
+        The flag says that the cosines are within 0.01 only. None if less than half of the `count`
+        neighbours are visible, which needs the wider or exact search of `Searcher`.
         """
         state = self._state
         with state.lock:
             few = len(state.residents) <= state.settings.exact_limit
             ef = FEW_CANDIDATES if few else round(EF_FACTOR * state.ef)
-            found = state.nearest(units, count, ef, state.settings.threads, rough=True)
+            found = state.nearest(unit[np.newaxis], count, ef, rough=True)
             if found is None:
-                return [None] * len(units)
-            state.searches += len(units)
-            rough = state.is_scanned
-            visible = self._visible(found[0].ravel(), mask, now_ms).reshape(found[0].shape)
-        return [
-            (labels[passed], cosines[passed], rough)
-            if 2 * np.count_nonzero(passed) >= len(labels)
-            else None
-            for labels, cosines, passed in zip(*found, visible, strict=True)
-        ]
+                return None
+            state.searches += 1
+            labels, cosines, rough = found[0][0], found[1][0], state.is_scanned
+            passed = self._visible(labels, mask, now_ms)
+        if (visible := np.count_nonzero(passed)) == len(labels):
+            return labels, cosines, rough
+        return (labels[passed], cosines[passed], rough) if 2 * visible >= len(labels) else None
 
     def speakers(self, words: Collection[str], mask: AccessMask) -> set[str]:
         """The speakers of readable residents who have one of these words in their name."""

@@ -31,8 +31,6 @@ them recall falls.
 """
 RELEASED_ROWS: Final = 512
 """Adjacent free rows whose memory is returned together: five pages of their table."""
-TRIAL_COMPONENTS: Final = 50_000_000
-"""Residents times dimensions from which the graph may beat the scan, so that `auto` tries it."""
 SAMPLE_ROWS: Final = 16_000
 """Vectors of the small graph that tells whether linking all of them is worth a try."""
 SAMPLE_POWER: Final = 0.5
@@ -73,7 +71,7 @@ class Rebuilder:
         state = self._state
         with self._rebuild_lock:
             size = state.index.live
-            is_large = size * state.dim >= TRIAL_COMPONENTS or state.measured_ef is not None
+            is_large = state.is_worth_a_trial or state.awaits_trial
             is_due = is_large and not self._tried_at / 2 < size < 2 * self._tried_at
             if is_due and state.settings.index == "auto" and not state.expected:
                 self._choose(check)
@@ -114,6 +112,7 @@ class Rebuilder:
                         self._serve_from(shadow, (ef, len(labels)))
         with state.lock:
             state.measured_ef = None if ef is None else (ef, len(labels))
+            state.awaits_trial = False
             state.drop_links()
 
     def _sample_wins(

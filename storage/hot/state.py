@@ -48,6 +48,8 @@ ALMOST_SAME: Final = 0.98
 """Above this int8 cosine a vector may equal the query, which only floats can tell."""
 SPARE_SCANNED: Final = 4
 """Further neighbours whose vectors a scan compares, since int8 codes are rounded."""
+TRIAL_COMPONENTS: Final = 50_000_000
+"""Residents times dimensions from which the graph may beat the scan, so that `auto` tries it."""
 MOST_MOVED: Final = 20_000
 """Memories that enter or leave the graph before it stops listing them."""
 MAX_LONG_CHARACTERS: Final = 8 << 20
@@ -114,6 +116,8 @@ class HotState:
         self.removals = 0
         self.measured_ef: tuple[int, int] | None = None
         """The `ef` at which the graph was accurate and faster than the scan, and its size then."""
+        self.awaits_trial = False
+        """Whether the links of a snapshot are kept until `auto` has measured them."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0
         self.next_serial = 1
         """Serial number of the next label."""
@@ -152,8 +156,15 @@ class HotState:
         """Whether a scan serves so many residents better than the graph."""
         return residents >= SCAN_RESIDENTS and self.dim >= MIN_DIMENSION
 
+    @property
+    def is_worth_a_trial(self) -> bool:
+        """Whether the graph may be faster than the scan."""
+        return self.index.live * self.dim >= TRIAL_COMPONENTS or self.measured_ef is not None
+
     def _needs_no_links(self, residents: int) -> bool:
-        return not self._keeps_links and (self.settings.index == "scan" or self.scans(residents))
+        if self.settings.index == "scan":
+            return True
+        return not (self._keeps_links or self.awaits_trial) and self.scans(residents)
 
     @property
     def _keeps_links(self) -> bool:

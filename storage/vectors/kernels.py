@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import numpy as np
 from llvmlite import ir
-from numba import f4, i1, i4, i8, njit, types, u1, u2, u8
+from numba import b1, f4, i1, i4, i8, njit, types, u1, u2, u8
 from numba.extending import intrinsic
 from numpy.typing import NDArray
 
@@ -121,3 +121,52 @@ def sum_postings(
     if is_damaged:
         raise IndexError("no such document")
     return kept
+
+
+@njit((_input(i8), _input(i8), _input(i8), i8[::1], i8[::1]))
+def find_spans(
+    known: NDArray[np.int64],
+    offsets: NDArray[np.int64],
+    keys: NDArray[np.int64],
+    starts: NDArray[np.int64],
+    stops: NDArray[np.int64],
+) -> None:
+    """Fill `starts` and `stops` as `best.spans` returns them."""
+    if len(offsets) <= len(known):
+        raise IndexError("too few offsets")
+    for at in range(len(keys)):
+        low, high = 0, len(known)
+        while low < high:
+            middle = (low + high) >> 1
+            if known[middle] < keys[at]:
+                low = middle + 1
+            else:
+                high = middle
+        is_known = low < len(known) and known[low] == keys[at]
+        starts[at], stops[at] = offsets[low], offsets[low + is_known]
+
+
+@njit((_input(i4), _input(i8), _input(i8), _input(i8), b1[:, ::1]))
+def mark_holders(
+    documents: NDArray[np.int32],
+    starts: NDArray[np.int64],
+    stops: NDArray[np.int64],
+    wanted: NDArray[np.int64],
+    held: NDArray[np.bool_],
+) -> None:
+    """Set `held[i, j]` to whether the document `wanted[i]` is in the posting list j."""
+    for term in range(len(starts)):
+        listed = documents[starts[term] : stops[term]]
+        for row in range(len(wanted)):
+            document, is_held = np.int32(wanted[row]), False
+            for at in range(len(listed)):  # without a branch, so that it is vectorised
+                is_held |= listed[at] == document
+            held[row, term] = is_held
+
+
+@njit((_input(f4), i8[::1]))
+def fill_sort_keys(scores: NDArray[np.float32], keys: NDArray[np.int64]) -> None:
+    """Fill `keys` as `best.sort_keys` returns them."""
+    for at in range(len(scores)):
+        bits = np.int64(np.float32(scores[at]).view(np.int32))
+        keys[at] = (bits ^ ~(bits >> 31 & 0x7FFF_FFFF)) << 32 | at

@@ -37,11 +37,42 @@ class Lists(NamedTuple):
         impacts = np.concatenate([self.impacts[span] for span in spans])
         return documents, self.stops - self.starts, impacts
 
-    def listed(self) -> tuple[Places, Places]:
-        """Their documents, and where each list ends among those."""
-        spans = map(slice, self.starts.tolist(), self.stops.tolist())
-        documents = np.concatenate([self.documents[span] for span in spans], dtype=np.intp)
-        return documents, (self.stops - self.starts).cumsum()
+    def held_by(self, wanted: Places) -> NDArray[np.bool_]:
+        """Which lists have each of a few documents, of shape (documents, lists)."""
+        if compiled.kernels is None:
+            documents, lengths, _ = self.joined()
+            return held_by(wanted, documents, lengths.cumsum())
+        held = np.empty((len(wanted), len(self.starts)), np.bool_)
+        compiled.kernels.mark_holders(self.documents, self.starts, self.stops, wanted, held)
+        return held
+
+
+def held_by(wanted: Places, documents: Places, ends: Places) -> NDArray[np.bool_]:
+    """`Lists.held_by` for lists that follow each other in `documents`, and where each ends."""
+    held = np.zeros((len(wanted), len(ends)), np.bool_)
+    rows, found = equal_pairs(wanted, documents)
+    held[rows, ends.searchsorted(found, "right")] = True
+    return held
+
+
+def equal_pairs(few: NDArray[np.int64], many: NDArray[np.int64]) -> tuple[Places, Places]:
+    """The positions in both arrays of all equal values; `nonzero` is slow on two axes."""
+    return np.divmod((few[:, None] == many).ravel().nonzero()[0], len(many) or 1)
+
+
+def spans(
+    known: NDArray[np.int64], offsets: NDArray[np.int64], keys: NDArray[np.int64]
+) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+    """Where the postings of each key begin and end; a key that is not `known` has none.
+
+    `known` is ascending, and of equal keys the first counts. `offsets` has one more entry.
+    """
+    if compiled.kernels is None:
+        at = known.searchsorted(keys)
+        return offsets[at], offsets[at + (known.searchsorted(keys, "right") > at)]
+    starts, stops = np.empty(len(keys), np.int64), np.empty(len(keys), np.int64)
+    compiled.kernels.find_spans(known, offsets, np.ascontiguousarray(keys), starts, stops)
+    return starts, stops
 
 
 class _Scratch(threading.local):
@@ -106,7 +137,12 @@ def sort_keys(scores: Scores) -> NDArray[np.int64]:
 
     NumPy sorts distinct integers several times as fast as it ranks floats with many ties.
     """
-    keys = scores.astype(np.float32, copy=False).view(np.int32).astype(np.int64)
+    scores = np.ascontiguousarray(scores, np.float32)
+    if compiled.kernels is not None:
+        keys = np.empty(len(scores), np.int64)
+        compiled.kernels.fill_sort_keys(scores, keys)
+        return keys
+    keys = scores.view(np.int32).astype(np.int64)
     keys ^= ~(keys >> 31 & 0x7FFF_FFFF)  # the bits of a negative float rise as it falls
     keys <<= 32
     keys |= np.arange(len(keys))

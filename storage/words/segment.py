@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.model import ID_BYTES
-from storage.words.best import Lists
+from storage.words.best import Lists, spans
 from storage.words.terms import EXACT_WEIGHT, TextTerms, key_of
 
 K1: Final = 1.2
@@ -112,25 +112,26 @@ class Segment:
 
     def counts(self, keys: NDArray[np.int64]) -> NDArray[np.int64]:
         """How many postings each term has."""
-        return np.array([stop - start for start, stop in self._spans(keys)], np.int64)
+        starts, stops = spans(self.keys, self.offsets, keys)
+        return stops - starts
 
     def find(self, keys: NDArray[np.int64], most: int | None = None) -> Postings:
         """The postings of these terms; longer lists are sampled evenly to about `most`."""
-        spans = [
+        starts, stops = spans(self.keys, self.offsets, keys)
+        read = [
             slice(start, stop, max((stop - start) // most, 1) if most else 1)
-            for start, stop in self._spans(keys)
+            for start, stop in zip(starts.tolist(), stops.tolist(), strict=True)
         ]
-        documents = [self.documents[span] for span in spans]
+        documents = [self.documents[span] for span in read]
         return Postings(
             [len(each) for each in documents],
             np.concatenate(documents, dtype=np.intp),
-            np.concatenate([self.impacts[span] for span in spans]),
+            np.concatenate([self.impacts[span] for span in read]),
         )
 
     def lists(self, keys: NDArray[np.int64]) -> Lists:
         """The posting lists of these terms, which are at least one."""
-        starts, stops = zip(*self._spans(keys), strict=True)
-        return Lists(self.documents, self.impacts, np.array(starts), np.array(stops))
+        return Lists(self.documents, self.impacts, *spans(self.keys, self.offsets, keys))
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
         """Those of these memories that are documents here."""
@@ -160,22 +161,14 @@ class Segment:
         terms, _ = np.unique(
             np.searchsorted(self.offsets, places, side="right") - 1, return_counts=True
         )
-        spans = np.stack((self.offsets[terms], self.offsets[terms + 1]), axis=1).ravel()
+        bounds = np.stack((self.offsets[terms], self.offsets[terms + 1]), axis=1).ravel()
         is_left = np.append(self.documents != self.size, False)  # a span may end at the last one
-        gone = terms[~np.logical_or.reduceat(is_left, spans)[::2]]
+        gone = terms[~np.logical_or.reduceat(is_left, bounds)[::2]]
         ends = np.searchsorted(self.keys, self.keys[gone], side="right")
         for term, end in zip(gone.tolist(), ends.tolist(), strict=True):
             # Overwrite the key with its predecessor's: the order holds, and `find` takes the first
             # of equal keys. Terms erased earlier share this key, up to `end`.
             self.keys[term:end] = self.keys[term - 1] if term else np.iinfo(np.int64).min
-
-    def _spans(self, keys: NDArray[np.int64]) -> list[tuple[int, int]]:
-        """Where the postings of each term begin and end."""
-        key_at, offset_at, count = self.keys.item, self.offsets.item, len(self.keys)
-        return [
-            (offset_at(at), offset_at(at + 1)) if at < count and key_at(at) == key else (0, 0)
-            for at, key in zip(self.keys.searchsorted(keys).tolist(), keys.tolist(), strict=True)
-        ]
 
     def _numbers(self, ids: Collection[bytes]) -> NDArray[np.intp]:
         wanted = _halves(ids)

@@ -30,7 +30,7 @@ from storage.foreground import pause
 from storage.hot.lookup import ResidentLookup
 from storage.model import ID_BYTES
 from storage.words import segment, terms
-from storage.words.best import bar, best_documents, descending, summed
+from storage.words.best import bar, best_documents, descending, equal_pairs, held_by, summed
 from storage.words.saved_words import SavedWords
 from storage.words.segment import MAX_WEIGHT, SCALE, IndexPart, Postings, Segment
 from storage.words.user_words import UserWords
@@ -108,12 +108,10 @@ class _Found(NamedTuple):
     labels: Labels
     scores: NDArray[np.float32]
     documents: NDArray[np.intp]
-    size: int
-    """Of the part."""
     matched: Callable[[], _Matched]
     """Most searches never need the addends, so those of segments are read on demand."""
-    postings: Callable[[], tuple[NDArray[np.intp], NDArray[np.intp]]]
-    """`documents` and `ends` of `matched` alone, which take less time to read."""
+    held_by: Callable[[NDArray[np.intp]], NDArray[np.bool_]]
+    """See `Lists.held_by`."""
 
 
 class TermScores(NamedTuple):
@@ -125,18 +123,13 @@ class TermScores(NamedTuple):
     parts: Sequence[_Found] = ()
 
     def held_by(self, labels: Labels) -> NDArray[np.bool_]:
-        """Which terms each of a few hits of the search has, of shape (n, terms); n is below 256."""
-        held = np.zeros((len(labels) + 1, self.terms), np.bool_)
+        """Which terms each of a few hits of the search has, of shape (n, terms)."""
+        held = np.zeros((len(labels), self.terms), np.bool_)
         for part in self.parts:
-            rows, places = (labels[:, None] == part.labels).nonzero()
+            rows, places = equal_pairs(labels, part.labels)
             if len(rows):
-                documents, ends = part.postings()
-                row_of = np.zeros(part.size + 1, np.uint8)
-                row_of[part.documents[places]] = rows + 1
-                theirs = row_of.take(documents)
-                (found,) = (theirs > 0).nonzero()
-                held[theirs[found], self.counted[ends.searchsorted(found, side="right")]] = True
-        return held[1:]
+                held[rows[:, None], self.counted] = part.held_by(part.documents[places])
+        return held
 
     def of(self, labels: Labels) -> NDArray[np.float32]:
         """The addends for these distinct labels, of shape (n, terms)."""
@@ -531,14 +524,14 @@ def _best(
         lists = part.lists(keys)
         documents, scores = best_documents(part.size, lists, weights, count, least)
         read = partial(_matched, part, keys, weights, None)
-        return _Found(part.labels.take(documents), scores, documents, part.size, read, lists.listed)
+        return _Found(part.labels.take(documents), scores, documents, read, lists.held_by)
     matched = _matched(part, keys, weights, allowed)
     documents, scores = summed(part.size, matched.documents, matched.addends)
     if len(scores) >= count:
         best = descending(scores, count)
         documents, scores = documents[best], scores[best]
-    labels, postings = part.labels.take(documents), (matched.documents, matched.ends)
-    return _Found(labels, scores, documents, part.size, lambda: matched, lambda: postings)
+    held = partial(held_by, documents=matched.documents, ends=matched.ends)
+    return _Found(part.labels.take(documents), scores, documents, lambda: matched, held)
 
 
 def _matched(

@@ -63,7 +63,7 @@ class InBoth:
         return hot._replace(labels=labels[best], ranks=ranks[best], cosines=cosines[best])
 
     def records(self, labels: Labels) -> Sequence[Resident | None]:
-        if not (is_cold := labels < 0).any():
+        if not np.count_nonzero(is_cold := labels < 0):
             return self._hot.records(labels)
         hot, cold = self._hot.records(labels[~is_cold]), self._cold.records(labels[is_cold])
         parts = iter(hot), iter(cold)
@@ -121,11 +121,11 @@ def _by_side(
     labels: Labels, hot: Callable[[Labels], NDArray[Any]], cold: Callable[[Labels], NDArray[Any]]
 ) -> NDArray[Any]:
     """One row for each label, from the function of its side."""
-    if not (is_cold := labels < 0).any():
+    if not (count := np.count_nonzero(is_cold := labels < 0)):
         return hot(labels)
     theirs = cold(labels[is_cold])
     found = np.empty((len(labels), *theirs.shape[1:]), theirs.dtype)
     found[is_cold] = theirs
-    if not is_cold.all():
+    if count < len(labels):
         found[~is_cold] = hot(labels[~is_cold])
     return found

@@ -21,9 +21,7 @@ from node.search.ranking.context import REACH
 from node.search.ranking.dates import Period
 from node.search.ranking.links import LINKED, LINKING
 from node.search.ranking.question import Words
-from node.search.sources.ram import (
-    IN_SEQUENCES,
-)
+from node.search.sources.ram import IN_SEQUENCES
 from node.search.sources.source import Labels, Matches, Near, Scores
 from storage.cold.entries import speaker_label
 from storage.cold.search import Searcher, Selection, Terms
@@ -167,7 +165,7 @@ class InIndex:
         self, labels: Labels, preferred: Collection[int], known: Iterable[Resident] = ()
     ) -> list[int]:
         """A memory of each of the most frequent speakers among these, except those of `known`."""
-        if not len(labels):
+        if not (len(labels) and self._searcher.may_have("speakers")):
             return []
         (speakers,) = self._searcher.columns(labels, "speakers")
         if not speakers.any():
@@ -219,7 +217,9 @@ class InIndex:
         return self._whole.get(label, record)
 
     def any_ordered(self, labels: Labels) -> bool:
-        return len(labels) > 0 and bool(self._searcher.columns(labels, "sequences")[0].any())
+        if not (len(labels) and self._searcher.may_have("sequences")):
+            return False
+        return bool(self._searcher.columns(labels, "sequences")[0].any())
 
     def near_cosines(self, labels: Labels) -> Scores:
         return self._searcher.cosines(labels, self._search.vector)

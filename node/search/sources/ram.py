@@ -6,9 +6,8 @@ filters that need it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
-from itertools import groupby
 from typing import Final
 
 import msgspec
@@ -18,8 +17,8 @@ from numpy.typing import NDArray
 
 from node.memory.context import MemoryContext
 from node.search.hits import best_matches, word_pool
-from node.search.prepared_query import PreparedQuery, ResidentFilter, rights_of
-from node.search.query import has_words, is_inline, now_ms, search_hot, selected, vector_query
+from node.search.prepared_query import PreparedQuery, ResidentFilter
+from node.search.query import has_words, is_inline, now_ms, search_hot, selected
 from node.search.ranking.context import REACH, Floats, is_ordered
 from node.search.ranking.dates import Period
 from node.search.ranking.links import LINKING
@@ -117,40 +116,23 @@ class InRam:
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
     """The `wanted` nearest residents, all visible to the viewer."""
-    found = None if context.residency.graph.is_busy else _nearest_by_mask(context, [search])[0]
+    found = None if context.residency.graph.is_busy else _nearest_by_mask(context, search)
     return found or _near(context, await search_hot(context, search))
 
 
-def search_vectors_blocking(
-    context: MemoryContext, searches: Sequence[PreparedQuery]
-) -> Iterator[Near]:
-    """As `search_vectors`, for queries that filter by agent only; on several threads."""
-    graph = context.residency.graph
-    for _, group in groupby(searches, lambda each: (rights_of(each), each.wanted, each.degraded)):
-        alike = list(group)
-        for search, found in zip(alike, _nearest_by_mask(context, alike), strict=True):
-            yield found or _near(context, graph.search_many([vector_query(context, search)])[0])
-
-
-def _nearest_by_mask(context: MemoryContext, alike: Sequence[PreparedQuery]) -> list[Near | None]:
-    """The nearest residents, filtered by access mask; `alike` differ only in text and vector.
-
-    None for a query that needs filtering by record instead.
-    """
-    first = alike[0]
-    if not first.has_vector:
-        return [Near()] * len(alike)
-    if _needs_records(context, first):
-        return [None] * len(alike)
-    lookup = context.residency.graph.lookup
-    few = lookup.few_visible(context.masks.of(first), now_ms(context), SCANNED)
-    if few is not None:
-        return [_scan(lookup, few, each) for each in alike]
-    if first.viewer.user_id is not None or first.viewer.users.all_users:  # compared exactly
-        return [None] * len(alike)
-    units = np.array([each.vector for each in alike])
-    found = lookup.nearest(units, first.wanted, context.masks.of(first), now_ms(context))
-    return [each and Near(*each) for each in found]
+def _nearest_by_mask(context: MemoryContext, search: PreparedQuery) -> Near | None:
+    """The nearest residents by access mask; None if they must be filtered by record instead."""
+    if not search.has_vector:
+        return Near()
+    if _needs_records(context, search):
+        return None
+    lookup, mask, now = context.residency.graph.lookup, context.masks.of(search), now_ms(context)
+    if (few := lookup.few_visible(mask, now, SCANNED)) is not None:
+        return _scan(lookup, few, search)
+    if search.viewer.user_id is not None or search.viewer.users.all_users:  # compared exactly
+        return None
+    found = lookup.nearest(search.vector, search.wanted, mask, now)
+    return found and Near(*found)
 
 
 def _scan(lookup: ResidentLookup, labels: Labels, search: PreparedQuery) -> Near:

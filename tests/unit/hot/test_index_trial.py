@@ -8,6 +8,7 @@ import pytest
 from storage.hot import rebuild
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
+from storage.hot.snapshot import SnapshotOwner, SnapshotStamp, read_image, write_image
 from storage.model import MemoryKind, Resident, Visibility
 
 
@@ -23,7 +24,7 @@ def grow(graph, count):
 @pytest.fixture(autouse=True)
 def _small_sizes(monkeypatch):
     monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 100)
-    monkeypatch.setattr(rebuild, "TRIAL_COMPONENTS", 1)
+    monkeypatch.setattr("storage.hot.state.TRIAL_COMPONENTS", 1)
     monkeypatch.setattr(rebuild, "SAMPLE_ROWS", 150)
     monkeypatch.setattr(rebuild, "MARGIN", 1e6)  # so that no clock decides
 
@@ -46,6 +47,19 @@ def test_the_graph_serves_while_it_wins_and_forgets_what_is_erased(monkeypatch):
     graph.tune()
     assert graph.serving() == ("scan", pytest.approx(1, abs=0.05))
     assert graph.search(graph.vector(ids[1]), 1)[0].resident.id == ids[1]
+
+
+def test_the_links_of_a_large_snapshot_are_measured_instead_of_built_again(tmp_path):
+    saved, graph = (HotGraph(128, HotSettings(index=x), lambda: 0) for x in ("graph", "auto"))
+    grow(saved, 300)
+    owner = SnapshotOwner(bytes(16), "model", 128, 1)
+    with saved.locked_image() as image:
+        write_image(tmp_path / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
+    graph.restore(read_image(tmp_path / "file", owner)[0])
+    grow(graph, 10)
+    assert graph.serving()[0] == "scan"
+    graph.tune()
+    assert (graph.serving()[0], graph._state.rebuilds) == ("graph", 0)
 
 
 def test_a_forced_scan_is_measured_but_never_linked():

@@ -8,7 +8,7 @@ import pytest
 
 from storage.vectors import compiled
 from storage.vectors.codes import estimate_cosines
-from storage.words.best import Lists, best_documents, descending
+from storage.words.best import Lists, best_documents, descending, spans
 
 
 @pytest.mark.usefixtures("either_search")
@@ -56,6 +56,18 @@ def test_a_damaged_posting_is_an_error_and_spoils_no_later_search(document):
     assert (found.tolist(), sums.tolist()) == ([3], [1.0])
 
 
+@pytest.mark.usefixtures("either_search")
+def test_spans_are_those_of_the_first_equal_key_and_tell_which_documents_have_a_term():
+    known, offsets = np.array([-5, 2, 2, 9]), np.array([0, 2, 5, 5, 6])
+    starts, stops = spans(known, offsets, np.array([9, 2, -7, 3, 10, -5]))
+    assert (stops - starts).tolist() == [1, 3, 0, 0, 0, 2]
+    lists = Lists(np.array([0, 4, 0, 1, 4, 1], np.int32), np.ones(6, np.uint8), starts, stops)
+    held = lists.held_by(np.array([4, 1, 3]))
+    assert [each.nonzero()[0].tolist() for each in held] == [[1, 5], [0, 1], []]
+    assert np.diff(spans(known[:0], offsets[:1], known), axis=0).tolist() == [[0] * 4]
+
+
+@pytest.mark.usefixtures("either_search")
 @pytest.mark.parametrize("count", [0, 7, 1_000, 2_000])
 def test_descending_is_a_stable_sort(count):
     values = np.array([-np.inf, -2.5, -1e-9, 0, 1e-9, 0.5, 3, np.inf], np.float32)

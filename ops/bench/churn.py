@@ -44,7 +44,7 @@ def run(console: Console, size: int = SIZE) -> int:
 def _measure(console: Console, size: int, folder: Path, result: Result) -> None:
     rng = np.random.default_rng(5)
     snapshots = SnapshotFolder(folder, SnapshotOwner(b"b" * 16, "bench", DIM, 1))
-    graph = hot_graphs.make_graph()
+    graph = hot_graphs.make_graph("graph")  # a flat index has nothing that could wear
     vectors = hot_graphs.make_vectors(size)
     console.print(f"{size:,} x {DIM}; {ROUNDS} rounds of {size // 2:,} out and in ...")
     result.figures["fill_per_s"] = round(hot_graphs.fill(graph, range(size), vectors), 1)
@@ -78,7 +78,7 @@ def _measure(console: Console, size: int, folder: Path, result: Result) -> None:
     queries = hot_graphs.make_vectors(QUERIES, seed=2)
     best = hot_graphs.nearest(vectors, queries)
     recall, strangers = _recall(graph, queries, best, numbers)
-    rebuilt = hot_graphs.make_graph()
+    rebuilt = hot_graphs.make_graph("graph")
     hot_graphs.fill(rebuilt, range(size), vectors)
     fresh_recall, _ = _recall(rebuilt, queries, best, np.arange(size))
     result.figures |= {

@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.hot.graph import HotGraph
-from storage.hot.settings import HotSettings
+from storage.hot.settings import HotSettings, IndexChoice
 from storage.model import MemoryKind, Resident, Visibility
 
 DIM: Final = 256
@@ -73,9 +73,9 @@ def make_resident(number: int, agent: int = 0) -> Resident:
     )
 
 
-def make_graph(ceiling: int = 1_000_000) -> HotGraph:
+def make_graph(index: IndexChoice = "auto") -> HotGraph:
     """An empty graph with the settings of a node."""
-    return HotGraph(DIM, HotSettings(ceiling=ceiling), now_ms)
+    return HotGraph(DIM, HotSettings(ceiling=1_000_000, index=index), now_ms)
 
 
 def fill(graph: HotGraph, numbers: range, vectors: Vectors, agents: int = 1) -> float:

@@ -16,6 +16,7 @@ from ops.bench.result import Result
 from ops.bench.synthetic import Vectors
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
+from storage.hot.state import EF_POWER, EF_RESIDENTS
 from storage.hot.trial import EFS, LEAST_RECALL
 from storage.model import MemoryKind, Resident, Visibility
 from storage.vectors import compiled
@@ -47,12 +48,10 @@ def run(
     chosen, _ = graph.serving()
     result.figures |= {"auto": chosen, "trial_cpu_s": round(time.process_time() - begun, 1)}
 
-    graph = _filled(vectors, replace(settings, index="graph"))
-    for ef in EFS:
-        graph.set_limits(replace(settings, index="graph", ef=ef))
+    if chosen == "graph":
         graph_recall, graph_ms = _measured(graph, asked, least)
-        if graph_recall >= LEAST_RECALL:
-            break
+    else:
+        graph_recall, graph_ms = _best_graph(vectors, settings, asked, least)
     result.figures |= {"scan_recall": scan_recall, "scan_ms": round(scan_ms, 3)}
     result.figures |= {"graph_recall": graph_recall, "graph_ms": round(graph_ms, 3)}
     own = graph_ms if chosen == "graph" else scan_ms
@@ -60,6 +59,19 @@ def run(
     result.check("auto_speed", f"the {chosen} by the faster search", speed, ">=", CLOSE)
     result.show(console, "")
     return 0 if result.ok else 1
+
+
+def _best_graph(
+    vectors: Vectors, settings: HotSettings, asked: Vectors, least: Sequence[float]
+) -> tuple[float, float]:
+    """`_measured` for a forced graph, at the least `ef` that is accurate enough."""
+    settings = replace(settings, index="graph")
+    graph, scale = _filled(vectors, settings), max(len(vectors) / EF_RESIDENTS, 1) ** EF_POWER
+    for ef in EFS:
+        graph.set_limits(replace(settings, ef=max(round(ef / scale), TOP)))
+        if (found := _measured(graph, asked, least))[0] >= LEAST_RECALL:
+            break
+    return found
 
 
 def _filled(vectors: Vectors, settings: HotSettings) -> HotGraph:

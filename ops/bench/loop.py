@@ -54,7 +54,8 @@ def run(console: Console, size: int = SIZE, seconds: float = SECONDS) -> int:
 
 def _measure(console: Console, size: int, seconds: float, folder: Path, result: Result) -> None:
     console.print(f"{size:,} x {DIM} residents ...")
-    graph = HotGraph(DIM, HotSettings(ceiling=size, idle_ms=1), hot_graphs.now_ms)
+    settings = HotSettings(ceiling=size, idle_ms=1, index="graph")  # links make the slower writes
+    graph = HotGraph(DIM, settings, hot_graphs.now_ms)
     hot_graphs.fill(graph, range(size), hot_graphs.make_vectors(size))
     gc.collect()
     gc.freeze()

@@ -20,7 +20,6 @@ from rich.table import Table
 
 from ops.bench.baselines import BaselineMissing
 from ops.bench.bench_node import on_a_node
-from ops.bench.million.asking import await_pause
 from ops.bench.peer_postgres import baseline_server
 from ops.bench.peers import own, pgvector
 from ops.bench.peers.chroma import open_chroma
@@ -35,7 +34,7 @@ from ops.mesh.nodes import Node
 SPARE: Final = 30_000
 """Texts that are not loaded: the source of questions, and of what is stored at the end."""
 CHECKED: Final = 200  # questions that measure quality
-ROUNDS: Final = 3
+ROUNDS: Final = 5
 ROUND_S: Final = 1.0
 BATCH: Final = 100
 WRITERS: Final = {"1 writer": (1, 1), "16 writers": (MOST_CLIENTS, 1), "batches": (2, BATCH)}
@@ -68,8 +67,8 @@ def _measure(corpus: RealCorpus, size: int, node: Node, result: Result, console:
     with ExitStack() as stack:
         console.print(f"loading {size:,} texts into each store ...")
         stores = _fill(stack, node, corpus, material, result)
-        await_pause(node)
-        _check_tiers(console, result, node, size, stores.hybrid[own.NAME], questions)
+        with ExitStack() as copies:
+            _check_tiers(console, result, _tiers(copies, node, size), questions)
 
         quality = {name: _ndcg(search, material.texts) for name, search in stores.hybrid.items()}
         rates = _time_searches(stores.hybrid, questions)
@@ -89,17 +88,26 @@ def _measure(corpus: RealCorpus, size: int, node: Node, result: Result, console:
         _report(console, result, "storing", _time_storing(stores.store, spare))
 
 
+def _tiers(stack: ExitStack, node: Node, size: int) -> dict[int, Search]:
+    """Nodes with the same memories, by the percentage that is cold; `node` gets the last."""
+    node.stop()
+    *others, last = 0, *COLD
+    nodes = {percent: own.copy_of(node, f"cold{percent}") for percent in others}
+    for each in nodes.values():
+        stack.callback(each.stop)
+    nodes[last] = node
+    for percent, each in nodes.items():
+        own.start_with(each, size - size * percent // 100 if percent else None)
+    return {percent: own.contender(each).hybrid[own.NAME] for percent, each in nodes.items()}
+
+
 def _check_tiers(
-    console: Console, result: Result, node: Node, size: int, search: Search, asked: Iterator[str]
+    console: Console, result: Result, tiers: Mapping[int, Search], questions: Iterator[str]
 ) -> None:
-    """Time the node with all memories resident and with some cold; it stays in the last state."""
-    rates = _time_searches({"all resident": search}, asked)
+    rates = _time_searches({f"{key} % cold": each for key, each in tiers.items()}, questions)
     for percent, least in COLD.items():
-        own.keep_resident(node, size - size * percent // 100)
-        name = f"{percent} % cold"
-        for column, found in _time_searches({name: search}, asked).items():
-            rates[column] |= found
-            share = found[name].by(rates[column]["all resident"])
+        for column, found in rates.items():
+            share = found[f"{percent} % cold"].by(found["0 % cold"])
             key = _key(f"cold {percent}, {column}")
             result.check(key, "rate by that with all resident", share, ">=", least)
     _report(console, result, "default recall by tier", rates)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
@@ -25,6 +26,11 @@ def fill_node(node: Node, texts: Sequence[str]) -> Contender:
     _store(node, [texts[start : start + BATCH] for start in range(0, len(texts), BATCH)], 2)
     await_resident(node)
     await_pause(node)
+    return contender(node)
+
+
+def contender(node: Node) -> Contender:
+    """The operations of a running node."""
     return Contender(
         hybrid={NAME: partial(_recall, node, False), OVER_HTTP: partial(_post, node, False)},
         vector={NAME: partial(_recall, node, True), OVER_HTTP: partial(_post, node, True)},
@@ -32,12 +38,21 @@ def fill_node(node: Node, texts: Sequence[str]) -> Contender:
     )
 
 
-def keep_resident(node: Node, residents: int) -> None:
-    """Restart the node with room for so many memories, and wait until it has loaded them."""
-    node.stop()
-    node.write_config({"eviction": {"ceiling": residents}})
+def copy_of(node: Node, name: str) -> Node:
+    """A copy of a stopped node, beside its workspace."""
+    workspace = node.workspace.with_name(name)
+    subprocess.run(["cp", "-a", node.workspace, workspace], check=True)  # it keeps the owners
+    return Node(name, workspace, node.log.with_stem(name), 0, node.config)
+
+
+def start_with(node: Node, residents: int | None) -> None:
+    """Start a node with room for so many memories or for all, and wait until it has loaded them."""
+    node.write_config({"eviction": {"ceiling": residents}} if residents else None)
     node.start()
-    await_full(node, residents)
+    if residents:
+        await_full(node, residents)
+    else:
+        await_resident(node)
     await_pause(node)
 
 

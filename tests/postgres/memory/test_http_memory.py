@@ -360,8 +360,9 @@ async def test_a_body_that_is_no_object_counts_as_an_empty_one(edge: Edge) -> No
 
 @pytest.mark.parametrize(("by", "fast"), [("vector", True), ("query", True), ("query", False)])
 async def test_a_batched_answer_is_that_of_the_plain_way_to_the_byte(edge, by, fast) -> None:
+    edge.world.configure(recall_deadline_s=120.0)  # a late search would be named in one answer
     await remember(edge, "The harbour — ünïcode", tags=["a"], who="eve", scope="x:y")
-    await remember(edge, "Cats sleep", importance=0.25, pinned=True, ttl_seconds=60)
+    await remember(edge, "Cats sleep", importance=0.25, pinned=True, ttl_seconds=3_600)
     (vector,) = await edge.world.context.embedder.embed(["when does the harbour sleep"])
     asked = vector.tolist() if by == "vector" else " when does  the harbour sleep"
     body = {by: asked, "fast": fast, "limit": 5}

@@ -12,7 +12,7 @@ import json
 import os
 import secrets
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -58,14 +58,8 @@ class ProgressFile:
         """Replace the file atomically. Raises OSError."""
         self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         fresh = self._file.with_name(f".{self._file.name}.{secrets.token_hex(4)}")
-        saved = {
-            "count": progress.count,
-            "digest": progress.digest,
-            "last_id": progress.last_id,
-            "summary": dict(progress.summary),
-        }
         try:
-            fresh.write_text(json.dumps(saved), encoding="utf-8")
+            fresh.write_text(json.dumps(asdict(progress)), encoding="utf-8")
             fresh.replace(self._file)
         finally:
             fresh.unlink(missing_ok=True)

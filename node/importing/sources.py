@@ -21,7 +21,7 @@ from unicodedata import is_normalized
 
 from node.importing.origins import Origin, label, readable
 from node.importing.parsers.formats import BY_SUFFIX, FORMATS, FileFormat
-from node.importing.parsers.piece import Fault, Piece, Skipped, SourceFile
+from node.importing.parsers.piece import Fault, Piece, Skipped, SourceFile, add_note
 from node.importing.parsers.times import Times
 from node.text_files import is_damaged
 from storage.content import MAX_BYTES
@@ -97,10 +97,7 @@ class Findings:
     """Hashes of the source ids that records gave themselves, and of their texts."""
 
     def note(self, text: str, place: str, count: int = 1) -> None:
-        if text not in self.notes and len(self.notes) >= MAX_NOTES:
-            text = "further guesses or omissions, too many to list"
-        first, before = self.notes.get(text, (place, 0))
-        self.notes[text] = first, before + count
+        add_note(self.notes, text, place, count, MAX_NOTES)
 
 
 def read_items(

@@ -31,6 +31,15 @@ _EMBEDDED: Final = re.compile(
 )
 
 
+def add_note(notes: dict[str, tuple[str, int]], text: str, at: str, count: int, limit: int) -> None:
+    """Count a note and keep its first place; notes beyond `limit` are counted together."""
+    if text not in notes and len(notes) >= limit:
+        text = "further guesses or omissions, too many to list"
+    first, before = notes.get(text, (at, 0))
+    if count:
+        notes[text] = first, before + count
+
+
 def is_routine(note: str) -> bool:
     """Whether a note is one that most files of a format get, and so is listed last."""
     return _ROUTINE.match(note) is not None
@@ -88,11 +97,7 @@ class SourceFile:
 
     def note(self, text: str, at: str = "", count: int = 1) -> None:
         """Report a guess, or something that was left out, `count` times."""
-        if text not in self.notes and len(self.notes) >= MAX_NOTES:
-            text = "further guesses or omissions, too many to list"
-        first, before = self.notes.get(text, (at, 0))
-        if count:
-            self.notes[text] = first, before + count
+        add_note(self.notes, text, at, count, MAX_NOTES)
 
     @property
     def damage(self) -> str:

@@ -156,6 +156,13 @@ UP = '<w:vertAlign w:val="superscript"/>'
         ('<w:r><w:sym w:font="Symbol" w:char="F0B1"/></w:r>' + run("2"), "±2"),
         (run("10") + run("-", UP) + run("3", UP) + run("5"), "10^-3 5"),
         (run("8", "<w:dstrike/>") + run("6", '<w:strike w:val="0"/>'), "~~8~~6"),
+        (run("10") + run("3", '<w:position w:val="8"/><w:sz w:val="14"/>'), "10^3"),
+        (
+            '<w:r><w:instrText>HYPERLINK "https://example.org"</w:instrText></w:r>'
+            + run("Shop")
+            + '<w:r><w:fldChar w:fldCharType="end"/></w:r>',
+            "Shop (https://example.org)",
+        ),
         (run("Pears") + run(" rot", "<w:vanish/>"), "Pears"),
         (math("f", ("num", "1+2"), ("den", "3")), "(1+2)/3"),
         (math("rad", ("deg", "3"), ("e", "27")), "root(3, 27)"),
@@ -273,6 +280,15 @@ def test_a_pdf_loses_its_margins_and_keeps_its_sentences_and_hyphens():
         "Orchard news\nCrates of type B-52 are sold in the autumn only.",
         "Figs keep well.",
     ]
+
+
+def test_a_footer_with_a_page_number_does_not_divide_a_sentence():
+    pages = [
+        page((text, 50, 700, 10), ("Internal", 50, 40, 10), (n, 500, 40, 10))
+        for n, text in enumerate(["Pears are sold in", "autumn.", "Figs keep well."], 1)
+    ]
+    texts = Read("a.pdf", samples.pdf_of(pages)).texts
+    assert texts == ["Internal 1\nPears are sold in autumn.", "Figs keep well."]
 
 
 def test_the_comparison_reads_numbers_by_value():

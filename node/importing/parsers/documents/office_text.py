@@ -18,6 +18,7 @@ SKIPPED: Final = frozenset({"pPr", "rPr", "del", "moveFrom", "Fallback", "sdtPr"
 """Formatting, tracked deletions, and the second copy of a drawing for older programs."""
 _SIGNS: Final = {"tab": "\t", "ptab": "\t", "br": "\n", "cr": "\n", "noBreakHyphen": "-"}
 _LINK: Final = "{http://schemas.openxmlformats.org/officeDocument/2006/relationships}id"
+_LINK_FIELD: Final = re.compile(r'HYPERLINK +"([^"]+)"')
 _OFF: Final = (None, "0", "false", "off", "noStrike")
 _SYMBOL_FONTS: Final = ("Symbol", "Wingdings", "Wingdings 2", "Wingdings 3", "Webdings")
 _SYMBOLS: Final = re.compile("[!-ÿ\uf020-\uf0ff]")
@@ -73,6 +74,7 @@ class OfficeText:
     numbering: Numbering | SlideNumbering | None = None
     commented: dict[str | None, str] = field(default_factory=dict)  # by the id of the comment
     notes: dict[tuple[str, str | None], str] = field(default_factory=dict)  # marks by kind and id
+    _target: str = ""  # of the open field, if that is a link
     _style: str | None = None  # of the open paragraph
 
     def __call__(self, element: Any) -> str:
@@ -90,6 +92,9 @@ class OfficeText:
         if name == "sym":
             code = int(setting(element, "", "char") or "0", 16)
             return _symbol(setting(element, "", "font"), code, self.file)
+        if name in ("instrText", "fldSimple"):
+            found = _LINK_FIELD.search(element.text or setting(element, "", "instr") or "")
+            self._target = found[1] if found else self._target
         if name == "txBody":
             self.numbering = SlideNumbering()
         if name == "checkBox":
@@ -106,6 +111,10 @@ class OfficeText:
         text = "".join(parts)
         if name == "r" and text.strip():
             return self._run(element, text)
+        if name == "fldSimple" or (
+            name == "fldChar" and setting(element, "", "fldCharType") == "end"
+        ):
+            text, self._target = linked(text, self._target), ""
         if name == "hyperlink":
             return linked(text, self.links.get(element.get(_LINK), ""))
         return f"\n{text}" if name == "txbxContent" else text
@@ -140,6 +149,8 @@ class OfficeText:
         if _PRIVATE_SYMBOLS.search(text):
             font = word.get("sym", {}).get("typeface", font)
         rise = int(slide.get("baseline", "0").rstrip("%").partition(".")[0])
+        if text.isdigit() and "sz" in word and setting(word.get("position"), "") not in (None, "0"):
+            rise = -1 if "-" in (setting(word["position"], "") or "") else 1  # moved by hand
         position = "superscript" if rise > 0 else "subscript" if rise else None
         strikes = (
             *(setting(word.get(each), "") for each in ("strike", "dstrike")),
@@ -166,6 +177,6 @@ class OfficeText:
         if name in ("acc", "bar"):
             return text + _own(element, "accPr/chr", "\u0302" if name == "acc" else "\u0305")
         if name in ("sSup", "sSub", "sSubSup", "sPre", "fName"):
-            return f"{text} "
+            return f"\0{text} "
         between = {"mr": ", ", "m": "; ", "eqArr": "; ", "oMathPara": "\n"}.get(name, "")
         return between.join(filled).strip() if name == "oMath" else between.join(filled)

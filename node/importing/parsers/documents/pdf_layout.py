@@ -30,7 +30,7 @@ def _text(line: Line) -> str:
 
 
 def drop_margins(pages: Sequence[list[Line]], file: SourceFile) -> None:
-    """Remove page numbers, and all but the first of the lines that head or end most pages."""
+    """Remove page numbers and the lines that head or end most pages; those head the text once."""
 
     def keys(page: list[Line], at: int, number: int) -> Iterator[tuple[str, int | None]]:
         line, text = page[at], _text(page[at])[:300]
@@ -42,7 +42,8 @@ def drop_margins(pages: Sequence[list[Line]], file: SourceFile) -> None:
             yield text, None
         for found in re.finditer(r"(?<![\w.,])\d{1,5}(?![\w.,])", text):
             rest = f"{text[: found.start()]}#{text[found.end() :]}"
-            is_last = is_apart and re.search(r" #(?: ?(?:/|of) ?\d+)$", rest)
+            is_own = found[0] in (line[0].text, line[-1].text) or line[0].base < _FOOT
+            is_last = is_apart and is_outside and (is_own or re.search(r" # ?(/|of) ?\d+$", rest))
             if is_last or _PAGE_NUMBER.fullmatch(rest) or _WITH_PAGE_NUMBER.search(rest):
                 yield rest, int(found[0]) - number
 
@@ -53,16 +54,17 @@ def drop_margins(pages: Sequence[list[Line]], file: SourceFile) -> None:
     counts = Counter(key for edge in edges for key in set().union(*edge.values()))
     running = {key for key, count in counts.items() if count >= max(2, len(pages) * 0.4)}
     seen: set[tuple[str, int | None]] = set()
+    once: list[Line] = []
     for page, edge in zip(pages, edges, strict=True):
         for at in sorted(edge, reverse=True):
-            found = edge[at] & running
-            is_number = any(
-                step is not None and _PAGE_NUMBER.fullmatch(text) for text, step in found
-            )
-            if found & seen or is_number:
-                del page[at]
-                file.note("left out: page numbers, and repeated headers and footers")
-            seen |= found
+            if found := edge[at] & running:
+                line = page.pop(at)
+                if found & seen or any(_PAGE_NUMBER.fullmatch(text) for text, _ in found):
+                    file.note("left out: page numbers, and repeated headers and footers")
+                else:
+                    once.append([line[0]._replace(text=_text(line))])
+                seen |= found
+    pages[0][:0] = sorted(once, key=lambda line: -line[0].base)
 
 
 def _is_near(one: Line, two: Line, heights: float) -> bool:
@@ -172,7 +174,12 @@ def _cells(lines: Sequence[Line]) -> list[list[str]] | None:
         last = places[-1][-1]
     # A name that is aligned otherwise than its numbers seems to be a column of its own.
     for at in reversed(range(len(columns) - 1)):
-        if rows[0][at] and not rows[0][at + 1] and not any(row[at] for row in rows[1:]):
+        is_taken = any(is_value(row[at]) or (row[at] and row[at + 1]) for row in rows)
+        if (
+            any(row[at] for row in rows[:2])
+            and not is_taken
+            and not any(row[at] for row in rows[3:-1])
+        ):
             for row in rows:
                 row[at : at + 2] = [row[at] or row[at + 1]]
     return rows

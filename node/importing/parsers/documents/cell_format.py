@@ -44,8 +44,9 @@ def shown(value: Any, form: str) -> str:
         whole, _, fraction = text.partition(".")
         text = f"{whole}.{fraction.ljust(len(decimals[1]), '0')}"
     elif text.isdigit() and re.fullmatch(r"[0#][-0#() /]*", digits):  # postal codes, phone numbers
-        text, places = text.zfill(digits.count("0")), len(re.findall("[0#]", digits))
-        if len(text) == places and "/" not in digits:
+        places = re.sub("[^0#]", "", digits)
+        text = text.zfill(len(places.lstrip("#")))
+        if len(text) == len(places) and "/" not in digits:
             text = re.sub("[0#]", "{}", digits).format(*text)
     if value < 0 and not is_signed:  # the format has its own sign: a minus, brackets or a word
         before, after = re.sub("[-−(]", "", before), re.sub("[-−)]", "", after)
@@ -93,7 +94,13 @@ def _parts(tokens: tuple[str, ...]) -> tuple[str, str, str]:
     texts = [*map(_literal, tokens)]
     first, end = (places[0], places[-1] + 1) if places else (len(texts), len(texts))
     before, digits, after = map("".join, (texts[:first], texts[first:end], texts[end:]))
-    return before.lstrip().rstrip("."), digits, after.rstrip().lstrip(".")
+    if tokens[first - 1 : first] == (".",):  # a decimal point, unlike a quoted one
+        before = before[:-1]
+    return (
+        before.lstrip(),
+        digits,
+        after.rstrip().removeprefix("." * (tokens[end : end + 1] == (".",))),
+    )
 
 
 def _literal(token: str) -> str:

@@ -21,7 +21,7 @@ NAMES: Final = {
     "quality": "recall on public data in FOLDER with each model, next to BM25 and cosine",
     "sessions": "appends, contexts, the prompt hook and its tokens next to 0.3's (2 minutes)",
     "secrets": "what the filter misses and wrongly removes; FOLDER is gitleaks.toml (10 seconds)",
-    "against": "storing and recalling next to an earlier commit: FOLDER [COMMIT] (1 minute)",
+    "against": "storing, recalls and contexts next to an earlier commit: FOLDER [COMMIT]",
     "text": "quality on two docstring tasks next to BM25; FOLDER is an ONNX model (1 minute)",
     "graph": "the knowledge graph: changes, reads, recalls with and without it (5 minutes)",
     "projection": "a map of memories, and /health while it is computed (2 minutes)",
@@ -83,7 +83,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--texts",
         type=Path,
         metavar="FILE",
-        help="peers, index, users, million, readers: one text per line; default: Python's manual",
+        help="against, peers, index, users, million, readers: one text per line;"
+        " default: Python's manual",
     )
     parser.add_argument(
         "--without",
@@ -92,7 +93,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         help="leave out release, pgvector or hot (million), or cold or contexts (quality)",
     )
     parser.add_argument(
-        "--part", help="gossip, ask: run only this part; quality: bundled, minilm or signals"
+        "--part",
+        help="gossip, ask: run only this part; quality: bundled, minilm or signals; against: users",
     )
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="gossip: draw the walk as SVG")

@@ -1,7 +1,8 @@
-"""This checkout beside an earlier commit: storing and recalling notes and conversations.
+"""This checkout beside an earlier commit: storing, recalling, and the context for a prompt.
 
 Both nodes run at once and take turns, each with the client of its own commit. No question is asked
 twice. The conversations are the first data set with speakers in the folder of `bench quality`.
+Users have either a few one-line texts, or one of those conversations as their chat.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +24,8 @@ from rich.console import Console
 from ops.bench import quality_tasks
 from ops.bench.result import Result, Timing, Turns
 from ops.bench.text_tasks import TextTask, changed_words, docstrings, ndcg, rank_of
+from ops.bench.users.population import User, questions
+from ops.corpus import real_texts
 from ops.mesh.nodes import ROOT, Node
 
 RELEASE: Final = "d86247df"  # 0.3
@@ -31,6 +36,11 @@ ROUND: Final = 25
 """Calls of one side before the other has its turn."""
 BATCH: Final = 100
 SINGLES: Final = 500
+USERS: Final = 50
+USER_SIZE: Final = 18
+"""One-line texts of each user; the median among the users who ask in `bench users`."""
+USER_RECALLS: Final = 200
+CHATS: Final = 2
 
 
 class Side:
@@ -45,11 +55,17 @@ class Side:
         assert self._client.stdout is not None
         print(json.dumps([agent, method, calls]), file=self._client.stdin, flush=True)
         seconds, answers = json.loads(self._client.stdout.readline())
-        per = len(calls[0]) if method == "remember_batch" else 1
+        per = len(calls[0]) if isinstance(calls[0], list) else 1
         return Timing(tuple(seconds), sum(seconds), per), answers
 
 
-def run(console: Console, size: int = 1_784, folders: Sequence[str] = ()) -> int:
+def run(
+    console: Console,
+    size: int = 1_784,
+    folders: Sequence[str] = (),
+    texts: Path | None = None,
+    part: str | None = None,
+) -> int:
     """Run the benchmark; `folders` are the data's folder and, optionally, the commit."""
     tasks = quality_tasks.load(Path(folders[0])) if folders else []
     talks = next((each for each in tasks if each.corpora[0].turns[0].speaker), None)
@@ -72,8 +88,11 @@ def run(console: Console, size: int = 1_784, folders: Sequence[str] = ()) -> int
             stack.enter_context(_side(root / name, checkout))
             for name, checkout in (("A", ROOT), ("B", root / "earlier"))
         ]
-        _notes(sides, docstrings(size), result)
-        _conversations(sides, talks, result)
+        if part != "users":
+            _notes(sides, docstrings(size), result)
+            _conversations(sides, talks, result)
+        _users(sides, real_texts(texts), result)
+        _chats(sides, talks, result)
     result.show(console, commit)
     return 0 if result.ok else 1
 
@@ -129,6 +148,13 @@ class _Comparison:
             name.replace(" ", "_"), "median time by the earlier commit's", ratio, "<=", most
         )
 
+    def check_speed(self, result: Result, name: str, least: float) -> None:
+        own, other = (each.whole for each in self._turns)
+        result.compare(name, 1, own, other)
+        ratio = statistics.median(other.latencies) / statistics.median(own.latencies)
+        what = "the earlier commit's median time by this one's"
+        result.check(name.replace(" ", "_"), what, ratio, ">=", least)
+
     def check_rate(self, result: Result, name: str, least: float) -> None:
         own, other = self._turns
         result.compare(name, 1, own.whole, other.whole)
@@ -180,3 +206,36 @@ def _conversations(sides: Sequence[Side], talks: quality_tasks.Task, result: Res
         asked.run(f"talks-{number}", [{"q": each.q} for each in corpus.questions])
     stored.check_rate(result, "store turns in batches", 0.9)
     asked.check_time(result, "recall turns", MOST_TIME)
+
+
+def _users(sides: Sequence[Side], corpus: Sequence[str], result: Result) -> None:
+    _add_agent(sides, "users")
+    users = [User(f"user-{n}", n * USER_SIZE, USER_SIZE) for n in range(USERS)]
+    stored = [{"drafts": each.texts(corpus), "user": each.id} for each in users]
+    _Comparison(sides, "remember_batch").run("users", stored)
+    asked = [{"q": text, "user": each.id} for each, text in questions(users, corpus, USER_RECALLS)]
+    _Comparison(sides, "recall").run("users", asked).check_speed(result, "user recall", 2)
+    calls = [each | {"session": "now"} for each in asked]
+    _Comparison(sides, "context").run("users", calls).check_speed(result, "user context", 2.5)
+
+
+def _chats(sides: Sequence[Side], talks: quality_tasks.Task, result: Result) -> None:
+    """The first speaker of each conversation is the user, and the other one the assistant."""
+    _add_agent(sides, "chats")
+    stored, asked = [], []
+    for number, corpus in enumerate(talks.corpora[:CHATS]):
+        user = {"user": f"user-{number}"}
+        for session, turns in groupby(corpus.turns, lambda each: each.session):
+            messages = [_message(each, corpus.turns[0].speaker) for each in turns]
+            stored.append({"session": str(session), "messages": messages} | user)
+        asked += [{"q": each.q} | user for each in corpus.questions]
+    _Comparison(sides, "append_turns").run("chats", stored)
+    _Comparison(sides, "recall").run("chats", asked[::2]).check_speed(result, "chat recall", 2)
+    calls = [each | {"session": "now"} for each in asked[1::2]]
+    _Comparison(sides, "context").run("chats", calls).check_speed(result, "chat context", 2.5)
+
+
+def _message(turn: quality_tasks.Turn, user: str | None) -> dict[str, Any]:
+    said_at = turn.time and datetime.fromtimestamp(turn.time, UTC).isoformat()
+    role = "user" if turn.speaker == user else "assistant"
+    return {"role": role, "content": turn.text, "created_at": said_at}

@@ -24,11 +24,12 @@ async def serve(workspace: str) -> None:
         async with library.open_client(workspace, agent=agent) as client:
             await client.ping()
             for call in calls:
-                if method == "remember_batch":
+                if isinstance(call, list):
                     call = {"drafts": [library.MemoryDraft(**_fields(each)) for each in call]}
+                caller = client.for_user(call.pop("user")) if "user" in call else client
                 first = call.pop(next(iter(call)))
                 begun = time.perf_counter()
-                answer = await getattr(client, method)(first, **call)
+                answer = await getattr(caller, method)(first, **call)
                 seconds.append(time.perf_counter() - begun)
                 answers.append([hit.source_id for hit in getattr(answer, "hits", ())])
         print(json.dumps([seconds, answers]), flush=True)

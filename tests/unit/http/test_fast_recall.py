@@ -20,6 +20,7 @@ bodies = st.fixed_dictionaries(
     optional={
         "query": st.text(max_size=5) | anything,
         "agent_id": st.text(max_size=5) | anything,
+        "user_id": st.text(max_size=5) | anything,
         "limit": st.integers(-5, 100) | anything,
         "include_superseded": anything,
         "deadline_ms": st.integers(-5, 100_000) | anything,
@@ -39,13 +40,13 @@ def test_what_is_read_is_what_the_plain_way_reads(raw: bytes) -> None:
     assert np.array_equal(
         [] if plain.vector is None else plain.vector, np.asarray(swift.vector, np.float32)
     )
-    for name in ("query", "agent_id", "include_superseded", "deadline_ms"):
+    for name in ("query", "agent_id", "user_id", "include_superseded", "deadline_ms"):
         assert getattr(swift, name) == getattr(plain, name), name
 
 
 def test_a_usual_question_is_read() -> None:
     body = {"vector": [1, 0.5], "fast": True, "limit": 3, "query": "", "agent_id": "eve"}
-    assert read(json.dumps(body).encode()) == FastBody([1.0, 0.5], True, "", "eve", 3)
+    assert read(json.dumps(body).encode()) == FastBody([1.0, 0.5], True, agent_id="eve", limit=3)
 
 
 @pytest.mark.parametrize(

@@ -394,7 +394,7 @@ async def test_the_clock_stays_monotonic_after_a_stop_that_cannot_raise_its_rese
     last = world.node.clock.now()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("node.process.clock_reserve.extend_reserve", Mock(side_effect=error))
-        await _save_clock_reserve(world.services)
+        await _save_clock_reserve(world.services.workers.clock_reserve)
     await world.restart()
     assert world.node.clock.now() > last
 

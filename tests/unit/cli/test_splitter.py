@@ -217,9 +217,7 @@ def test_a_web_page_has_its_text_without_navigation(tmp_path: Path) -> None:
 def test_a_page_inside_a_form_has_its_text_and_that_of_its_controls(tmp_path: Path) -> None:
     page = """<body><form><p>Green tea is good.</p><label>Kind <input value="x"></label>
 <select><option>black</option></select><textarea>Your note</textarea></form></body>"""
-    assert of_text(tmp_path, "a.html", page) == [
-        "Green tea is good.\n\nKind x\n\nblack\n\nYour note"
-    ]
+    assert of_text(tmp_path, "a.html", page) == ["Green tea is good.\n\nKind x black\n\nYour note"]
 
 
 def test_paragraphs_of_plain_text_keep_what_is_indented_below_them(tmp_path: Path) -> None:

@@ -245,7 +245,7 @@ class OutboxSender:
         for attempts, items in groupby(by_attempt, key=lambda row: row.attempts):
             wait = min(settings.retry_max_s, settings.retry_min_s * 2 ** min(attempts + 1, 20))
             wait *= shared.rng.uniform(0.8, 1.2)
-            await outbox.mark_sent(tx, [item.id for item in items], now + timedelta(seconds=wait))
+            await outbox.mark_sent(tx, list(items), now + timedelta(seconds=wait))
 
 
 async def _withdrawals_of(

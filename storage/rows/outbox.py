@@ -107,9 +107,10 @@ async def ready(
     ]
 
 
-async def mark_sent(tx: Tx, ids: Sequence[int], retry_at: datetime) -> None:
+async def mark_sent(tx: Tx, items: Sequence[OutboxItem], retry_at: datetime) -> None:
     """Record an attempt; the frames are due again at `retry_at` unless they are acknowledged."""
-    await tx.execute(SQL.mark_sent, ids=list(ids), retry_at=retry_at)
+    heads = [item.body for item in items if item.topic == OutboxTopic.HEAD]
+    await tx.execute(SQL.mark_sent, ids=[item.id for item in items], heads=heads, retry_at=retry_at)
 
 
 async def mark_done(

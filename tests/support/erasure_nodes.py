@@ -347,7 +347,7 @@ async def carry(
         verdict = await deliver(target, topic, item.body, source.id)
         verdicts.append((topic.value, verdict))
         if acknowledge and not verdict.startswith("refused"):
-            await source.db.transact(outbox.mark_sent, [item.id], source.wall())
+            await source.db.transact(outbox.mark_sent, [item], source.wall())
             await source.db.transact(
                 outbox.mark_done, topic, target.id, [item.subject], source.wall()
             )

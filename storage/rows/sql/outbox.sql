@@ -43,9 +43,11 @@ WHERE peer = :peer AND state IN ('ready', 'sent') AND not_before <= :now
 ORDER BY priority, id LIMIT :limit;
 
 -- name: mark_sent
--- Record an attempt; the frame is due again at `retry_at`.
+-- Record an attempt; the frame is due again at `retry_at`. A ledger head that has replaced the one
+-- that was read is not part of the attempt.
 UPDATE outbox SET state = 'sent', attempts = attempts + 1, not_before = :retry_at
-WHERE id = ANY (:ids::bigint[]) AND state IN ('ready', 'sent');
+WHERE id = ANY (:ids::bigint[]) AND state IN ('ready', 'sent')
+  AND (topic <> 'ledger.head' OR body = ANY (:heads::bytea[]));
 
 -- name: mark_done
 -- Record the peer's acknowledgement. A ledger head that was not sent yet stays: the acknowledgement

@@ -145,6 +145,22 @@ async def test_a_late_acknowledgement_does_not_end_a_head_that_was_not_sent(
     assert await exchange(origin, peer) == ["accepted"]
 
 
+async def test_a_head_that_replaces_the_one_being_sent_is_sent_too(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    await join([origin, peer])
+    await append_entries(origin, "er_1")
+    await tree_heads.send_head(origin.ctx, [peer.id])
+    (head,) = await origin.db.read(outbox.ready, peer.id, origin.wall(), 10)
+    await append_entries(origin, "er_2")
+    await tree_heads.send_head(origin.ctx, [peer.id])
+    await origin.db.transact(outbox.mark_sent, [head], origin.wall())
+    await origin.db.transact(
+        outbox.mark_done, OutboxTopic.HEAD, peer.id, [head.subject], origin.wall()
+    )
+    assert await exchange(origin, peer) == ["accepted"]
+
+
 async def append_entries(node: ErasureNode, *names: str) -> None:
     """Append an entry to the ledger for each name."""
     for name in names:

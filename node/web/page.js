@@ -33,9 +33,12 @@ function place() {
 
 function usePlace() {
   const [here, move] = useState(place);
+  const drawn = location.hash;
   useEffect(() => {
     const moved = () => move(place());
     addEventListener("hashchange", moved);
+    // An effect runs after the first paint, and a link may have been clicked in between.
+    if (location.hash !== drawn) moved();
     return () => removeEventListener("hashchange", moved);
   }, []);
   return here;

@@ -67,10 +67,15 @@ const Unreachable = () => html`<${Fault} fault=${{ message: T.unreachable }} />`
 function View({ name, query, me, scope }) {
   const [loaded, load] = useState({});
   useEffect(() => {
+    let isWanted = true; // the module of a view that was left may arrive after that of the next one
+    const show = (Shown) => isWanted && load({ name, Shown });
     import(`./views/${name}.js`).then(
-      (module) => load({ name, Shown: module.default }),
-      () => load({ name, Shown: Unreachable }),
+      (module) => show(module.default),
+      () => show(Unreachable),
     );
+    return () => {
+      isWanted = false;
+    };
   }, [name]);
   useEffect(() => {
     document.title = `${T.views[name]} · mnemesh`;

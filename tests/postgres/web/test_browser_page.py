@@ -353,6 +353,23 @@ async def test_a_reader_sees_what_it_may_read_and_no_buttons_for_the_rest(served
     await browse(served, walk, served.token("readonly", {"agent": "ann"}))
 
 
+async def test_a_view_that_loads_late_does_not_replace_the_next_one(served: Edge) -> None:
+    def walk(page: Page) -> None:
+        held = []
+        page.route("**/views/recall.js", lambda route: held.append(route))
+        links = page.get_by_role("navigation")
+        with page.expect_request("**/views/recall.js"):
+            links.get_by_role("link", name="Recall").click()
+        links.get_by_role("link", name="Sessions").click()
+        heading = page.get_by_role("heading", name="Sessions")
+        expect(heading).to_be_visible()
+        held[0].continue_()
+        page.evaluate("import('./views/recall.js').then(() => new Promise(requestAnimationFrame))")
+        assert heading.is_visible()
+
+    await browse(served, walk)
+
+
 async def test_a_session_shows_its_turns_and_what_each_prompt_received(served: Edge) -> None:
     await served.world.remember(served.services.agents.resolve(None), SCRIPT)
     await served.post("/api/context", {"query": "Who rows?", "session": "trip/1"})

@@ -8,6 +8,7 @@ from typing import Final
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from erasure import ledger_copies
 from erasure.erasure_context import State, reached
 from gossip import service
 from gossip.gossip_context import GossipContext
@@ -21,7 +22,6 @@ from storage.identity.rotation import MAX_HOLDERS, KeyChain, KeyHistory, Rotatio
 from storage.model import NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasures, outbox, registry, scopes
-from storage.rows.outbox import OutboxTopic
 from storage.signers import peer_keys
 
 CONFIRM_S: Final = 10.0
@@ -172,11 +172,12 @@ async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyCh
 
 
 async def _has_documents_under_way(tx: Tx) -> bool:
-    signed = (OutboxTopic.NOTICE, OutboxTopic.DOCUMENT)
+    """Messages about the copies of ledgers do not count: no key signs them."""
+    if await outbox.has_documents(tx, except_prefix=ledger_copies.PREFIX):
+        return True
     return any(
-        topic in signed and state in ("ready", "sent")
-        for topic, state, *_ in await outbox.counts(tx)
-    ) or any(n and not reached(state, State.CERTIFIED) for state, n, _ in await erasures.counts(tx))
+        n and not reached(state, State.CERTIFIED) for state, n, _ in await erasures.counts(tx)
+    )
 
 
 async def _check_linked(mesh: GossipContext, node_id: NodeId, remedy: str) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from datetime import datetime
 from enum import StrEnum
+from hashlib import sha256
 
 from storage.model import MemoryId, NodeId, OutboxItem, ProjectId
 from storage.postgres.pool import Tx
@@ -109,8 +110,8 @@ async def ready(
 
 async def mark_sent(tx: Tx, items: Sequence[OutboxItem], retry_at: datetime) -> None:
     """Record an attempt; the frames are due again at `retry_at` unless they are acknowledged."""
-    heads = [item.body for item in items if item.topic == OutboxTopic.HEAD]
-    await tx.execute(SQL.mark_sent, ids=[item.id for item in items], heads=heads, retry_at=retry_at)
+    ids, digests = [item.id for item in items], [sha256(item.body).digest() for item in items]
+    await tx.execute(SQL.mark_sent, ids=ids, digests=digests, retry_at=retry_at)
 
 
 async def mark_done(
@@ -150,6 +151,11 @@ async def counts(tx: Tx) -> list[tuple[str, str, int, datetime]]:
     return [
         (row["topic"], row["state"], row["n"], row["oldest"]) for row in await tx.fetch(SQL.counts)
     ]
+
+
+async def has_documents(tx: Tx, *, except_prefix: bytes) -> bool:
+    """Whether a notice or a document is unacknowledged, apart from those with this prefix."""
+    return bool(await tx.fetchval(SQL.has_documents, prefix=except_prefix))
 
 
 async def late_deletions(

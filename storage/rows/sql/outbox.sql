@@ -43,18 +43,18 @@ WHERE peer = :peer AND state IN ('ready', 'sent') AND not_before <= :now
 ORDER BY priority, id LIMIT :limit;
 
 -- name: mark_sent
--- Record an attempt; the frame is due again at `retry_at`. A ledger head that has replaced the one
--- that was read is not part of the attempt.
+-- Record an attempt; the frame is due again at `retry_at`. A ledger head or a document that has
+-- replaced the one that was read is not part of the attempt.
 UPDATE outbox SET state = 'sent', attempts = attempts + 1, not_before = :retry_at
 WHERE id = ANY (:ids::bigint[]) AND state IN ('ready', 'sent')
-  AND (topic <> 'ledger.head' OR body = ANY (:heads::bytea[]));
+  AND (topic NOT IN ('ledger.head', 'erasure.document') OR sha256(body) = ANY (:digests::bytea[]));
 
 -- name: mark_done
--- Record the peer's acknowledgement. A ledger head that was not sent yet stays: the acknowledgement
--- is for the head that it replaced.
+-- Record the peer's acknowledgement. A ledger head or a document that was not sent yet stays: the
+-- acknowledgement is for the one that it replaced.
 UPDATE outbox SET state = 'done', done_at = :now
 WHERE topic = :topic AND peer = :peer AND subject = ANY (:subjects::bytea[]) AND state <> 'done'
-  AND (topic <> 'ledger.head' OR state = 'sent')
+  AND (topic NOT IN ('ledger.head', 'erasure.document') OR state = 'sent')
 RETURNING id;
 
 -- name: mark_revised
@@ -78,6 +78,12 @@ WHERE peer = ANY (:peers::bytea[]) AND state IN ('ready', 'sent');
 -- name: counts
 -- The number of frames by topic and state, and the creation of the oldest.
 SELECT topic, state, count(*) AS n, min(created_at) AS oldest FROM outbox GROUP BY topic, state ORDER BY topic, state;
+
+-- name: has_documents
+-- Whether a notice or a document is unacknowledged, apart from those that begin with a prefix.
+SELECT EXISTS (
+    SELECT FROM outbox WHERE state IN ('ready', 'sent') AND topic IN ('erasure.notice', 'erasure.document')
+      AND substr(body, 1, length(:prefix::bytea)) <> :prefix::bytea);
 
 -- name: late_deletions
 -- Peers that have not acknowledged deletions from before a time.

@@ -9,7 +9,17 @@ from pathlib import Path
 import pytest
 import trio
 
-from erasure import bundle, driver, journal, notices, receipts, requests, tree_heads, verification
+from erasure import (
+    bundle,
+    driver,
+    journal,
+    ledger_copies,
+    notices,
+    receipts,
+    requests,
+    tree_heads,
+    verification,
+)
 from erasure.certificates import Addendum, Notice, seal
 from erasure.erasure_context import ErasureContext, ErasureRun, LedgerForked
 from erasure.log_entries import LedgerKind
@@ -159,6 +169,21 @@ async def test_a_head_that_replaces_the_one_being_sent_is_sent_too(
         outbox.mark_done, OutboxTopic.HEAD, peer.id, [head.subject], origin.wall()
     )
     assert await exchange(origin, peer) == ["accepted"]
+
+
+async def test_a_request_for_entries_that_replaces_the_one_being_sent_is_sent_too(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    await join([origin, peer])
+    await ledger_copies.ask_back(origin.ctx, peer.id)
+    (first,) = await origin.db.read(outbox.ready, peer.id, origin.wall(), 10)
+    await ledger_copies.ask_back(origin.ctx, peer.id)
+    await origin.db.transact(outbox.mark_sent, [first], origin.wall())
+    await origin.db.transact(
+        outbox.mark_done, OutboxTopic.DOCUMENT, peer.id, [first.subject], origin.wall()
+    )
+    (second,) = await origin.db.read(outbox.ready, peer.id, origin.wall(), 10)
+    assert second.body != first.body
 
 
 async def append_entries(node: ErasureNode, *names: str) -> None:

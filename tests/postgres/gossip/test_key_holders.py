@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from erasure import bundle, driver, requests
+from erasure import bundle, driver, ledger_copies, requests
 from erasure.requests import EraseRequest
 from gossip.drivers.links import LinkRefused
 from gossip.wire.hello import FEATURES, ROSTER
@@ -154,6 +154,18 @@ async def test_a_removed_holder_cannot_use_its_key_and_an_earlier_version_follow
 
     await until(is_refused, "the refusal")
     assert listed(b, project).digest == before
+
+
+async def test_only_signed_documents_under_way_hold_up_a_rotation(town: Town) -> None:
+    a, b = await town.node("a"), await town.node("b")
+    project = await town.join("p", a, b)
+    await a.linked(b)
+    await b.stop()
+    await ledger_copies.ask_back(a.mesh.replica.erasure, b.id)
+    await rotate_node_key(a.mesh, allow_outdated=True)
+    await erase(a, Scope(ScopeKind.AGENT, (await a.agent("one", ROSES, project)).id))
+    with pytest.raises(Conflict, match="have not reached all members"):
+        await rotate_node_key(a.mesh, allow_outdated=True)
 
 
 async def test_a_rotated_node_keeps_its_links_and_evidence_and_its_old_key_is_refused(

@@ -9,24 +9,17 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Final
 
 import msgspec
 import numpy as np
-from numpy.typing import NDArray
 
-from node.search.ranking.languages import LANGUAGES, phrases
-from node.search.ranking.subjects import MENTIONS
 from node.sessions.packing import Entry
+from node.sessions.readings import CHANGE, READ, SHORT, Vector, reading
 from storage.model import NO_DETAILS
-from storage.statements.finder import plain
-from storage.words.terms import main_stems
 
-SHORT: Final = 320
-"""Characters up to which a text is taken to have one subject."""
-READ: Final = 4_000
-"""Characters of a longer text that are compared."""
 MOST: Final = 4
 """Later entries that accompany one entry."""
 ALIKE: Final = 0.5
@@ -34,50 +27,26 @@ ALIKE: Final = 0.5
 RELATED: Final = 0.3
 """The same, if they share a word or the later one reports a change."""
 
-_FORM: Final = re.compile(
-    r"\b(?:i'?m|i'?ve|i|am|my|me|have|a|an|the|and|to|of|in|for|with|that|is|are|do|don'?t|not|"
-    r"always|never|only|when|ask|about|please|strong(?:ly)?|really|prefer\w*|dislike|"
-    r"like|love|hate|"
-    r"avoid|enjoy|aversion|refuse|fan|any|due|because|want|us(?:e|ing)|include|provide|"
-    r"now|actually|"
-    r"ich|bin|mein\w*|bitte|immer|je|suis|soy|sono|sou|ik|ben)\b",
-    re.IGNORECASE,
-)
-"""Words that give a statement its form, and say nothing about its subject."""
-_CHANGE: Final = re.compile(
-    r"\b(?:actually|correction|again|update|"
-    rf"{'|'.join(phrase for each in LANGUAGES for phrase in phrases(each.changes))})\b"
-)
-_VALUE: Final = re.compile(r"\d|\b(?:two|three|four|five|six|seven|eight|nine|ten|twice)\b")
-_SLOT: Final = re.compile(
-    r"(?:\w+[,!]? ){0,3}?(?:my (?:new |current )?((?:\w+ )?(?:name|address|size|budget|e-?mail|"
-    r"number|time ?zone)) is(?! not| also)|(i) (?:now )?live in(?! an? )) (?:(?! and | but |;).)*$"
-)
 _SENTENCE: Final = re.compile(r"\S(?:[^.!?\n]|[.!?](?=\S))*[.!?]?")
-
-
-def gist(text: str) -> str:
-    """A statement without the words that most statements have."""
-    rest = " ".join(_FORM.sub(" ", text).split())
-    return rest if any(map(str.isalnum, rest)) else text
 
 
 def replaced(statements: Iterable[Entry]) -> set[str]:
     """The keys of statements such as "My size is 40" that a later "My size is 41" replaces."""
     newest: set[tuple[object, ...]] = set()
     found = set()
-    for entry in sorted(statements, key=lambda each: each.moment, reverse=True):
-        if slot := _SLOT.match(plain(entry.content)):
-            name = (_speaker(entry), *slot.groups())
-            if name in newest:
-                found.add(entry.key)
-            newest.add(name)
+    with_slot = [each for each in statements if reading(each.content).slot]
+    for entry in sorted(with_slot, key=lambda each: each.moment, reverse=True):
+        name = _speaker(entry), reading(entry.content).slot
+        if name in newest:
+            found.add(entry.key)
+        newest.add(name)
     return found
 
 
 def says_all(claim: Entry, statement: Entry) -> bool:
     """Whether a claim has every word of a statement that tells its subject."""
-    return _stems(_CHANGE.sub(" ", plain(statement.content))) <= _stems(plain(claim.content))
+    said = reading(CHANGE.sub(" ", reading(statement.content).plain))
+    return said.stems <= reading(reading(claim.content).plain).stems
 
 
 def _speaker(entry: Entry) -> tuple[object, ...]:
@@ -90,26 +59,14 @@ def _speaker(entry: Entry) -> tuple[object, ...]:
 class _Text:
     """An entry as it is compared."""
 
+    __slots__ = ("entry", "is_short", "moment", "read", "speaker")
+
     def __init__(self, entry: Entry) -> None:
         self.entry = entry
         self.speaker = _speaker(entry)
         self.moment = entry.moment
         self.is_short = len(entry.content) <= SHORT
-        self.plain = plain(entry.content[:READ])
-        self._stems: frozenset[int] | None = None
-        self._subjects: frozenset[str] | None = None
-
-    @property
-    def stems(self) -> frozenset[int]:
-        if self._stems is None:
-            self._stems = _stems(self.entry.content[:READ])
-        return self._stems
-
-    @property
-    def subjects(self) -> frozenset[str]:
-        if self._subjects is None:
-            self._subjects = _subjects(self.plain[:SHORT])
-        return self._subjects
+        self.read = reading(entry.content)
 
     def is_after(self, other: _Text) -> bool:
         return (
@@ -117,32 +74,6 @@ class _Text:
             and self.speaker == other.speaker
             and self.entry.ids != other.entry.ids
         )
-
-
-_known_stems: dict[int, frozenset[int]] = {}
-"""Hashes of stems by the hash of a text, so that no text outlives its memory here."""
-
-
-def _stems(text: str) -> frozenset[int]:
-    if (found := _known_stems.get(hash(text))) is None:
-        if len(_known_stems) >= 2_000:
-            _known_stems.clear()
-        found = frozenset(map(hash, main_stems(_FORM.sub(" ", text), READ)))
-        _known_stems[hash(text)] = found
-    return found
-
-
-_known_subjects: dict[int, frozenset[str]] = {}
-"""By the hash of a text, so that no text outlives its memory here."""
-
-
-def _subjects(text: str) -> frozenset[str]:
-    if (found := _known_subjects.get(hash(text))) is None:
-        if len(_known_subjects) >= 20_000:
-            _known_subjects.clear()
-        found = frozenset(name for name, pattern in MENTIONS.items() if pattern.search(text))
-        _known_subjects[hash(text)] = found
-    return found
 
 
 class Changes:
@@ -153,17 +84,23 @@ class Changes:
         query: str,
         statements: Sequence[Entry],
         hits: Sequence[Entry],
-        vectors: Mapping[str, NDArray[np.float32]],
+        vectors: Mapping[str, Vector],
     ) -> None:
         """`vectors` has those of the statements, and of some hits, by key."""
         self._texts = {each.key: _Text(each) for each in (*statements, *hits)}
-        self._statements = [self._texts[each.key] for each in statements]
+        known = [self._texts[each.key] for each in statements]
+        self._statements = sorted(known, key=lambda each: each.moment)[::-1]
+        self._by_subject: dict[str, list[_Text]] = {}
+        for each in sorted(known, key=lambda each: each.moment, reverse=True):
+            for subject in each.read.subjects:
+                self._by_subject.setdefault(subject, []).append(each)
         said = (self._texts[each.key] for each in hits)
         self._hits = [each for each in said if each.speaker[-1] != "assistant"]
         self._vectors = vectors
-        self._matrix = np.array([vectors[each.key] for each in statements])
-        self._asked = _stems(query[:READ])
-        self._counts = Counter(stem for each in self._hits for stem in each.stems)
+        self._matrix = np.array([vectors[each.entry.key] for each in self._statements])
+        self._bonus = np.array([RELATED * each.read.reports_change for each in self._statements])
+        self._asked = reading(query).stems
+        self._counts = Counter(stem for each in self._hits for stem in each.read.stems)
         self._known: dict[str, list[Entry]] = {}
 
     def after(self, entry: Entry) -> list[Entry]:
@@ -179,8 +116,8 @@ class Changes:
     def is_outdated(self, entry: Entry, later: Sequence[Entry]) -> bool:
         """Whether one of its successors plainly has an entry's subject, or reports a change."""
         old = self._texts.get(entry.key) or _Text(entry)
-        texts = [self._texts[each.key] for each in later]
-        return any(old.subjects & each.subjects or _CHANGE.search(each.plain) for each in texts)
+        texts = [self._texts[each.key].read for each in later]
+        return any(old.read.subjects & each.subjects or each.reports_change for each in texts)
 
     def excerpt(self, entry: Entry) -> Entry:
         """A long hit's sentence that best answers the query; any other entry as it is."""
@@ -188,7 +125,7 @@ class Changes:
             return entry
         best = max(
             _SENTENCE.finditer(entry.content, 0, READ),
-            key=lambda each: self._weight(self._asked & _stems(each[0])),
+            key=lambda each: self._weight(self._asked & reading(each[0]).stems),
             default=None,
         )
         if best is None:
@@ -206,54 +143,55 @@ class Changes:
 
     def _later_statements(self, old: _Text) -> list[_Text]:
         """The newest statement on each of a text's subjects, and the most similar one."""
-        later = [(at, each) for at, each in enumerate(self._statements) if each.is_after(old)]
-        if not later:
-            return []
-        found = [
-            max(same, key=lambda each: each.moment)
-            for subject in sorted(old.subjects)
-            if (same := [each for _, each in later if subject in each.subjects])
-        ]
-        if (vector := self._vectors.get(old.entry.key)) is not None:
-            cosines = (self._matrix @ vector).tolist()
-            similar = [
-                (cosines[at] + RELATED * is_change, each.moment, at)
-                for at, each in later
-                if cosines[at] >= RELATED / 2
-                for is_change, shares in [
-                    (bool(_CHANGE.search(each.plain)), old.stems & each.stems)
-                ]
-                if cosines[at] >= (ALIKE, RELATED, RELATED / 2)[is_change + bool(shares)]
-            ]
-            found += [self._statements[max(similar)[-1]]] if similar else []
+        found = []
+        for subject in sorted(old.read.subjects):
+            later = (each for each in self._by_subject.get(subject, ()) if each.is_after(old))
+            found += [*islice(later, 1)]
+        if self._statements and (vector := self._vectors.get(old.entry.key)) is not None:
+            found += [*islice(self._similar(old, vector), 1)]
         return found
+
+    def _similar(self, old: _Text, vector: Vector) -> Iterator[_Text]:
+        """The later statements on a text's subject, the most similar first."""
+        cosines = self._matrix @ vector
+        near = (cosines >= RELATED / 2).nonzero()[0]
+        near = near[(-(cosines + self._bonus)[near]).argsort(kind="stable")]
+        for at, cosine in zip(near.tolist(), cosines[near].tolist(), strict=True):
+            if (each := self._statements[at]).is_after(old):
+                signs = each.read.reports_change + (not old.read.stems.isdisjoint(each.read.stems))
+                if cosine >= (ALIKE, RELATED, RELATED / 2)[signs]:
+                    yield each
 
     def _later_hits(self, old: _Text) -> list[_Text]:
         """The later hit that repeats most of a short text, the best one for the query, and the
         newest that reports a change of its subject."""
         later = [each for each in self._hits if each.is_after(old)]
-        found = []
-        if old.is_short and (whole := self._weight(old.stems)):
+        if not later:
+            return []
+        found, stems = [], old.read.stems
+        if old.is_short:
             shares = [
-                (self._weight(old.stems & each.stems) / whole, each.moment, at)
+                (self._weight(common), each.moment, at)
                 for at, each in enumerate(later)
-                if each.is_short
-                and not each.plain.endswith("?")
-                and 2 * len(old.stems & each.stems) >= max(len(old.stems), len(each.stems), 3)
+                if 2 * len(common := stems & each.read.stems) >= max(len(stems), 3)
+                and 2 * len(common) >= len(each.read.stems)
+                and each.is_short
+                and not each.read.plain.endswith("?")
             ]
             found += [later[max(shares)[-1]]] if shares else []
-        answered = self._asked & old.stems
-        if old.speaker[-1] == "user" and len(answered) > 1 and _VALUE.search(old.plain):
+        if old.speaker[-1] != "user":
+            return found
+        if len(answered := self._asked & stems) > 1 and old.read.has_value:
             least = 0.6 * self._weight(answered)
             shares = [
-                (share + (least if _CHANGE.search(each.plain) else 0) / 2, each.moment, at)
+                (share + (least if each.read.reports_change else 0) / 2, each.moment, at)
                 for at, each in enumerate(later)
-                if (share := self._weight(answered & each.stems)) >= least
-                and (_VALUE.search(each.plain) or _CHANGE.search(each.plain))
+                if (share := self._weight(answered & each.read.stems)) >= least
+                and (each.read.has_value or each.read.reports_change)
             ]
             found += [later[max(shares)[-1]]] if shares else []
-        if old.speaker[-1] == "user" and old.subjects:
-            changed = [x for x in later if x.subjects & old.subjects and _CHANGE.search(x.plain)]
+        if subjects := old.read.subjects:
+            changed = [x for x in later if x.read.reports_change and x.read.subjects & subjects]
             found += [max(changed, key=lambda each: each.moment)] if changed else []
         return found
 

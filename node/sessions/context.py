@@ -14,9 +14,9 @@ import msgspec
 
 from node.search.hits import RecallHit
 from node.search.recall import RecallResult
-from node.sessions.changes import SHORT, Changes
+from node.sessions.changes import Changes
 from node.sessions.entries import Entries
-from node.sessions.opening import read_opening, recent_entries, summary_entry
+from node.sessions.opening import Opening, read_opening, recent_entries, summary_entry
 from node.sessions.packing import Entry, Packing, Section, by_value
 from node.sessions.profile import (
     Profile,
@@ -27,6 +27,7 @@ from node.sessions.profile import (
     read_rows,
     vectors_of,
 )
+from node.sessions.readings import SHORT
 from node.sessions.small_talk import is_pleasantry, is_trace
 from node.sessions.summaries import EXTRACTIVE
 from storage.filters import NO_FILTERS, Filters
@@ -64,6 +65,7 @@ class Background(msgspec.Struct, frozen=True):
 
     session: Session | None
     rows: Rows
+    opening: Opening | None
 
 
 class Wanted(msgspec.Struct, frozen=True):
@@ -76,19 +78,26 @@ class Wanted(msgspec.Struct, frozen=True):
     zone: tzinfo
     filters: Filters
     with_opening: bool
-    """Whether it tells where the last session ended."""
+    """Whether it tells where the last session ended, as a session's first context always does."""
     exclude: Collection[str] = frozenset()
     """The keys of the entries that the model still has."""
 
 
-async def read_background(entries: Entries, key: SessionKey | None, filters: Filters) -> Background:
-    """The session, if it exists, with the constraints and the profile."""
+async def read_background(entries: Entries, key: SessionKey | None, wanted: Wanted) -> Background:
+    """The session, if it exists, with the constraints, the profile and the opening."""
+    filters, sections = wanted.filters, wanted.sections
 
     async def read(tx: Tx) -> Background:
+        session = None if key is None else await sessions.get(tx, key)
         rows = await read_rows(tx, entries, filters)
-        return Background(None if key is None else await sessions.get(tx, key), rows)
+        is_start = key is not None and (session is None or session.next_position == 0)
+        opening = None
+        if (is_start or wanted.with_opening) and ("summary" in sections or "recent" in sections):
+            hidden = None if wanted.own_turns else session
+            opening = await read_opening(tx, entries, filters, hidden, sections)
+        return Background(session, rows, opening)
 
-    return await entries.context.db.read_committed(read)
+    return await entries.context.db.read(read)
 
 
 def is_own_turn(memory: Resident, session: Session | None) -> bool:
@@ -232,8 +241,8 @@ async def fill(
     left += filler.add(others, packing.limit_after(int(share)))
 
     limit = WEAK_SHARE * budget if wanted.query.strip() else budget
-    if wanted.with_opening and packing.tokens < limit:
-        await _add_opening(entries, filler, wanted, hidden, limit)
+    if background.opening is not None and packing.tokens < limit:
+        _add_opening(entries, filler, background.opening, hidden, limit)
     omitted = sum(packing.section_of(each) is None for each in left)
     known = wanted.exclude  # they were packed too, so that no weaker entry takes their room
     packing.remove([x.key for x in packing.entries if x.key in known or x.whole_key in known])
@@ -299,14 +308,12 @@ async def _rules(entries: Entries, found: RecallResult) -> list[Entry]:
     return [entries.of("constraints", known[x], path) for x, path in paths.items() if x in known]
 
 
-async def _add_opening(
-    entries: Entries, filler: _Filler, wanted: Wanted, hidden: Session | None, limit: float
+def _add_opening(
+    entries: Entries, filler: _Filler, opening: Opening, hidden: Session | None, limit: float
 ) -> None:
     """Add the last session's summary and the newest memories."""
-    db, packing = entries.context.db, filler.packing
-    opening = await db.read(read_opening, entries, wanted.filters, hidden, wanted.sections)
-    newest = [each for each in opening.newest if _is_listed(entries.resident(each), hidden)]
-    recent = recent_entries(entries, newest)
+    packing = filler.packing
+    recent = recent_entries(entries, (x for x in opening.newest if _is_listed(x, hidden)))
     for summary in opening.summaries:  # the stored one may be too long
         sources: Sequence[Entry] = [
             entries.of("summary", entries.resident(x)) for x in summary.sources

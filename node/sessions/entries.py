@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 
 import msgspec
@@ -10,7 +11,8 @@ from node.memory.context import MemoryContext
 from node.sessions.packing import Entry, Section
 from storage.filters import CONVERSATION, repository_of
 from storage.model import NO_DETAILS, AgentProfile, Memory, Resident
-from storage.rows import sessions
+from storage.postgres.pool import Tx
+from storage.rows import memory_lists, sessions, standing
 
 
 class Entries(msgspec.Struct, frozen=True):
@@ -22,6 +24,19 @@ class Entries(msgspec.Struct, frozen=True):
 
     def resident(self, row: Memory) -> Resident:
         return Resident.of(row, self.context.node.node_id)
+
+    async def records(self, tx: Tx, wanted: Sequence[standing.Version]) -> list[Resident]:
+        """The records of visible memories: from the hot graph, or else from their rows."""
+        context = self.context
+        found = {each.id: context.residency.graph.get(each.id) for each in wanted}
+        missing = [x.id for x in wanted if (known := found[x.id]) is None or known.version != x.hlc]
+        if missing:
+            viewer = context.agents.viewer(self.agent)
+            rows = await memory_lists.visible_by_ids(
+                tx, missing, viewer, context.now(), superseded=True
+            )
+            found |= dict.fromkeys(missing) | {row.id: self.resident(row) for row in rows}
+        return [*filter(None, found.values())]
 
     def of(
         self, section: Section, memory: Resident, path: str = "", score: float | None = None

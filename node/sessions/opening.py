@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime
 from typing import Final, NamedTuple
@@ -14,10 +14,10 @@ from node.sessions.packing import Entry, Section
 from node.sessions.small_talk import is_pleasantry, is_trace
 from node.sessions.store import session_key
 from node.sessions.summaries import EXTRACTIVE, Summary, quotation, summaries
-from storage.filters import Filters, passes
-from storage.model import AgentProfile, Memory, MemoryId
+from storage.filters import NO_FILTERS, Filters, passes
+from storage.model import NO_DETAILS, AgentProfile, Details, MemoryId, Resident
 from storage.postgres.pool import Tx
-from storage.rows import memory_lists, sessions
+from storage.rows import memory_lists, sessions, standing
 from storage.rows.sessions import Session
 
 LAST_SESSIONS: Final = 50
@@ -39,7 +39,7 @@ class Opening(NamedTuple):
     """The summaries of the last session that has any, and the user's newest memories."""
 
     summaries: Sequence[Summary]
-    newest: Sequence[Memory]
+    newest: Sequence[Resident]
 
 
 async def read_opening(
@@ -51,11 +51,9 @@ async def read_opening(
 ) -> Opening:
     """`hidden` is the session whose turns the model already has."""
     context, agent = entries.context, entries.agent
-    now, newest = context.now(), list[Memory]()
+    now, newest = context.now(), list[Resident]()
     if "recent" in sections or filters.repository is not None:
-        viewer = context.agents.viewer(agent.for_user(agent.user_id))
-        own = replace(filters, agents=filters.agents or frozenset([agent.id]))
-        newest = await memory_lists.page(tx, viewer, now, limit=READ, filters=own)
+        newest = await _newest(tx, entries, filters)
     if "summary" not in sections:
         return Opening((), newest)
     last = await _last_sessions(tx, agent, None if filters.repository is None else newest)
@@ -64,13 +62,23 @@ async def read_opening(
     return Opening(allowed, newest if "recent" in sections else ())
 
 
+async def _newest(tx: Tx, entries: Entries, filters: Filters) -> list[Resident]:
+    context, agent = entries.context, entries.agent
+    viewer, now = context.agents.viewer(agent.for_user(agent.user_id)), context.now()
+    if filters == NO_FILTERS:
+        return await entries.records(tx, await standing.newest(tx, viewer, now, READ))
+    own = replace(filters, agents=filters.agents or frozenset([agent.id]))
+    rows = await memory_lists.page(tx, viewer, now, limit=READ, filters=own)
+    return [*map(entries.resident, rows)]
+
+
 async def _last_sessions(
-    tx: Tx, agent: AgentProfile, turns: Sequence[Memory] | None
+    tx: Tx, agent: AgentProfile, turns: Sequence[Resident] | None
 ) -> list[Session]:
     """The last sessions; if `turns` are given, only theirs."""
     if turns is None:
         return await sessions.page(tx, session_key(agent, "any"), LAST_SESSIONS)
-    keys = [*dict.fromkeys(each.sequence for each in turns if each.source_type == "turn")]
+    keys = [*dict.fromkeys(_details(each).sequence for each in turns if _is_turn(each))]
     found = [await sessions.get(tx, session_key(agent, key)) for key in keys[:SUMMARIES] if key]
     return [each for each in found if each is not None]
 
@@ -86,7 +94,9 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
     if summary.kind != EXTRACTIVE:
         row = summary.sources[-1]
         return Entry("summary", [row.id], summary.text, None, row.updated_at)
-    rows = [each for each in summary.sources if each.id not in left_out and _is_telling(each)]
+    rows = [
+        each for each in summary.sources if each.id not in left_out and _is_telling(each.content)
+    ]
     if not rows:
         return None
     text = "\n".join(f"{each.who}: {quotation(each.content)}" for each in rows)
@@ -95,22 +105,35 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
     )
 
 
-def recent_entries(entries: Entries, newest: Sequence[Memory]) -> list[Entry]:
+def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     """The newest notes, and turns of the last session, that say something; the newest first."""
-    found, turns = [], 0
-    telling = [*filter(_is_telling, newest)]
-    last = next((each.sequence for each in telling if each.source_type == "turn"), None)
-    for row in (each for each in telling if each.source_type != "turn" or each.sequence == last):
-        entry = entries.of("recent", entries.resident(row))
-        if entries.repository is not None and row.source_type == "turn":
-            if turns == LAST_TURNS or len(row.content.split(maxsplit=LEAST_WORDS)) < LEAST_WORDS:
+    found: list[Entry] = []
+    turns, sequences = 0, list[str | None]()
+    for memory in (each for each in newest if _is_telling(each.content)):
+        if is_turn := _is_turn(memory):
+            sequences.append(_details(memory).sequence)
+            if sequences[-1] != sequences[0]:
+                continue
+        entry, text = entries.of("recent", memory), memory.content
+        if entries.repository is not None and is_turn:
+            if turns == LAST_TURNS or len(text.split(maxsplit=LEAST_WORDS)) < LEAST_WORDS:
                 continue
             turns += 1
-            if len(row.content) > LONGEST:
-                entry = msgspec.structs.replace(entry, content=quotation(row.content), start=0)
+            if len(text) > LONGEST:
+                entry = msgspec.structs.replace(entry, content=quotation(text), start=0)
         found.append(entry)
-    return found[:RECENT]
+        if len(found) == RECENT:
+            break
+    return found
 
 
-def _is_telling(row: Memory) -> bool:
-    return not (is_pleasantry(row.content) or is_trace(row.content[:LONGEST]))
+def _details(memory: Resident) -> Details:
+    return memory.details or NO_DETAILS
+
+
+def _is_turn(memory: Resident) -> bool:
+    return _details(memory).source_type == "turn"
+
+
+def _is_telling(text: str) -> bool:
+    return not (is_pleasantry(text) or is_trace(text[:LONGEST]))

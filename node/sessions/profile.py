@@ -8,25 +8,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import cache
 from typing import Final, Literal, NamedTuple
 
 import msgspec
-import numpy as np
-import trio
-from numpy.typing import NDArray
 
-from node.embed.embedder import BundledEmbedder, Embedder, load_bundled
+from node.embed.embedder import Embedder
 from node.knowledge.entity_names import canonical
-from node.sessions.changes import SHORT, gist, replaced, says_all
+from node.sessions.changes import replaced, says_all
 from node.sessions.entries import Entries
 from node.sessions.packing import Entry, Section
+from node.sessions.readings import Vector, embed, reading
 from storage.filters import Filters, in_repository, passes
-from storage.model import NO_DETAILS, Memory, MemoryId, Resident
+from storage.model import NO_DETAILS, MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.rows import standing
 from storage.statements.cues import Weight
-from storage.statements.finder import is_about_health, statements_of
+from storage.statements.finder import statements_of
 
 USER_NAMES: Final = ("user", "the user", "me")
 """Names of the entity that stands for the user, besides the user's id."""
@@ -37,15 +34,15 @@ MOST: Final = 500
 NEAR: Final = 3
 """So many statements are chosen by the prompt alone, before those about health and diet."""
 
-Vectors = Mapping[str, NDArray[np.float32]]
+Vectors = Mapping[str, Vector]
 
 
 class Rows(NamedTuple):
     """The stored parts of a profile."""
 
-    pinned: Sequence[Memory] = ()
+    pinned: Sequence[Resident] = ()
     claims: Sequence[standing.Claim] = ()
-    with_statements: Sequence[Memory] = ()
+    with_statements: Sequence[Resident] = ()
 
 
 class Profile(msgspec.Struct):
@@ -78,11 +75,10 @@ async def read_rows(tx: Tx, entries: Entries, filters: Filters) -> Rows:
     if agent.id in context.graph_owners:
         names = [*USER_NAMES, canonical(agent.user_id or "")]
         claims = await standing.claims(tx, viewer, names, as_of)
-    return Rows(
-        await standing.pinned(tx, viewer, now, as_of),
-        claims,
-        await standing.with_statements(tx, viewer, now, as_of, entries.repository),
-    )
+    await standing.reuse_plans(tx)
+    pinned = await standing.pinned(tx, viewer, now, as_of)
+    said = await standing.with_statements(tx, viewer, now, as_of, entries.repository)
+    return Rows(await entries.records(tx, pinned), claims, await entries.records(tx, said))
 
 
 def profile_of(
@@ -97,7 +93,7 @@ def profile_of(
             (profile.constraints if claim.is_constraint else profile.claims).append(entry)
             taken.add(memory.id)
             profile.sources |= {memory.id: claim.source} if claim.source else {}
-    for memory in map(entries.resident, rows.pinned):
+    for memory in rows.pinned:
         if memory.id not in taken and passes(memory, filters):
             is_rule = memory.type == "constraint"
             entry = entries.of("constraints" if is_rule else "profile", memory)
@@ -105,7 +101,7 @@ def profile_of(
             taken.add(memory.id)
     anywhere, agent = replace(filters, repository=None), entries.agent
     quotes: list[Entry] = []
-    for memory in (*map(entries.resident, rows.with_statements), *hits):
+    for memory in (*rows.with_statements, *hits):
         is_own = (memory.agent_id, memory.user_id) == (agent.id, agent.user_id)
         if is_own and memory.id not in taken and passes(memory, anywhere):
             taken.add(memory.id)
@@ -147,21 +143,11 @@ def distinct(entries: Iterable[Entry]) -> list[Entry]:
 
 
 async def vectors_of(embedder: Embedder, query: str, entries: Sequence[Entry]) -> Vectors:
-    """The vectors of entries by key, and that of the query under "".
-
-    They are always those of the bundled model. Embedding hundreds of sentences with another one
-    for each prompt would be slow or cost money, and a cache would have to be erased.
-    """
-    texts = {each.key: gist(each.content.strip()[:SHORT]) for each in entries}
-    texts |= {"": query} if query.strip() else {}
-    if not isinstance(embedder, BundledEmbedder):
-        embedder = await trio.to_thread.run_sync(_bundled)
-    return dict(zip(texts, await embedder.embed([*texts.values()]), strict=True))
-
-
-@cache
-def _bundled() -> BundledEmbedder:
-    return load_bundled()
+    """The bundled model's vectors of entries by key, and that of the query under the empty key."""
+    texts = {each.key: reading(each.content) for each in entries}
+    asked = await embed(embedder, query, texts.values())
+    found = {key: each.vector for key, each in texts.items()} | {"": asked}
+    return {key: vector for key, vector in found.items() if vector is not None}
 
 
 def nearest_first(
@@ -182,5 +168,5 @@ def nearest_first(
         return cosine + PRIORS[profile.weights.get(entry.key, Weight.VITAL)]
 
     ranked = sorted(entries, key=value, reverse=True)
-    health = [each for each in ranked[NEAR:] if is_about_health(each.content)][:NEAR]
+    health = [each for each in ranked[NEAR:] if reading(each.content).is_about_health][:NEAR]
     return list({each.key: each for each in (*ranked[:NEAR], *health, *ranked)}.values())

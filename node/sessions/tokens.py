@@ -31,6 +31,8 @@ _ENGLISH: Final = re.compile(r"\b(?:[Tt]he|and|[Yy]ou|[Tt]hat|[Ww]hat|with|[Tt]h
 
 _counts: dict[int, int] = {}
 """Tokens by the hash of a word, so that no text outlives its memory here."""
+_totals: dict[int, int] = {}
+"""The same for whole lines, most of which come again in a user's next context."""
 
 
 @cache
@@ -46,6 +48,14 @@ def at_least(text: str) -> int:
 
 def count_tokens(text: str) -> int:
     """The tokens that a text is taken to have."""
+    if (found := _totals.get(hash(text))) is None:
+        if len(_totals) >= CACHED:
+            _totals.clear()
+        found = _totals[hash(text)] = _count(text)
+    return found
+
+
+def _count(text: str) -> int:
     # No token spans a single space, and counting cached words is ten times as fast as encoding.
     words = [text] if "  " in text else text.split(" ")
     counted = sum([_counts.get(hash(word)) or _encoded(word) for word in words])

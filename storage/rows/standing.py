@@ -33,6 +33,13 @@ class Claim(msgspec.Struct, frozen=True):
     """A memory that it was extracted from."""
 
 
+class Version(msgspec.Struct, frozen=True):
+    """Identifies a memory as it is now."""
+
+    id: MemoryId
+    hlc: Hlc
+
+
 class Text(msgspec.Struct, frozen=True):
     """What decides the weight of a memory's standing statements, and the recorded weight."""
 
@@ -47,10 +54,19 @@ class Text(msgspec.Struct, frozen=True):
     content: str
 
 
-async def pinned(tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None) -> list[Memory]:
+async def reuse_plans(tx: Tx) -> None:
+    """Keep one plan for each later query of the transaction, and make it read indexes.
+
+    PostgreSQL would plan the queries of a context anew each time, which takes five times as long
+    as running them.
+    """
+    await tx.execute(SQL.reuse_plans)
+
+
+async def pinned(tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None) -> list[Version]:
     """The viewer's pinned memories and its team's pinned constraints, the most important first."""
     arguments = viewer_arguments(viewer, now, as_of is not None)
-    return [from_row(row) for row in await tx.fetch(SQL.pinned, limit=MOST, **arguments)]
+    return [Version(*row) for row in await tx.fetch(SQL.pinned, limit=MOST, **arguments)]
 
 
 async def claims(
@@ -71,7 +87,7 @@ async def claims(
 
 async def with_statements(
     tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None, repository: str | None
-) -> list[Memory]:
+) -> list[Version]:
     """The agent's memories with standing statements of the viewer's user, or without a user."""
     rows = await tx.fetch(
         SQL.statements,
@@ -82,7 +98,14 @@ async def with_statements(
         repository=repository,
         **viewer_arguments(viewer, now, as_of is not None),
     )
-    return [from_row(row) for row in rows]
+    return [Version(*row) for row in rows]
+
+
+async def newest(tx: Tx, viewer: Viewer, now: datetime, limit: int) -> list[Version]:
+    """The agent's newest memories of the viewer's user, or without a user."""
+    query = SQL.newest_general if viewer.user_id is None else SQL.newest_of_user
+    rows = await tx.fetch(query, limit=limit, **viewer_arguments(viewer, now, False))
+    return [Version(*row) for row in rows]
 
 
 async def texts_after(tx: Tx, after: MemoryId, limit: int) -> list[Text]:

@@ -121,9 +121,9 @@ _FREQUENT: Final = dict(_STOP_SETS)
 _cache_clearers: Final[list[Callable[[], None]]] = []
 
 
-def text_cache(function: Callable[P, T]) -> Callable[P, T]:
+def text_cache(function: Callable[P, T], size: int = TEXT_CACHE_SIZE) -> Callable[P, T]:
     """An LRU cache for a function of a short text or a word, which `clear_caches` empties."""
-    cached = lru_cache(TEXT_CACHE_SIZE)(function)
+    cached = lru_cache(size)(function)
     _cache_clearers.append(cached.cache_clear)
     return cast("Callable[P, T]", cached)
 

@@ -45,7 +45,7 @@ from node.sessions.context import (
 from node.sessions.entries import Entries
 from node.sessions.operations.sessions import Key
 from node.sessions.packing import HEADINGS, Entry, Section
-from node.sessions.profile import profile_of
+from node.sessions.profile import profile_of, read_rows
 from node.sessions.small_talk import asks_about_last_session, is_pleasantry
 from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
@@ -181,10 +181,21 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
     await _prepare(call)
     asked = _recall_input(agent, given)
     entries, filters = Entries(memory, agent, given.repository), filters_of(call, agent, asked)
+    is_requested = given.sections is not None or asks_about_last_session(given.query)
+    wanted = Wanted(
+        asked.query,
+        given.max_tokens,
+        given.sections or HEADINGS,
+        given.own_turns,
+        (given.now and given.now.tzinfo) or UTC,
+        filters,
+        is_requested or not given.query.strip(),
+        frozenset(given.exclude),
+    )
     read: list[Background] = []
 
     async def read_meanwhile() -> None:
-        read.append(await read_background(entries, key, filters))
+        read.append(await read_background(entries, key, wanted))
 
     with ungrouped():
         async with trio.open_nursery() as nursery:
@@ -193,25 +204,11 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
             found = await _with_own(call, asked, await _recall(call, agent, asked))
     (background,) = read
     session = background.session
-    is_start = key is not None and (session is None or session.next_position == 0)
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
         session = await services.sessions.start(key)
     if session is not None and not given.own_turns:
         found = await _with_earlier(call, asked, found, session)
-    sections = given.sections or HEADINGS
-    is_requested = given.sections is not None or asks_about_last_session(given.query)
-    with_opening = is_start or is_requested or not given.query.strip()
-    wanted = Wanted(
-        asked.query,
-        given.max_tokens,
-        sections,
-        given.own_turns,
-        (given.now and given.now.tzinfo) or UTC,
-        filters,
-        with_opening and ("summary" in sections or "recent" in sections),
-        frozenset(given.exclude),
-    )
     packing, omitted = await fill(entries, background, found, wanted)
     if session is not None and may_write:
         services.sessions.record(logged(session, packing, found, memory.now()))
@@ -226,7 +223,7 @@ async def show_profile(call: Call, given: ProfileInput) -> UserProfile:
     await _prepare(call)
     entries = Entries(memory, agent.for_user(agent.user_id), given.repository)
     filters = Filters(as_of=given.as_of, repository=given.repository)
-    rows = (await read_background(entries, None, filters)).rows
+    rows = await memory.db.read(read_rows, entries, filters)
     profile = profile_of(entries, rows, filters)
     zone = (given.now and given.now.tzinfo) or UTC
     packing, omitted = await fill_profile(entries, profile, given.max_tokens, zone)

@@ -1,8 +1,14 @@
 -- What a context contains whatever its query.
 
+-- name: reuse_plans
+-- For the rest of the transaction. A plan that was made while a table was small must still read an index, and a
+-- plan for the typical user must not sort all memories of the largest one.
+SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('jit', 'off', true);
+
 -- name: pinned
 -- The agent's pinned memories, and the pinned constraints that others share with it: the user's first.
-SELECT m.* FROM live_rows m
+SELECT m.id, m.hlc FROM live_rows m
 WHERE m.id = ANY (ARRAY(
     SELECT id FROM memories
     WHERE agent_id = :viewer AND pinned AND user_key(user_id) = ANY (ARRAY[user_key(:user_id), user_key(NULL)])
@@ -17,7 +23,7 @@ ORDER BY m.user_id IS NULL, m.importance DESC, m.created_at DESC, m.id LIMIT :li
 -- name: statements
 -- For each weight, the newest memories with standing statements of the viewer's user, or without a user. With a
 -- repository, its own and all others are counted apart. Long texts are left out beyond `most_bytes`.
-SELECT m.* FROM (
+SELECT m.id, m.hlc FROM (
     SELECT s.id, s.size, sum(s.size) OVER (ORDER BY s.size, s.id) AS total
     FROM unnest(:weights::smallint[], :limits::integer[]) AS w (weight, most)
     CROSS JOIN unnest(CASE WHEN :repository::text IS NULL THEN ARRAY[true] ELSE ARRAY[true, false] END) AS r (is_here)
@@ -34,6 +40,22 @@ CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = found.id OFFSET 0) m
 WHERE found.total <= :most_bytes::integer AND m.kind = 'cell'
   AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
                      :with_superseded);
+
+-- name: newest_of_user
+-- The agent's newest memories of the viewer's user. No index serves this comparison of the agent, so the user's is read.
+SELECT m.id, m.hlc FROM live_rows m
+WHERE m.user_id = :user_id::text AND m.agent_id IS NOT DISTINCT FROM :viewer::bytea AND m.kind = 'cell'
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
+                     :with_superseded)
+ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit;
+
+-- name: newest_general
+-- The agent's newest memories without a user.
+SELECT m.id, m.hlc FROM live_rows m
+WHERE is_general(m.user_id) AND m.agent_id = :viewer::bytea AND m.kind = 'cell'
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
+                     :with_superseded)
+ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit;
 
 -- name: unexamined
 -- The memories after an id that may be a user's own words.

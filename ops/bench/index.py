@@ -22,6 +22,8 @@ from storage.model import MemoryKind, Resident, Visibility
 from storage.vectors import compiled
 
 ASKED: Final = 200
+ROUND: Final = 20
+"""Searches of one side before the other has its turn."""
 CLOSE: Final = 0.8
 """A search that is at least this share as fast as the other is no wrong choice."""
 
@@ -42,16 +44,17 @@ def run(
     result.figures |= {"vectors": len(vectors), "dimensions": vectors.shape[1]}
 
     graph = _filled(vectors, settings)
-    scan_recall, scan_ms = _measured(graph, asked, least)
     begun = time.process_time()
     graph.tune()
-    chosen, _ = graph.serving()
+    chosen, own_recall = graph.serving()
     result.figures |= {"auto": chosen, "trial_cpu_s": round(time.process_time() - begun, 1)}
+    result.figures["recall_in_status"] = own_recall
 
     if chosen == "graph":
-        graph_recall, graph_ms = _measured(graph, asked, least)
+        scan = _filled(vectors, replace(settings, index="scan"))
     else:
-        graph_recall, graph_ms = _best_graph(vectors, settings, asked, least)
+        scan, graph = graph, _best_graph(vectors, settings, asked, least)
+    (scan_recall, scan_ms), (graph_recall, graph_ms) = _measured([scan, graph], asked, least)
     result.figures |= {"scan_recall": scan_recall, "scan_ms": round(scan_ms, 3)}
     result.figures |= {"graph_recall": graph_recall, "graph_ms": round(graph_ms, 3)}
     own = graph_ms if chosen == "graph" else scan_ms
@@ -63,15 +66,15 @@ def run(
 
 def _best_graph(
     vectors: Vectors, settings: HotSettings, asked: Vectors, least: Sequence[float]
-) -> tuple[float, float]:
-    """`_measured` for a forced graph, at the least `ef` that is accurate enough."""
+) -> HotGraph:
+    """A forced graph with the least `ef` that is accurate enough."""
     settings = replace(settings, index="graph")
     graph, scale = _filled(vectors, settings), max(len(vectors) / EF_RESIDENTS, 1) ** EF_POWER
     for ef in EFS:
         graph.set_limits(replace(settings, ef=max(round(ef / scale), TOP)))
-        if (found := _measured(graph, asked, least))[0] >= LEAST_RECALL:
+        if _measured([graph], asked, least)[0][0] >= LEAST_RECALL:
             break
-    return found
+    return graph
 
 
 def _filled(vectors: Vectors, settings: HotSettings) -> HotGraph:
@@ -82,12 +85,17 @@ def _filled(vectors: Vectors, settings: HotSettings) -> HotGraph:
     return graph
 
 
-def _measured(graph: HotGraph, asked: Vectors, least: Sequence[float]) -> tuple[float, float]:
-    """Recall@10, and the median CPU milliseconds of a search."""
-    right, seconds = 0, []
-    for vector, tenth in zip(asked, least, strict=True):
-        begun = time.thread_time()
-        hits = graph.search(vector, TOP)
-        seconds.append(time.thread_time() - begun)
-        right += sum(hit.score >= tenth for hit in hits)
-    return right / (TOP * len(asked)), 1_000 * float(np.median(seconds))
+def _measured(
+    graphs: Sequence[HotGraph], asked: Vectors, least: Sequence[float]
+) -> list[tuple[float, float]]:
+    """For each, its recall@10 and the median CPU milliseconds of a search. They take turns."""
+    right, seconds = np.zeros((2, len(graphs), len(asked)))
+    for start in range(0, len(asked), ROUND):
+        for side, graph in enumerate(graphs):
+            for at in range(start, min(start + ROUND, len(asked))):
+                begun = time.thread_time()
+                hits = graph.search(asked[at], TOP)
+                seconds[side, at] = time.thread_time() - begun
+                right[side, at] = sum(hit.score >= least[at] for hit in hits)
+    recalls, times = right.mean(axis=1) / TOP, 1_000 * np.median(seconds, axis=1)
+    return [*zip(recalls.round(4).tolist(), times.tolist(), strict=True)]

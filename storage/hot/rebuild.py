@@ -37,7 +37,7 @@ SAMPLE_POWER: Final = 0.5
 """The time of an accurate graph search is taken to grow with this power of the graph's size."""
 MARGIN: Final = 0.85
 """The share of the scan's time that the graph must stay below, since its writes cost more."""
-TRIAL_PROBES: Final = 100
+TRIAL_PROBES: Final = 200
 RECALL_PROBES: Final = 20
 LEAST_MEASURED: Final = 100
 """Residents from which the recall is measured."""
@@ -102,27 +102,29 @@ class Rebuilder:
         with state.lock:
             labels = self._general_labels()
         if state.scans(len(labels)):
-            trial = Trial(state, labels, TRIAL_PROBES, check)
-            most = MARGIN * trial.measure(partial(state.scan, count=WANTED, rough=False)).seconds
             if not state.index.is_flat:
-                ef = trial.fastest_ef(state.index, most)
-            elif self._sample_wins(labels, most, check):
+                trial = Trial(state, labels, TRIAL_PROBES, check)
+                ef = trial.fastest_ef(state.index, self._time_to_beat(trial))
+            elif self._sample_wins(labels, check):
                 with self._linked(None, check) as shadow:
-                    if ef := self._following(shadow, None, check).fastest_ef(shadow.index, most):
+                    trial = self._following(shadow, None, check)
+                    if ef := trial.fastest_ef(shadow.index, self._time_to_beat(trial)):
                         self._serve_from(shadow, (ef, len(labels)))
         with state.lock:
             state.measured_ef = None if ef is None else (ef, len(labels))
             state.awaits_trial = False
             state.drop_links()
 
-    def _sample_wins(
-        self, labels: NDArray[np.int64], most_seconds: float, check: Callable[[], object]
-    ) -> bool:
+    def _time_to_beat(self, trial: Trial) -> float:
+        """Measured right before the graph, since the machine's load changes while that is built."""
+        return MARGIN * trial.measure(partial(self._state.scan, count=WANTED, rough=False)).seconds
+
+    def _sample_wins(self, labels: NDArray[np.int64], check: Callable[[], object]) -> bool:
         sample = np.random.default_rng(self._state.settings.seed).permutation(labels)[:SAMPLE_ROWS]
-        most_seconds *= (len(sample) / len(labels)) ** SAMPLE_POWER
         with self._linked(sample, check) as shadow:
             trial = self._following(shadow, sample, check)
-            return trial.fastest_ef(shadow.index, most_seconds) is not None
+            most = self._time_to_beat(trial) * (len(sample) / len(labels)) ** SAMPLE_POWER
+            return trial.fastest_ef(shadow.index, most) is not None
 
     def _following(
         self, shadow: ShadowIndex, labels: NDArray[np.int64] | None, check: Callable[[], object]

@@ -1,7 +1,7 @@
 """Measures searches of the hot graph on its own vectors: their recall, and their time.
 
-A probe lies halfway between two residents, since a stored vector is too easy to find. The truth is
-a comparison of all int8 codes. For worker threads; the lock is held for one search at a time.
+A probe lies on the way from one resident to another. The truth is a comparison of all int8 codes.
+For worker threads; the lock is held for one search at a time.
 """
 
 from __future__ import annotations
@@ -25,6 +25,9 @@ EFS: Final = (40, 60, 90, 135, 200, 300, 450, 675, 1_000, 1_500)
 COMPARED_ROWS: Final = 4_096
 """Codes compared per lock acquisition."""
 TIE: Final = 1e-4
+MIXTURE: Final = np.array([1, 0.4], np.float32)[:, np.newaxis]
+"""The weights of the two residents in a probe, at which it is as hard to answer as a new text. A
+stored vector is too easy, and the point halfway between two takes a graph three times as long."""
 
 Search: TypeAlias = Callable[
     [NDArray[np.float32]], tuple[NDArray[np.int64], NDArray[np.float32]] | None
@@ -50,7 +53,8 @@ class Trial:
         pairs = np.random.default_rng(state.settings.seed).choice(rows, (2, count))
         with state.lock:
             codes = state.rows.codes
-            sums = (codes.codes[pairs] * codes.scales[pairs][..., np.newaxis]).sum(axis=0)
+            weights = MIXTURE * codes.scales[pairs]
+            sums = (codes.codes[pairs] * weights[..., np.newaxis]).sum(axis=0)
         lengths = np.linalg.norm(sums, axis=1, keepdims=True)
         self._probes: NDArray[np.float32] = sums / np.maximum(lengths, np.float32(TIE))
         self._least = [self._tenth(rows, probe) - TIE for probe in self._probes]

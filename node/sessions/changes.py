@@ -10,14 +10,15 @@ import math
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import islice
+from functools import cached_property
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
 import numpy as np
 
 from node.sessions.packing import Entry
-from node.sessions.readings import CHANGE, READ, SHORT, Vector, reading
+from node.sessions.readings import CHANGE, READ, SHORT, Reading, Vector, reading
 from storage.model import NO_DETAILS
 
 MOST: Final = 4
@@ -99,9 +100,16 @@ class Changes:
         self._vectors = vectors
         self._matrix = np.array([vectors[each.entry.key] for each in self._statements])
         self._bonus = np.array([RELATED * each.read.reports_change for each in self._statements])
-        self._asked = reading(query).stems
-        self._counts = Counter(stem for each in self._hits for stem in each.read.stems)
+        self._query = query
         self._known: dict[str, list[Entry]] = {}
+
+    @cached_property
+    def _asked(self) -> frozenset[int]:
+        return Reading(self._query[:READ]).stems  # uncached, since few prompts come again
+
+    @cached_property
+    def _counts(self) -> Counter[int]:
+        return Counter(chain.from_iterable(each.read.stems for each in self._hits))
 
     def after(self, entry: Entry) -> list[Entry]:
         """What must be shown with an entry: its successors, and theirs."""
@@ -143,8 +151,8 @@ class Changes:
 
     def _later_statements(self, old: _Text) -> list[_Text]:
         """The newest statement on each of a text's subjects, and the most similar one."""
-        found = []
-        for subject in sorted(old.read.subjects):
+        found: list[_Text] = []
+        for subject in sorted(old.read.subjects) if self._by_subject else ():
             later = (each for each in self._by_subject.get(subject, ()) if each.is_after(old))
             found += [*islice(later, 1)]
         if self._statements and (vector := self._vectors.get(old.entry.key)) is not None:
@@ -181,7 +189,7 @@ class Changes:
             found += [later[max(shares)[-1]]] if shares else []
         if old.speaker[-1] != "user":
             return found
-        if len(answered := self._asked & stems) > 1 and old.read.has_value:
+        if old.read.has_value and len(answered := self._asked & stems) > 1:
             least = 0.6 * self._weight(answered)
             shares = [
                 (share + (least if each.read.reports_change else 0) / 2, each.moment, at)
@@ -190,9 +198,9 @@ class Changes:
                 and (each.read.has_value or each.read.reports_change)
             ]
             found += [later[max(shares)[-1]]] if shares else []
-        if subjects := old.read.subjects:
-            changed = [x for x in later if x.read.reports_change and x.read.subjects & subjects]
-            found += [max(changed, key=lambda each: each.moment)] if changed else []
+        changed = (x for x in later if x.read.reports_change)
+        if changed_here := [x for x in changed if x.read.subjects & old.read.subjects]:
+            found.append(max(changed_here, key=lambda each: each.moment))
         return found
 
     def _weight(self, stems: Iterable[int]) -> float:

@@ -166,6 +166,9 @@ class _Filler:
             return True
         if not packing.may_fit(entry, limit):
             return False
+        replaces_quotes = entry.start is None and entry.ids[0] in self._quotes
+        if not (replaces_quotes or packing.fits_alone(entry, limit)):
+            return False
         is_fact = entry.memory is not None and entry.section != "constraints"
         later = (
             [each for each in self.changes.after(entry) if self._is_new(each)] if is_fact else []

@@ -7,7 +7,6 @@ order. Every further line of a text is indented, so that it cannot pass for an e
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterable, Sequence
 from datetime import datetime, tzinfo
 from functools import cached_property
@@ -110,7 +109,7 @@ class Packing:
         self._zone = zone
         self._used = count_tokens(OPENING) + 1 + count_tokens(CLOSING)
         self._lines: dict[str, _Line] = {}
-        self._headings: Counter[tuple[Section, str]] = Counter()
+        self._headings: dict[tuple[Section, str], int] = {}
         """The number of lines under each section's heading, and under each of its dates."""
         self._whole: set[MemoryId] = set()
         self._texts: dict[tuple[str, str], str] = {}
@@ -144,6 +143,17 @@ class Packing:
         """False if an entry is plainly too long, which takes no time to tell."""
         return at_least(entry.content) < min(limit or self.max_tokens, self.max_tokens) - self._used
 
+    def fits_alone(self, entry: Entry, limit: int | None) -> bool:
+        """False if an entry's line and date need more room than is left, in whichever section."""
+        day = self._day(entry)
+        room = min(limit or self.max_tokens, self.max_tokens) - self._used
+        if day and not any(self._headings.get((each, day)) for each in HEADINGS):
+            room -= count_tokens(day) + 1
+        return count_tokens(entry.line) < room or (day, entry.wording) in self._texts
+
+    def _day(self, entry: Entry) -> str:
+        return "" if entry.at is None else f"{entry.at.astimezone(self._zone).date()}:"
+
     def add(self, entries: Iterable[Entry], limit: int | None = None) -> list[Entry]:
         """Add those that keep the context within `limit` tokens; returns the others."""
         return [entry for entry in entries if not self.add_all([entry], limit)]
@@ -159,7 +169,7 @@ class Packing:
             if entry.key in self._lines:
                 continue
             if self.may_fit(entry, limit):
-                day = "" if entry.at is None else f"{entry.at.astimezone(self._zone).date()}:"
+                day = self._day(entry)
                 if (day, entry.wording) in self._texts:
                     continue
                 self._put(_Line(entry, day, entry.line, count_tokens(entry.line) + 1))
@@ -196,8 +206,8 @@ class Packing:
         section = line.entry.section
         self._used += change * line.tokens
         for heading in filter(None, (HEADINGS[section], line.day)):
-            before = self._headings[section, heading]
-            self._headings[section, heading] += change
+            before = self._headings.get((section, heading), 0)
+            self._headings[section, heading] = before + change
             if 0 in (before, before + change):
                 self._used += change * (count_tokens(heading) + 1)
 

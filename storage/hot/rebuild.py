@@ -33,8 +33,9 @@ RELEASED_ROWS: Final = 512
 """Adjacent free rows whose memory is returned together: five pages of their table."""
 SAMPLE_ROWS: Final = 16_000
 """Vectors of the small graph that tells whether linking all of them is worth a try."""
-SAMPLE_POWER: Final = 0.5
-"""The time of an accurate graph search is taken to grow with this power of the graph's size."""
+SAMPLE_POWER: Final = 0.25
+"""The time of an accurate graph search is taken to grow with this power of the graph's size. That
+is hopeful, since a graph built in vain costs once, and a missed one costs in each search."""
 MARGIN: Final = 0.85
 """The share of the scan's time that the graph must stay below, since its writes cost more."""
 TRIAL_PROBES: Final = 200

@@ -332,18 +332,24 @@ class HotGraph:
             state.has_erased_slots, state.moved = True, None
             state.awaits_trial = not index.is_flat and state.is_worth_a_trial
 
+    def adopt_trial(self, image: Image) -> None:
+        """Keep scanning until the graph has doubled or halved, if the scan won before a restart."""
+        self._state.tried_at = image.scan_won_at
+
     def _image(self) -> Image:
         state = self._state
         labels = state.rows.live_labels()
         rows, index = labels & ROW_MASK, state.index
         heat, last_ms = state.rows.heat[rows], state.rows.last_ms[rows]
+        won_at = state.tried_at if index.is_flat else 0
         if self.is_listed:
             classes = [each for each in state.residents.classes.by_number if each is not None]
             owners = {one for each in classes for one in (each.agent_id, each.project_id) if one}
             ids = b"".join([*(each.id for each in state.residents), *owners])
             empty = LabelIndex(state.dim, 1, state.settings).state()
             listing = Listing(np.frombuffer(ids, np.uint8), heat, last_ms)
-            return Image([], labels[:0], heat[:0], last_ms[:0], 1, empty, listing=listing)
+            none = labels[:0], heat[:0], last_ms[:0]
+            return Image([], *none, 1, empty, listing=listing, scan_won_at=won_at)
         return Image(
             residents=list(state.residents),
             labels=labels,
@@ -355,4 +361,5 @@ class HotGraph:
                 (labels if index.is_flat else index.unlinked.labels()).tolist()
             ).ravel(),
             is_flat=index.is_flat,
+            scan_won_at=won_at,
         )

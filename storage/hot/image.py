@@ -124,7 +124,9 @@ class Image:
     is_flat: bool = False
     """Whether `unlinked` has all vectors, and not only those of users."""
     listing: Listing = field(default_factory=Listing)
-    """Unless it is empty, all else is."""
+    """Unless it is empty, all other arrays are."""
+    scan_won_at: int = 0
+    """The size at which the scan beat the graph, so that a start need not repeat the trial."""
 
     def have_user(self) -> NDArray[np.bool_]:
         """Which residents belong to a user."""

@@ -53,8 +53,6 @@ class Rebuilder:
     def __init__(self, state: HotState) -> None:
         self._state = state
         self._rebuild_lock = threading.Lock()
-        self._tried_at = 0
-        """The number of general residents at the last trial."""
         self._recall: tuple[float, bool, int] | None = None
         """The measured recall, whether the scan served, and the number of general residents."""
 
@@ -73,10 +71,10 @@ class Rebuilder:
         with self._rebuild_lock:
             size = state.index.live
             is_large = state.is_worth_a_trial or state.awaits_trial
-            is_due = is_large and not self._tried_at / 2 < size < 2 * self._tried_at
+            is_due = is_large and not state.tried_at / 2 < size < 2 * state.tried_at
             if is_due and state.settings.index == "auto" and not state.expected:
                 self._choose(check)
-                self._tried_at, self._recall = size, None
+                state.tried_at, self._recall = size, None
                 trim_heap()
             known = self._recall
             if known is None or known[1] != self._is_scan or abs(known[2] - size) > size / 10:

@@ -116,6 +116,8 @@ class HotState:
         self.removals = 0
         self.measured_ef: tuple[int, int] | None = None
         """The `ef` at which the graph was accurate and faster than the scan, and its size then."""
+        self.tried_at = 0
+        """The number of general residents when `auto` last compared graph and scan."""
         self.awaits_trial = False
         """Whether the links of a snapshot are kept until `auto` has measured them."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0

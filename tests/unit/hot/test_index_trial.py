@@ -62,6 +62,24 @@ def test_the_links_of_a_large_snapshot_are_measured_instead_of_built_again(tmp_p
     assert (graph.serving()[0], graph._state.rebuilds) == ("graph", 0)
 
 
+@pytest.mark.parametrize("image_bytes", [1 << 30, 1], ids=["whole", "listed"])
+def test_a_restart_does_not_repeat_a_trial_that_the_scan_won(tmp_path, monkeypatch, image_bytes):
+    monkeypatch.setattr("storage.hot.graph.IMAGE_BYTES", image_bytes)
+    saved, graph = (HotGraph(128, HotSettings(), lambda: 0) for _ in range(2))
+    grow(saved, 300)
+    with monkeypatch.context() as losing:
+        losing.setattr(rebuild, "MARGIN", 0.0)
+        saved.tune()
+    owner = SnapshotOwner(bytes(16), "model", 128, 1)
+    with saved.locked_image() as image:
+        write_image(tmp_path / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
+    graph.adopt_trial(read_image(tmp_path / "file", owner)[0])
+    for expected in ("scan", "graph"):
+        grow(graph, 300)
+        graph.tune()
+        assert graph.serving()[0] == expected
+
+
 def test_a_forced_scan_is_measured_but_never_linked():
     graph = HotGraph(128, HotSettings(index="scan"), lambda: 0)
     grow(graph, 300)

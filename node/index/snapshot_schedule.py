@@ -289,8 +289,8 @@ class Snapshots:
             image, stamp = found
             _, has_mark = await self._db.read_committed(generations.find, stamp.mark)
             check_stamp(stamp, present, has_mark=has_mark)
-            self._residency.graph.adopt_trial(image)
             if image.listing:
+                self._residency.graph.adopt_trial(image)
                 self._listed = image.listing, stamp
                 self._residency.state.mark_cold()
                 return HotLoadResult(0, "snapshot")

@@ -330,18 +330,27 @@ class HotGraph:
             state.rows, state.residents, state.index = rows, residents, index
             state.next_serial = image.next_serial  # serial number of the next index label
             state.has_erased_slots, state.moved = True, None
-            state.awaits_trial = not index.is_flat and state.is_worth_a_trial
+        self.adopt_trial(image)
 
     def adopt_trial(self, image: Image) -> None:
-        """Keep scanning until the graph has doubled or halved, if the scan won before a restart."""
-        self._state.tried_at = image.scan_won_at
+        """Keep the choice between graph and scan until the residents have doubled or halved.
+
+        A listing has no links, so after a win of the graph it is loaded flat and tried again.
+        """
+        state = self._state
+        if not (image.listing and image.winning_ef):
+            with state.lock:
+                state.tried_at = image.tried_at
+                state.measured_ef = (image.winning_ef, image.tried_at) if image.winning_ef else None
 
     def _image(self) -> Image:
         state = self._state
         labels = state.rows.live_labels()
         rows, index = labels & ROW_MASK, state.index
         heat, last_ms = state.rows.heat[rows], state.rows.last_ms[rows]
-        won_at = state.tried_at if index.is_flat else 0
+        ef, tried_at = state.measured_ef or (0, state.tried_at)
+        if index.is_flat and ef:  # `search.index: scan` has dropped the links since
+            ef = tried_at = 0
         if self.is_listed:
             classes = [each for each in state.residents.classes.by_number if each is not None]
             owners = {one for each in classes for one in (each.agent_id, each.project_id) if one}
@@ -349,7 +358,7 @@ class HotGraph:
             empty = LabelIndex(state.dim, 1, state.settings).state()
             listing = Listing(np.frombuffer(ids, np.uint8), heat, last_ms)
             none = labels[:0], heat[:0], last_ms[:0]
-            return Image([], *none, 1, empty, listing=listing, scan_won_at=won_at)
+            return Image([], *none, 1, empty, listing=listing, tried_at=tried_at, winning_ef=ef)
         return Image(
             residents=list(state.residents),
             labels=labels,
@@ -361,5 +370,6 @@ class HotGraph:
                 (labels if index.is_flat else index.unlinked.labels()).tolist()
             ).ravel(),
             is_flat=index.is_flat,
-            scan_won_at=won_at,
+            tried_at=tried_at,
+            winning_ef=ef,
         )

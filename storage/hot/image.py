@@ -125,8 +125,10 @@ class Image:
     """Whether `unlinked` has all vectors, and not only those of users."""
     listing: Listing = field(default_factory=Listing)
     """Unless it is empty, all other arrays are."""
-    scan_won_at: int = 0
-    """The size at which the scan beat the graph, so that a start need not repeat the trial."""
+    tried_at: int = 0
+    """The size at which graph and scan were compared, so that a start need not repeat that."""
+    winning_ef: int = 0
+    """The `ef` with which the graph won; 0 if the scan did."""
 
     def have_user(self) -> NDArray[np.bool_]:
         """Which residents belong to a user."""

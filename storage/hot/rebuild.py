@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 from storage.hot.shadow_index import ShadowIndex
 from storage.hot.state import START_CAPACITY, HotState
-from storage.hot.trial import WANTED, Trial
+from storage.hot.trial import WANTED, Labels, Trial
 from storage.vectors.linked_index import LabelIndex
 
 ERASED_SHARE: Final = 0.05
@@ -38,8 +38,8 @@ SAMPLE_POWER: Final = 0.25
 is hopeful, since a graph built in vain costs once, and a missed one costs in each search."""
 MARGIN: Final = 0.85
 """The share of the scan's time that the graph must stay below, since its writes cost more."""
-TRIAL_PROBES: Final = 200
-RECALL_PROBES: Final = 20
+TRIAL_PROBES: Final = 400
+RECALL_PROBES: Final = 50
 LEAST_MEASURED: Final = 100
 """Residents from which the recall is measured."""
 
@@ -70,8 +70,7 @@ class Rebuilder:
         state = self._state
         with self._rebuild_lock:
             size = state.index.live
-            is_large = state.is_worth_a_trial or state.awaits_trial
-            is_due = is_large and not state.tried_at / 2 < size < 2 * state.tried_at
+            is_due = state.is_worth_a_trial and not state.tried_at / 2 < size < 2 * state.tried_at
             if is_due and state.settings.index == "auto" and not state.expected:
                 self._choose(check)
                 state.tried_at, self._recall = size, None
@@ -91,7 +90,8 @@ class Rebuilder:
         if is_exact or len(labels) < LEAST_MEASURED:
             self._recall = (1.0, is_scan, len(labels)) if is_exact else None
             return
-        trial = Trial(state, labels, RECALL_PROBES, check)
+        pairs = np.random.default_rng(state.settings.seed).choice(labels, (RECALL_PROBES, 2))
+        trial = Trial(state, labels, pairs, check)
         found = trial.measure(partial(state.nearest, count=WANTED, ef=state.ef))
         self._recall = found.recall, is_scan, len(labels)
 
@@ -100,33 +100,33 @@ class Rebuilder:
         state, ef = self._state, None
         with state.lock:
             labels = self._general_labels()
-        if state.scans(len(labels)):
-            if not state.index.is_flat:
-                trial = Trial(state, labels, TRIAL_PROBES, check)
-                ef = trial.fastest_ef(state.index, self._time_to_beat(trial))
-            elif self._sample_wins(labels, check):
-                with self._linked(None, check) as shadow:
-                    trial = self._following(shadow, None, check)
-                    if ef := trial.fastest_ef(shadow.index, self._time_to_beat(trial)):
-                        self._serve_from(shadow, (ef, len(labels)))
+        labels = np.random.default_rng(state.settings.seed).permutation(labels)
+        probes, others = np.split(labels, [min(TRIAL_PROBES, len(labels) // 10)])
+        if state.scans(len(labels)) and self._sample_wins(others, probes, check):
+            with self._linked(partial(self._general_labels, probes), check) as shadow:
+                with state.lock:
+                    others = self._general_labels(probes)
+                trial = self._following(shadow, others, probes, check)
+                if ef := trial.fastest_ef(shadow.index, self._time_to_beat(trial)):
+                    shadow.fill(probes, self._read, state.lock, check)
+                    self._serve_from(shadow, (ef, len(labels)))
         with state.lock:
             state.measured_ef = None if ef is None else (ef, len(labels))
-            state.awaits_trial = False
             state.drop_links()
 
     def _time_to_beat(self, trial: Trial) -> float:
         """Measured right before the graph, since the machine's load changes while that is built."""
         return MARGIN * trial.measure(partial(self._state.scan, count=WANTED, rough=False)).seconds
 
-    def _sample_wins(self, labels: NDArray[np.int64], check: Callable[[], object]) -> bool:
-        sample = np.random.default_rng(self._state.settings.seed).permutation(labels)[:SAMPLE_ROWS]
-        with self._linked(sample, check) as shadow:
-            trial = self._following(shadow, sample, check)
+    def _sample_wins(self, labels: Labels, probes: Labels, check: Callable[[], object]) -> bool:
+        sample = labels[:SAMPLE_ROWS]
+        with self._linked(lambda: sample, check) as shadow:
+            trial = self._following(shadow, sample, probes, check)
             most = self._time_to_beat(trial) * (len(sample) / len(labels)) ** SAMPLE_POWER
             return trial.fastest_ef(shadow.index, most) is not None
 
     def _following(
-        self, shadow: ShadowIndex, labels: NDArray[np.int64] | None, check: Callable[[], object]
+        self, shadow: ShadowIndex, labels: Labels, probes: Labels, check: Callable[[], object]
     ) -> Trial:
         """A trial during which a new index follows the writes, since an erasure waits for that."""
         state = self._state
@@ -135,9 +135,7 @@ class Rebuilder:
             check()
             shadow.catch_up(self._read, state.lock)
 
-        with state.lock:
-            labels = self._general_labels() if labels is None else labels
-        return Trial(state, labels, TRIAL_PROBES, follow)
+        return Trial(state, labels, probes[:, np.newaxis], follow)
 
     def needs_rebuild(self) -> bool:
         """Whether too many slots are dead, or the index must gain or lose its links."""
@@ -175,9 +173,11 @@ class Rebuilder:
     def _read(self, labels: NDArray[np.int64]) -> tuple[list[int], NDArray[np.float32]]:
         return self._state.residents.vectors(labels, self._state.index)
 
-    def _general_labels(self) -> NDArray[np.int64]:
+    def _general_labels(self, without: Labels | None = None) -> Labels:
         """Needs the lock."""
         labels, unlinked = self._state.rows.live_labels(), self._state.index.unlinked
+        if without is not None:
+            labels = labels[np.isin(labels, without, invert=True)]
         return labels[np.isin(labels, unlinked.labels(), invert=True)] if unlinked else labels
 
     def _rebuild(self, check: Callable[[], object]) -> None:
@@ -187,17 +187,17 @@ class Rebuilder:
             if state.stays_flat:  # it has neither links nor dead slots
                 state.rebuilds += 1
                 return
-        with self._linked(None, check) as shadow:
+        with self._linked(self._general_labels, check) as shadow:
             self._serve_from(shadow, state.measured_ef)
 
     @contextmanager
     def _linked(
-        self, labels: NDArray[np.int64] | None, check: Callable[[], object]
+        self, chosen: Callable[[], Labels], check: Callable[[], object]
     ) -> Iterator[ShadowIndex]:
-        """A new index of these general residents, or of all; erasures reach it during the block."""
+        """A new index of the chosen general residents; erasures reach it during the block."""
         state, settings = self._state, self._state.settings
         with state.lock:
-            labels = self._general_labels() if labels is None else labels
+            labels = chosen()
             capacity = max(len(labels), min(START_CAPACITY, settings.ceiling))
             shadow = ShadowIndex(LabelIndex(state.dim, capacity, settings), settings.threads)
             state.shadow = shadow

@@ -293,7 +293,8 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         "stamp": {name: getattr(stamp, name) for name in SnapshotStamp.__slots__ if name != "mark"},
         "residents": len(image.residents) + len(image.listing),
         "flat": image.is_flat,
-        "scan_won_at": image.scan_won_at,
+        "tried_at": image.tried_at,
+        "winning_ef": image.winning_ef,
         "next_serial": image.next_serial,  # counter from which new labels are made
         "index": index_scalars(image.index),
         "words": saved_words.totals_of(image.words),
@@ -351,7 +352,8 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
             words=saved_words.saved_words(columns, header["words"]),
             unlinked=columns["unlinked"],
             is_flat=header["flat"],
-            scan_won_at=int(header.get("scan_won_at", 0)),
+            tried_at=int(header.get("tried_at", 0)),
+            winning_ef=int(header.get("winning_ef", 0)),
             listing=Listing(*(columns[f"listed_{name}"] for name in ("ids", "heat", "last_ms"))),
         )
         stamp = SnapshotStamp(**header["stamp"], mark=mark)

@@ -118,8 +118,6 @@ class HotState:
         """The `ef` at which the graph was accurate and faster than the scan, and its size then."""
         self.tried_at = 0
         """The number of general residents when `auto` last compared graph and scan."""
-        self.awaits_trial = False
-        """Whether the links of a snapshot are kept until `auto` has measured them."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0
         self.next_serial = 1
         """Serial number of the next label."""
@@ -166,7 +164,7 @@ class HotState:
     def _needs_no_links(self, residents: int) -> bool:
         if self.settings.index == "scan":
             return True
-        return not (self._keeps_links or self.awaits_trial) and self.scans(residents)
+        return not self._keeps_links and self.scans(residents)
 
     @property
     def _keeps_links(self) -> bool:

@@ -1,7 +1,8 @@
 """Measures searches of the hot graph on its own vectors: their recall, and their time.
 
-A probe lies on the way from one resident to another. The truth is a comparison of all int8 codes.
-For worker threads; the lock is held for one search at a time.
+The best probes are residents that the index lacks. For an index that has all of them, a probe lies
+on the way from one resident to another. The truth is a comparison of all int8 codes. For worker
+threads; the lock is held for one search at a time, and no vector is kept beyond that.
 """
 
 from __future__ import annotations
@@ -21,14 +22,17 @@ from storage.vectors.linked_index import LabelIndex
 
 WANTED: Final = 10
 LEAST_RECALL: Final = 0.98
+SAMPLING_ERROR: Final = 0.005
+"""How far the recall of a few hundred probes may be above the true one."""
 EFS: Final = (40, 60, 90, 135, 200, 300, 450, 675, 1_000, 1_500)
 COMPARED_ROWS: Final = 4_096
 """Codes compared per lock acquisition."""
 TIE: Final = 1e-4
-MIXTURE: Final = np.array([1, 0.4], np.float32)[:, np.newaxis]
-"""The weights of the two residents in a probe, at which it is as hard to answer as a new text. A
+MIXTURE: Final = np.array([1, 0.4], np.float32)
+"""The weights of the two residents in a probe, at which it is about as hard as a new text. A
 stored vector is too easy, and the point halfway between two takes a graph three times as long."""
 
+Labels: TypeAlias = NDArray[np.int64]
 Search: TypeAlias = Callable[
     [NDArray[np.float32]], tuple[NDArray[np.int64], NDArray[np.float32]] | None
 ]
@@ -43,35 +47,35 @@ class Measured(NamedTuple):
 
 
 class Trial:
-    """Probes among some residents, with their true neighbours. `check` may raise to cancel."""
+    """Probes with their true neighbours among some residents. `check` may raise to cancel.
+
+    `probes` has the labels from which each probe is made, of shape (count, 1) or (count, 2).
+    """
 
     def __init__(
-        self, state: HotState, labels: NDArray[np.int64], count: int, check: Callable[[], object]
+        self, state: HotState, labels: Labels, probes: Labels, check: Callable[[], object]
     ) -> None:
         self._state, self._check = state, check
-        rows = labels & ROW_MASK
-        pairs = np.random.default_rng(state.settings.seed).choice(rows, (2, count))
-        with state.lock:
-            codes = state.rows.codes
-            weights = MIXTURE * codes.scales[pairs]
-            sums = (codes.codes[pairs] * weights[..., np.newaxis]).sum(axis=0)
-        lengths = np.linalg.norm(sums, axis=1, keepdims=True)
-        self._probes: NDArray[np.float32] = sums / np.maximum(lengths, np.float32(TIE))
-        self._least = [self._tenth(rows, probe) - TIE for probe in self._probes]
+        self._probes, rows = probes, labels & ROW_MASK
+        self._least = [self._tenth(rows, each) - TIE for each in probes]
 
     def measure(self, search: Search) -> Measured:
-        """Run a search for each probe."""
+        """Run a search for each probe whose residents are still there."""
         state, right, seconds = self._state, 0, []
-        for probe, least in zip(self._probes, self._least, strict=True):
+        for labels, least in zip(self._probes, self._least, strict=True):
             self._check()
             pause()
             with state.lock:
-                begun = time.thread_time()
+                if not state.rows.are_live(labels).all():
+                    continue
+                probe, begun = self._vector(labels), time.thread_time()
                 found = search(probe[np.newaxis])
                 seconds.append(time.thread_time() - begun)
                 if found is not None:
                     cosines = state.rows.codes.estimates(probe, found[0][0] & ROW_MASK)
                     right += int(np.count_nonzero(cosines >= least))
+        if not seconds:
+            return Measured(0.0, 0.0)
         return Measured(right / (WANTED * len(seconds)), float(np.median(seconds)))
 
     def fastest_ef(self, index: LabelIndex, most_seconds: float) -> int | None:
@@ -80,14 +84,22 @@ class Trial:
             found = self.measure(partial(index.nearest, count=WANTED, ef=ef))
             if found.seconds >= most_seconds:
                 break
-            if found.recall >= LEAST_RECALL:
+            if found.recall >= LEAST_RECALL + SAMPLING_ERROR:
                 return ef
         return None
 
-    def _tenth(self, rows: NDArray[np.int64], probe: NDArray[np.float32]) -> float:
+    def _vector(self, labels: Labels) -> NDArray[np.float32]:
+        """Needs the lock."""
+        codes, rows = self._state.rows.codes, labels & ROW_MASK
+        mixed: NDArray[np.float32] = (MIXTURE[: len(rows)] * codes.scales[rows]) @ codes.codes[rows]
+        return mixed / np.float32(max(float(np.linalg.norm(mixed)), TIE))
+
+    def _tenth(self, rows: NDArray[np.int64], labels: Labels) -> float:
         self._check()
         pause()
         cosines = []
+        with self._state.lock:
+            probe = self._vector(labels)
         for start in range(0, len(rows), COMPARED_ROWS):
             with self._state.lock:
                 part = rows[start : start + COMPARED_ROWS]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 import numpy as np
 import pytest
 
@@ -12,10 +14,10 @@ from storage.hot.snapshot import SnapshotOwner, SnapshotStamp, read_image, write
 from storage.model import MemoryKind, Resident, Visibility
 
 
-def grow(graph, count):
+def grow(graph, size):
     rng, first = np.random.default_rng(len(graph)), len(graph)
-    vectors = rng.normal(size=(count, 8)) @ np.random.default_rng(0).normal(size=(8, 128))
-    ids = [number.to_bytes(16, "big") for number in range(first, first + count)]
+    vectors = rng.normal(size=(size, 8)) @ np.random.default_rng(0).normal(size=(8, 128))
+    ids = [number.to_bytes(16, "big") for number in range(first, first + size)]
     records = [Resident(x, MemoryKind.CELL, b"a" * 16, None, Visibility.GLOBAL, "", 0) for x in ids]
     graph.insert(records, vectors.astype(np.float32))
     return ids
@@ -49,35 +51,45 @@ def test_the_graph_serves_while_it_wins_and_forgets_what_is_erased(monkeypatch):
     assert graph.search(graph.vector(ids[1]), 1)[0].resident.id == ids[1]
 
 
-def test_the_links_of_a_large_snapshot_are_measured_instead_of_built_again(tmp_path):
-    saved, graph = (HotGraph(128, HotSettings(index=x), lambda: 0) for x in ("graph", "auto"))
-    grow(saved, 300)
-    owner = SnapshotOwner(bytes(16), "model", 128, 1)
+def restarted(saved, folder):
+    graph, owner = HotGraph(128, HotSettings(), lambda: 0), SnapshotOwner(bytes(16), "m", 128, 1)
     with saved.locked_image() as image:
-        write_image(tmp_path / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
-    graph.restore(read_image(tmp_path / "file", owner)[0])
-    grow(graph, 10)
-    assert graph.serving()[0] == "scan"
-    graph.tune()
-    assert (graph.serving()[0], graph._state.rebuilds) == ("graph", 0)
+        write_image(folder / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
+    image = read_image(folder / "file", owner)[0]
+    if image.listing:
+        graph.adopt_trial(image)
+        grow(graph, len(saved))
+    else:
+        graph.restore(image)
+    return graph
 
 
-@pytest.mark.parametrize("image_bytes", [1 << 30, 1], ids=["whole", "listed"])
-def test_a_restart_does_not_repeat_a_trial_that_the_scan_won(tmp_path, monkeypatch, image_bytes):
+@pytest.mark.parametrize(
+    ("margin", "image_bytes", "serving", "rebuilds"),
+    [(0, 1 << 30, "scan", 0), (0, 1, "scan", 0), (1e6, 1 << 30, "graph", 0), (1e6, 1, "graph", 1)],
+)
+def test_a_restart_repeats_a_trial_only_to_link_the_vectors_of_a_listing(
+    tmp_path, monkeypatch, margin, image_bytes, serving, rebuilds
+):
     monkeypatch.setattr("storage.hot.graph.IMAGE_BYTES", image_bytes)
-    saved, graph = (HotGraph(128, HotSettings(), lambda: 0) for _ in range(2))
+    saved = HotGraph(128, HotSettings(), lambda: 0)
     grow(saved, 300)
-    with monkeypatch.context() as losing:
-        losing.setattr(rebuild, "MARGIN", 0.0)
+    with monkeypatch.context() as first:
+        first.setattr(rebuild, "MARGIN", margin)
         saved.tune()
-    owner = SnapshotOwner(bytes(16), "model", 128, 1)
-    with saved.locked_image() as image:
-        write_image(tmp_path / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
-    graph.adopt_trial(read_image(tmp_path / "file", owner)[0])
-    for expected in ("scan", "graph"):
-        grow(graph, 300)
-        graph.tune()
-        assert graph.serving()[0] == expected
+    graph = restarted(saved, tmp_path)
+    grow(graph, 10)
+    graph.tune()
+    assert (graph.serving()[0], graph._state.rebuilds) == (serving, rebuilds)
+
+
+def test_the_probes_and_what_is_stored_during_a_trial_are_linked_too():
+    graph = HotGraph(128, HotSettings(), lambda: 0)
+    ids, calls = grow(graph, 300), count()
+    graph.tune(lambda: next(calls) % 20 or ids.extend(grow(graph, 1)))
+    assert graph.serving()[0] == "graph"
+    assert [graph.search(graph.vector(each), 1)[0].resident.id for each in ids] == ids
+    assert graph._state.index.live == len(ids) > 300
 
 
 def test_a_forced_scan_is_measured_but_never_linked():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from itertools import permutations
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 import trio
@@ -155,33 +156,26 @@ async def test_a_late_acknowledgement_does_not_end_a_head_that_was_not_sent(
     assert await exchange(origin, peer) == ["accepted"]
 
 
-async def test_a_head_that_replaces_the_one_being_sent_is_sent_too(
-    origin: ErasureNode, peer: ErasureNode
-) -> None:
-    await join([origin, peer])
-    await append_entries(origin, "er_1")
+async def send_new_head(origin: ErasureNode, peer: ErasureNode) -> None:
+    await append_entries(origin, f"er_{uuid4().hex}")
     await tree_heads.send_head(origin.ctx, [peer.id])
-    (head,) = await origin.db.read(outbox.ready, peer.id, origin.wall(), 10)
-    await append_entries(origin, "er_2")
-    await tree_heads.send_head(origin.ctx, [peer.id])
-    await origin.db.transact(outbox.mark_sent, [head], origin.wall())
-    await origin.db.transact(
-        outbox.mark_done, OutboxTopic.HEAD, peer.id, [head.subject], origin.wall()
-    )
-    assert await exchange(origin, peer) == ["accepted"]
 
 
-async def test_a_request_for_entries_that_replaces_the_one_being_sent_is_sent_too(
-    origin: ErasureNode, peer: ErasureNode
-) -> None:
-    await join([origin, peer])
+async def ask_for_entries(origin: ErasureNode, peer: ErasureNode) -> None:
     await ledger_copies.ask_back(origin.ctx, peer.id)
+
+
+@pytest.mark.parametrize("send", [send_new_head, ask_for_entries])
+async def test_a_frame_that_replaces_the_one_being_sent_is_sent_too(
+    origin: ErasureNode, peer: ErasureNode, send
+) -> None:
+    await join([origin, peer])
+    await send(origin, peer)
     (first,) = await origin.db.read(outbox.ready, peer.id, origin.wall(), 10)
-    await ledger_copies.ask_back(origin.ctx, peer.id)
+    await send(origin, peer)
     await origin.db.transact(outbox.mark_sent, [first], origin.wall())
-    await origin.db.transact(
-        outbox.mark_done, OutboxTopic.DOCUMENT, peer.id, [first.subject], origin.wall()
-    )
+    topic = OutboxTopic(first.topic)
+    await origin.db.transact(outbox.mark_done, topic, peer.id, [first.subject], origin.wall())
     (second,) = await origin.db.read(outbox.ready, peer.id, origin.wall(), 10)
     assert second.body != first.body
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import weakref
 from datetime import date
 
 import pytest
@@ -10,6 +11,7 @@ import trio
 
 from erasure import driver
 from mnemesh.client import filters
+from node.sessions.readings import reading
 from node.workers import statement_scan
 from tests.postgres.cli.test_cli_node import done, run
 from tests.postgres.sessions.test_context import post, sections
@@ -110,11 +112,24 @@ async def test_a_profile_follows_its_memories(edge: Edge) -> None:
     assert await profile(edge) == ["I prefer cotton"]
 
 
+async def test_a_context_is_the_same_when_its_memories_are_cold(edge: Edge) -> None:
+    await say(edge, "2026-03-02", ALLERGY, "Understood, no wool for you.")
+    await post(edge, "memory/remember", content="Ann is a member.", user_id="ann", pinned=True)
+    await say(edge, "2026-04-02", "The branch in Jena lost my parcel.", "We will send another.")
+    hot = await sections(edge, "hello!", user_id="ann", session="new")
+    assert (len(hot["profile"]), len(hot["recent"])) == (2, 2)
+    residency = edge.services.memory.residency
+    assert residency.evict([each.id for each in residency.graph.residents()]) >= 5
+    assert await sections(edge, "hello!", user_id="ann", session="new") == hot
+
+
 async def test_erasures_at_once_each_end_with_a_certificate_and_no_profile(edge: Edge) -> None:
     users = ["ann", "bob", "cleo", "never seen"]
     for user in users[:-1]:
         await say(edge, "2026-01-05", ALLERGY, user_id=user)
-    states = []
+    assert await profile(edge) == [ALLERGY]
+    cached, states = weakref.ref(reading(ALLERGY)), []
+    assert cached().vector is not None
 
     async def erase(user):
         done = await post(edge, "erasures/user", user_id=user)
@@ -130,6 +145,7 @@ async def test_erasures_at_once_each_end_with_a_certificate_and_no_profile(edge:
                 nursery.start_soon(erase, user)
         driving.cancel_scope.cancel()
     assert states == [200] * len(users)
+    assert cached() is None
 
 
 async def test_an_erasure_without_a_certificate_in_time_fails(edge: Edge, monkeypatch) -> None:

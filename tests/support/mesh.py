@@ -102,13 +102,14 @@ class Counts:
 
     def of(self, name: str, label: str | None) -> int:
         """The sum over one label or all; several label values are joined by a comma."""
-        counts = self._read() - self._cleared
+        counts = self._read(name) - self._cleared
         return sum(n for (key, tag), n in counts.items() if key == name and label in (None, tag))
 
-    def _read(self) -> Counter[tuple[str, str]]:
+    def _read(self, only: str | None = None) -> Counter[tuple[str, str]]:
         assert self._services is not None
         counts: Counter[tuple[str, str]] = Counter()
-        for metric in self._services.metrics.registry.collect():
+        registry = self._services.metrics.registry
+        for metric in (registry.restricted_registry([PREFIX + only]) if only else registry).collect():
             for sample in metric.samples:
                 if sample.name.startswith(PREFIX) and sample.name.endswith("_total"):
                     name = sample.name.removeprefix(PREFIX)
@@ -131,7 +132,7 @@ class MeshNode(Opened):
     features: tuple[str, ...] = FEATURES
     counted: Counts = field(default_factory=Counts)
     warm: WarmDatabase | None = None
-    """The open connections of the first run; `stop` closes them, and a later run opens its own."""
+    """Open connections, which outlive a run and a test, since new ones are slow at first."""
     _scope: trio.CancelScope | None = None
     _ended: trio.Event = field(default_factory=trio.Event)
     services: Services = field(init=False)
@@ -175,17 +176,16 @@ class MeshNode(Opened):
 
     async def stop(self) -> None:
         """End like a process that is killed: links break, nothing is written any more."""
-        await self.end_tasks()
-        if self.warm is not None:
-            warm, self.warm = self.warm, None
-            await self.asyncio_thread.call(close_pool, warm.pool, SETTINGS.close_grace)
-
-    async def end_tasks(self) -> None:
-        """As `stop`, but the connections of the first run stay open for another test."""
         assert self._scope is not None
         self._scope.cancel()
         await self._ended.wait()
         self._scope = None
+
+    async def disconnect(self) -> None:
+        """Close the connections of a stopped node; each later run opens its own."""
+        if self.warm is not None:
+            warm, self.warm = self.warm, None
+            await self.asyncio_thread.call(close_pool, warm.pool, SETTINGS.close_grace)
 
     async def _live(
         self,
@@ -407,7 +407,7 @@ class Town:
     async def close(self) -> None:
         for each in self.nodes:
             if each.running:
-                await each.end_tasks()
+                await each.stop()
         for each in reversed(self.nodes):
             if each.warm is not None:
                 await self.databases.give_back(each.warm)

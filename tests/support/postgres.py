@@ -7,6 +7,7 @@ is dropped when the test changed its schema or left a lock.
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
@@ -18,16 +19,17 @@ import pytest
 import trio
 
 from storage.postgres.asyncio_thread import AsyncioThread
+from storage.postgres.data_folder import ROLE, SUPERUSER
 from storage.postgres.database_errors import DRIVER_ERRORS
-from storage.postgres.embedded import EmbeddedServer, run_embedded
+from storage.postgres.embedded import EmbeddedServer, allow_login, run_embedded
 from storage.postgres.migrate import migrate
 from storage.postgres.pool import Database, close_pool, open_database, open_pool
+from storage.rows.maintenance import rewrite
 from storage.settings import DatabaseSettings, EmbeddedSettings
 
 TEMPLATE = "migrated_template"
 SETTINGS = DatabaseSettings(pool_min=1, pool_max=4, connect_retry_s=1.0)
 
-VACUUM_PATIENCE = 20
 MOST_WAITING = 5
 """Emptied databases that are kept; each has up to 4 of the server's 80 connections."""
 
@@ -37,20 +39,27 @@ SCHEMA = """SELECT concat(
     (SELECT (count(*), max(xmin::text::bigint)) FROM pg_trigger),
     (SELECT (count(*), max(xmin::text::bigint)) FROM pg_proc),
     (SELECT (count(*), max(xmin::text::bigint)) FROM schema_migrations),
-    (SELECT count(*) FROM pg_db_role_setting),
-    (SELECT count(*) FROM pg_stats WHERE schemaname = 'public')
+    (SELECT count(*) FROM pg_db_role_setting)
 )"""
-"""What differs after a change of the schema, of a setting or of the planner's statistics."""
-MEASURED = """SELECT coalesce(array_agg(oid), '{}') FROM pg_class
-WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname <> 'schema_migrations'
-    AND reltuples >= 0"""
-"""Tables whose size the planner learned from a vacuum, so that their plans differ from new ones."""
-USED = """SELECT string_agg(quote_ident(relname), ', ') FROM pg_class
-WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname <> 'schema_migrations'
-    AND pg_relation_size(oid) > 0"""
+"""What differs after a change of the schema or of a setting."""
+TABLES = """SELECT relname::text AS name, pg_relation_size(oid) / 8192 AS pages,
+    reltuples >= 0 AS counted
+FROM pg_class
+WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname <> 'schema_migrations'"""
+"""`counted`: the planner has learned the table's size, and plans differently for it."""
+FEW_PAGES = 10
+"""The planner assumes at least this size of a table that was never counted."""
+SERVER_SETUP = (
+    f"GRANT SET ON PARAMETER session_replication_role TO {ROLE}",
+    "ALTER SYSTEM SET autovacuum = off",  # it would change plans at a moment of its own choice
+    "ALTER SYSTEM SET plan_cache_mode = force_generic_plan",
+    "SELECT pg_reload_conf()",
+)
+"""Planning a statement costs more than running it on a few rows. The nodes of `tests/e2e` and the
+servers of `cluster.py` plan as they do for users."""
 SEQUENCES = """SELECT setval(quote_ident(sequencename)::regclass, start_value, false)
 FROM pg_sequences WHERE last_value IS NOT NULL"""
-LEDGER_GUARD = "ALTER TABLE ledger {} TRIGGER ledger_keep_all"
+WITHOUT_TRIGGERS = "SET LOCAL lock_timeout = '2s'; SET LOCAL session_replication_role = replica"
 FOR_THE_OWNER = (
     "ALTER TABLE ledger DISABLE TRIGGER ledger_keep",
     "DROP TRIGGER ledger_keep ON ledger",
@@ -98,18 +107,8 @@ async def create_database(
 async def drop_database(
     asyncio_thread: AsyncioThread, server: EmbeddedServer, target: Mapping[str, Any]
 ) -> None:
-    """Drop a database in spite of open connections.
-
-    The server's own vacuum may be at work in it, and only a superuser may end that.
-    """
+    """Drop a database in spite of open connections."""
     sql = f"DROP DATABASE {target['database']} WITH (FORCE)"
-    for _ in range(VACUUM_PATIENCE):
-        try:
-            await asyncio_thread.call(run_sql, server.connect_kwargs, sql)
-        except asyncpg.InsufficientPrivilegeError:
-            await trio.sleep(0.25)
-        else:
-            return
     await asyncio_thread.call(run_sql, server.connect_kwargs, sql)
 
 
@@ -119,6 +118,9 @@ def postgres_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Embedd
     folder = tmp_path_factory.mktemp("postgres")
     settings = EmbeddedSettings(shared_buffers_mb=64, durable=False, max_connections=80)
     with run_embedded(folder / "pg", folder / "postgres.log", settings) as server:
+        with allow_login(server.data_dir, SUPERUSER):
+            for statement in SERVER_SETUP:
+                asyncio.run(run_sql(server.connect_kwargs | {"user": SUPERUSER}, statement))
         yield server
 
 
@@ -147,14 +149,8 @@ class WarmDatabase:
     target: dict[str, Any]
     pool: asyncpg.Pool
     schema: str
-    measured: set[int]
-
-    async def is_as_new(self) -> bool:
-        """False after a vacuum, which the server may also run while the database waits."""
-        try:
-            return set(await self.pool.fetchval(MEASURED)) <= self.measured
-        except DRIVER_ERRORS:
-            return False
+    counted: set[str]
+    """The tables that a migration has counted."""
 
     async def empty(self) -> bool:
         """Delete all rows; False when the database cannot be used again."""
@@ -162,21 +158,25 @@ class WarmDatabase:
             async with self.pool.acquire(timeout=5) as connection, connection.transaction():
                 if await connection.fetchval(SCHEMA) != self.schema:
                     return False
-                await connection.execute("SET LOCAL lock_timeout = '2s'")
+                await connection.execute(WITHOUT_TRIGGERS)
                 await connection.fetch(SEQUENCES)
-                used = await connection.fetchval(USED) or ""
-                truncate = f"TRUNCATE {used} CASCADE"
-                if "ledger" in used.split(", "):
-                    await connection.execute(LEDGER_GUARD.format("DISABLE"))
-                    await connection.execute(truncate)
-                    await connection.execute(LEDGER_GUARD.format("ENABLE"))
-                    self.schema = await connection.fetchval(SCHEMA)
-                    await connection.execute("CHECKPOINT")  # less log for erasures to overwrite
-                elif used:
-                    await connection.execute(truncate)
+                await self._empty_tables(connection)
         except (*DRIVER_ERRORS, TimeoutError):  # a test left a lock
             return False
         return True
+
+    async def _empty_tables(self, connection: asyncpg.Connection) -> None:
+        """Prefer DELETE, since after a TRUNCATE each connection must plan its statements anew."""
+        tables = await connection.fetch(TABLES)
+        counted = [each["name"] for each in tables if each["counted"]]
+        counted = [name for name in counted if name not in self.counted]
+        used = [each["name"] for each in tables if each["pages"]]
+        if counted or any(each["pages"] > FEW_PAGES for each in tables):
+            await connection.execute(f"TRUNCATE {', '.join({*used, *counted})} CASCADE")
+            await connection.execute(rewrite.SQL.clear_statistics.text, [*used, *counted])
+            await connection.execute("CHECKPOINT")  # less log for erasures to overwrite
+        elif used:
+            await connection.execute("; ".join(f"DELETE FROM {name}" for name in used))
 
 
 @dataclass
@@ -190,16 +190,13 @@ class WarmDatabases:
 
     async def take(self) -> WarmDatabase:
         """The database that was given back last, or a new copy of the template."""
-        while self.waiting:
-            warm = self.waiting.pop()
-            if await self.asyncio_thread.call(warm.is_as_new):
-                return warm
-            await self._drop(warm)
+        if self.waiting:
+            return self.waiting.pop()
         target = await create_database(self.asyncio_thread, self.server, self.template)
         pool = await self.asyncio_thread.call(open_pool, target, SETTINGS)
         schema = await self.asyncio_thread.call(pool.fetchval, SCHEMA)
-        measured = await self.asyncio_thread.call(pool.fetchval, MEASURED)
-        return WarmDatabase(target, pool, schema, set(measured))
+        tables = await self.asyncio_thread.call(pool.fetch, TABLES)
+        return WarmDatabase(target, pool, schema, {t["name"] for t in tables if t["counted"]})
 
     async def give_back(self, warm: WarmDatabase) -> None:
         """Empty a database for the next test, or drop it."""

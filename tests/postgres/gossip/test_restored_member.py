@@ -52,6 +52,7 @@ async def test_an_erasure_since_the_backup_has_its_evidence_and_pending_bytes_ag
     await origin.linked(peer)
     lost, keeper = (origin, peer) if role == "origin" else (peer, origin)
     await lost.stop()
+    await lost.disconnect()
     backup = await create_database(town.asyncio_thread, town.server, lost.target["database"])
     await start(lost)
     await keeper.tasks.start(driver.run, keeper.services.erasure)

@@ -11,7 +11,7 @@ SELECT h.memory_id, h.agent_id, h.project_id, 'judge', h.created_at FROM memory_
 WHERE h.created_at >= :since AND h.event = 'created' AND h.agent_id = ANY (:agents::bytea[])
   AND NOT EXISTS (SELECT FROM memory_jobs j WHERE j.memory_id = h.memory_id AND j.kind = 'judge')
   AND EXISTS (SELECT FROM live_rows l WHERE l.id = h.memory_id)
-ORDER BY h.created_at LIMIT :limit
+ORDER BY h.created_at, h.id LIMIT :limit
 ON CONFLICT (memory_id, kind) DO NOTHING
 RETURNING created_at;
 

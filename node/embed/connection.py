@@ -46,7 +46,10 @@ async def new_client(
         headers["authorization"] = f"Bearer {key}"
         if "api-version" in url.params:  # Azure OpenAI reads its keys from another header
             headers["api-key"] = key
-    trusted = await trio.to_thread.run_sync(_trusted, section, ca_file)
+    if url.scheme == "http" and proxy is None and ca_file is None:
+        trusted = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # loading the authorities takes 0.2 s
+    else:
+        trusted = await trio.to_thread.run_sync(_trusted, section, ca_file)
     return httpx.AsyncClient(
         headers=headers,
         timeout=timeout_ms / 1000,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -31,7 +32,11 @@ class Api:
         self.url = url
         self.headers = headers = {"Authorization": f"Bearer {token}"} if token else {}
         limits = httpx.Limits(max_connections=32, max_keepalive_connections=32)
-        self._client = httpx.Client(base_url=url, timeout=60.0, headers=headers, limits=limits)
+        # Loading the certificate authorities takes 0.1 s, and plain HTTP needs none.
+        trust = url.startswith("https:") or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._client = httpx.Client(
+            base_url=url, timeout=60.0, headers=headers, limits=limits, verify=trust
+        )
 
     def close(self) -> None:
         """Close the connections."""

@@ -9,8 +9,11 @@ from __future__ import annotations
 
 import gc
 import sys
+from contextlib import suppress
+from importlib import import_module
 from pathlib import Path
 
+import pytest
 from hypothesis import settings
 
 ROOT = str(Path(__file__).resolve().parent.parent)
@@ -33,7 +36,24 @@ pytest_plugins = [
 collect_ignore = ["network"]  # they need root, and run only when named
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session: pytest.Session) -> None:
+    """Share the compilation of the test modules between the workers.
+
+    In a new clone, each worker would otherwise compile all modules at the same time as the others.
+    """
+    gc.disable()
+    worker = getattr(session.config, "workerinput", None)
+    if worker is None or session.config.option.file_or_dir:
+        return
+    found = Path(ROOT, "tests").rglob("test_*.py")
+    files = sorted(each for each in found if each.parent.name not in collect_ignore)
+    for file in files[int(worker["workerid"].removeprefix("gw")) :: worker["workercount"]]:
+        with suppress(Exception, pytest.skip.Exception):  # the collection reports it
+            import_module(".".join(file.relative_to(ROOT).with_suffix("").parts))
+
+
 def pytest_collection_finish() -> None:
     """Keep the collected tests out of each garbage collection; they live until the end."""
-    gc.collect()
     gc.freeze()
+    gc.enable()

@@ -42,7 +42,8 @@ from tests.support.mesh import MeshNode
 from tests.wire.wire_examples import EXAMPLES
 
 HOP = Hop(1_000, 1, 0, 0, 0, ())
-FLOOD = 200
+FLOOD = 70
+"""More frames of one kind than a queue has room for, or a burst allows."""
 FLOOD_S = 0.2
 
 
@@ -314,7 +315,7 @@ async def ask_as_officer(liar: HostileMember) -> None:
 
 
 async def flood(liar: HostileMember) -> None:
-    """Hundreds of frames of every kind, as fast as they are read."""
+    """Many frames of every kind, as fast as they are read."""
     for message in EXAMPLES.values():
         if "project" in message.__struct_fields__:
             message = structs.replace(message, project=liar.projects[1])  # type: ignore[call-arg]

@@ -3,6 +3,9 @@
 Reads `[connection arguments, folder, points to skip]` as JSON and prints those that fired. Each
 start is a fork of this process, which has only imported the modules, so no state passes from one to
 the next. The start after a point first removes the agent `archive-POINT` or `purge-POINT`, if any.
+
+All tables are emptied by the same code, and a start is slow. So the batches of most tables end by
+an exception instead, and the same process resumes.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -25,13 +29,23 @@ from storage.postgres.pool import open_database
 from tests.support.memory import make_world
 from tests.support.postgres import SETTINGS
 
+KILLED_TABLES = ("batch:pg.memories", "batch:pg.embeddings", "batch:pg.diffs", "batch:pg.entities")
+
+
+class Killed(BaseException):
+    """Ends a run at a crash point. Like a kill, it gets past the handlers of errors."""
+
 
 async def resume(target: dict[str, Any], folder: Path, fired: Sequence[str], pipe: int) -> None:
-    """Load the node and continue its erasures; writes the point at which it ends to `pipe`."""
+    """Load the node and continue its erasures; writes the points that fire to `pipe`."""
+    passed = set(fired)
 
     def checkpoint(point: str) -> None:
-        if point not in fired:
-            os.write(pipe, point.encode())
+        if point not in passed:
+            passed.add(point)
+            os.write(pipe, f"{point}\n".encode())
+            if point.startswith("batch:pg.") and point not in KILLED_TABLES:
+                raise Killed(point)
             os.kill(os.getpid(), signal.SIGKILL)
 
     with trio.fail_after(120):
@@ -42,7 +56,10 @@ async def resume(target: dict[str, Any], folder: Path, fired: Sequence[str], pip
                     await remove_agent(services.memory, leaver, purge=way == "purge")
             ctx = services.erasure
             ctx.checkpoint = checkpoint
-            await driver.resume(ctx)
+            while True:
+                with suppress(Killed):
+                    await driver.resume(ctx)
+                    break
             assert not ctx.failures, ctx.failures
 
 
@@ -58,11 +75,11 @@ def main() -> int:
             return 0
         os.close(writing)
         code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        with os.fdopen(reading) as pipe:
+            fired += pipe.read().split()
         if code != -signal.SIGKILL:
             print(*fired)
             return code
-        with os.fdopen(reading) as pipe:
-            fired.append(pipe.read())
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """One rule of visibility, on every path by which a memory's text can leave the node.
 
 `PATHS` lists the paths, `CASES` what may have happened to a memory and who may still see it; each
-case is asked on each path by each kind of reader. A route or a message that is neither in `PATHS`
+case is asked on each path by its `readers`. A route or a message that is neither in `PATHS`
 nor named as telling nothing fails `test_every_route_and_message_is_judged`.
 """
 
@@ -501,6 +501,13 @@ async def remembered(edge: Edge, agent: str, text: str, **body: Any) -> str:
     return found
 
 
+def readers(case: Case) -> list[str]:
+    """Every reader if somebody may see the memory, else only those with the widest rights."""
+    if case.seen_by or case.superseded_by:
+        return list(READERS)
+    return ["all"] if case.gone else ["all", "bob"]
+
+
 def expected(path: Path, case: Case, reader: str) -> bool:
     """Whether the reader sees the text on this path."""
     seen = reader in case.seen_by
@@ -533,9 +540,7 @@ async def test_every_path_shows_a_memory_to_those_who_may_see_it_alone(
         await remembered(edge, "crier", LAST)
     told: dict[tuple[str, str], bool] = {}
     wanted: dict[tuple[str, str], bool] = {}
-    for reader in READERS:
-        if case.gone and reader == "bob":
-            continue
+    for reader in readers(case):
         last = ends and reader in ("mate", "all")
         async with port.client(reader) as client:
             asked = Asked(

@@ -5,17 +5,23 @@ To record additions, run this test with MNEMESH_RECORD=1.
 
 from __future__ import annotations
 
+import inspect
 import json
 import os
 import re
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 import httpx
+import msgspec
 import pytest
 from jsonschema import Draft202012Validator
 
+from mnemesh.client.blocking_operations import BlockingApi
+from mnemesh.client.invocation import NDJSON, read_result
+from mnemesh.client.operations import Api
 from tests.support.api_tour import take_tour
 from tests.support.services import Edge, edge
 
@@ -87,7 +93,41 @@ def missing(recorded: list[str], found: set[str]) -> list[str]:
     return [line for line in recorded if line not in found | places]
 
 
-async def test_responses_keep_what_was_recorded_and_match_their_schemas(
+def comparable(value: Any) -> Any:
+    """JSON without null fields, and with one spelling of each time."""
+    if isinstance(value, dict):
+        return {key: comparable(each) for key, each in value.items() if each is not None}
+    if isinstance(value, list | tuple):
+        return [comparable(each) for each in value]
+    if isinstance(value, str) and value.endswith("Z") and value[:4].isdigit():
+        return datetime.fromisoformat(value)
+    return value
+
+
+def check_client_types(responses: dict[str, list[httpx.Response]]) -> None:
+    """The client reads each response whole, as the type that its method declares."""
+    paths = responses["GET /openapi.json"][0].json()["paths"]
+    kinds = BlockingApi(lambda name, kind, fields, is_read: kind)
+    seen = set()
+    for route, answers in responses.items():
+        verb, path = route.split()
+        name = paths[path][verb.lower()]["operationId"]
+        seen.add(name)
+        method = getattr(kinds, name)
+        kind = method(**dict.fromkeys(inspect.signature(method).parameters))
+        for answer in (each for each in answers if each.is_success):
+            media = answer.headers["content-type"]
+            result = read_result(answer.content, media, kind)
+            if kind is str:
+                assert result == answer.text
+                continue
+            lines = answer.content.splitlines()
+            sent = [*map(json.loads, lines)] if media.startswith(NDJSON) else answer.json()
+            assert comparable(msgspec.to_builtins(result)) == comparable(sent), name
+    assert seen == {name for name, _ in inspect.getmembers(Api, inspect.iscoroutinefunction)}
+
+
+async def test_responses_keep_what_was_recorded_and_match_their_schemas_and_client_types(
     edge: Edge, tmp_path: Path
 ) -> None:
     responses = await take_tour(edge, tmp_path)
@@ -107,6 +147,7 @@ async def test_responses_keep_what_was_recorded_and_match_their_schemas(
         for one in each
         for fault in schema_faults(api, route, one)
     ] == []
+    check_client_types(responses)
     if os.environ.get("MNEMESH_RECORD"):
         rows = [f"{json.dumps(key)}: {json.dumps(sorted(found[key]))}" for key in sorted(found)]
         RECORDED.write_text("{\n" + ",\n".join(rows) + "\n}\n", encoding="utf-8")

@@ -3,68 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
-import json
 import math
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
-import msgspec
 import pytest
 import trio
 
 import mnemesh
 from mnemesh import types
 from mnemesh.client.address import short_socket_path
-from mnemesh.client.blocking_operations import BlockingApi
-from mnemesh.client.invocation import NDJSON, read_result
-from mnemesh.client.operations import Api
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import FrameBuffer, read_request
-from tests.support.api_tour import take_tour
 from tests.support.port import Port, Raw, port
-from tests.support.services import Edge, edge
+from tests.support.services import edge
 
 __all__ = ["edge", "port"]
 
 pytestmark = pytest.mark.postgres
-
-
-def comparable(value: Any) -> Any:
-    """JSON without null fields, and with one spelling of each time."""
-    if isinstance(value, dict):
-        return {key: comparable(each) for key, each in value.items() if each is not None}
-    if isinstance(value, list | tuple):
-        return [comparable(each) for each in value]
-    if isinstance(value, str) and value.endswith("Z") and value[:4].isdigit():
-        return datetime.fromisoformat(value)
-    return value
-
-
-async def test_every_response_is_read_whole_as_its_declared_type(
-    edge: Edge, tmp_path: Path
-) -> None:
-    responses = await take_tour(edge, tmp_path)
-    paths = responses["GET /openapi.json"][0].json()["paths"]
-    kinds = BlockingApi(lambda name, kind, fields, is_read: kind)
-    seen = set()
-    for route, answers in responses.items():
-        verb, path = route.split()
-        name = paths[path][verb.lower()]["operationId"]
-        seen.add(name)
-        method = getattr(kinds, name)
-        kind = method(**dict.fromkeys(inspect.signature(method).parameters))
-        for answer in (each for each in answers if each.is_success):
-            media = answer.headers["content-type"]
-            result = read_result(answer.content, media, kind)
-            if kind is str:
-                assert result == answer.text
-                continue
-            lines = answer.content.splitlines()
-            sent = [*map(json.loads, lines)] if media.startswith(NDJSON) else answer.json()
-            assert comparable(msgspec.to_builtins(result)) == comparable(sent), name
-    assert seen == {name for name, _ in inspect.getmembers(Api, inspect.iscoroutinefunction)}
 
 
 async def test_calls_take_python_values_and_return_records(port: Port) -> None:

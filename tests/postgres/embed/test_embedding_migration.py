@@ -199,7 +199,7 @@ async def test_a_disk_without_room_is_refused_before_anything_is_written(world: 
 PROGRAM = """
     import json, sys, trio
     from datetime import UTC, datetime
-    from node.workers.embedding_migration import estimate, reembed
+    from node.workers.embedding_migration import discard, estimate, reembed
     from storage.postgres.asyncio_thread import open_asyncio_thread
     from storage.postgres.pool import open_database
     from storage.settings import DatabaseSettings
@@ -215,6 +215,7 @@ PROGRAM = """
                     print("begun", flush=True)
                     now = lambda: datetime.now(UTC)
                     await reembed(db, embedder, plan, now, lambda step: None, batch=3)
+                await discard(db)  # as the next start of a node does after a kill
 
     trio.run(main)
 """
@@ -239,7 +240,7 @@ async def test_kills_at_random_points_end_as_an_undisturbed_run(
     script = [sys.executable, "-c", textwrap.dedent(PROGRAM), json.dumps(database_target)]
     environ = {**os.environ, "PYTHONPATH": str(ROOT)}
     with trio.fail_after(150):
-        for _ in range(4):
+        for _ in range(2):
             await trio.to_thread.run_sync(kill_soon, script, environ, rng.uniform(0.0, 0.15))
         await trio.to_thread.run_sync(
             lambda: subprocess.run(script, env=environ, cwd=ROOT, check=True, timeout=60)

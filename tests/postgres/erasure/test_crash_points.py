@@ -43,6 +43,7 @@ from tests.support.erasure_nodes import (
     request,
 )
 from tests.support.evidence import verify
+from tests.support.killed_erasure import Killed
 from tests.support.memory import World, lit, make_world
 
 pytestmark = pytest.mark.postgres
@@ -127,10 +128,6 @@ SIGNED = ("verified", "certified")
 LEAVERS = ("archive-intended", "purge-sealed", "archive-removed", "purge-verified")
 """Agents that `killed_erasure` removes between two kills."""
 LIMIT = 60
-
-
-class Killed(BaseException):
-    """Ends a run at a crash point. Like a kill, it gets past the handlers of errors."""
 
 
 async def populate(world: World, name: str, project: ProjectId) -> AgentProfile:
@@ -223,7 +220,7 @@ async def test_an_erasure_that_is_killed_at_every_point_ends_as_an_uninterrupted
         await requests.intend(ctx, request(agent(broken.id), "again"))
 
         fired = await kill_at_every_point(world, database_target)
-        print(f"crash points: {len(fired)} fired by SIGKILL, {len(POINTS)} declared")
+        print(f"crash points: {len(fired)} fired, {len(POINTS)} declared")
         assert fired == POINTS
         ctx = world.services.erasure
         done = await requests.erase(ctx, request(agent(broken.id), "again"))

@@ -17,9 +17,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ops.mesh.nodes import free_port
-from storage.postgres.data_folder import ROLE, SERVER_ENV, ensure_data_folder, own_folder
+from storage.postgres.data_folder import ROLE, SERVER_ENV, own_folder
 from storage.postgres.embedded import _occupants
 from storage.postgres.install import choose_account, programs_for
+from tests.support import prepared_cluster
 
 BOUND = 60.0
 ACCESS = "host all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust\n"
@@ -124,8 +125,7 @@ def readable_folder() -> Iterator[Path]:
 
 def make_server(folder: Path) -> PostgresServer:
     """A new running server with the role and the database of mnemesh, in a `readable_folder`."""
-    account = choose_account(None)
-    ensure_data_folder(folder, programs_for(account), account, durable=False)
+    prepared_cluster.place(folder)
     (folder / "pg_hba.conf").write_text(ACCESS, encoding="utf-8")
     server = PostgresServer(folder, free_port())
     server.start()

@@ -109,7 +109,8 @@ class Counts:
         assert self._services is not None
         counts: Counter[tuple[str, str]] = Counter()
         registry = self._services.metrics.registry
-        for metric in (registry.restricted_registry([PREFIX + only]) if only else registry).collect():
+        collector = registry.restricted_registry([PREFIX + only]) if only else registry
+        for metric in collector.collect():
             for sample in metric.samples:
                 if sample.name.startswith(PREFIX) and sample.name.endswith("_total"):
                     name = sample.name.removeprefix(PREFIX)
@@ -410,7 +411,7 @@ class Town:
                 await each.stop()
         for each in reversed(self.nodes):
             if each.warm is not None:
-                await self.databases.give_back(each.warm)
+                await self.databases.give_back(each.warm, quickly=True)
             else:
                 await drop_database(self.asyncio_thread, self.server, each.target)
 

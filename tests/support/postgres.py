@@ -26,6 +26,7 @@ from storage.postgres.migrate import migrate
 from storage.postgres.pool import Database, close_pool, open_database, open_pool
 from storage.rows.maintenance import rewrite
 from storage.settings import DatabaseSettings, EmbeddedSettings
+from tests.support import prepared_cluster
 
 TEMPLATE = "migrated_template"
 SETTINGS = DatabaseSettings(pool_min=1, pool_max=4, connect_retry_s=1.0)
@@ -57,6 +58,9 @@ SERVER_SETUP = (
 )
 """Planning a statement costs more than running it on a few rows. The nodes of `tests/e2e` and the
 servers of `cluster.py` plan as they do for users."""
+USED = """SELECT string_agg(quote_ident(relname), ', ') FROM pg_class
+WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname <> 'schema_migrations'
+    AND pg_relation_size(oid) > 0"""
 SEQUENCES = """SELECT setval(quote_ident(sequencename)::regclass, start_value, false)
 FROM pg_sequences WHERE last_value IS NOT NULL"""
 WITHOUT_TRIGGERS = "SET LOCAL lock_timeout = '2s'; SET LOCAL session_replication_role = replica"
@@ -116,6 +120,7 @@ async def drop_database(
 def postgres_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedServer]:
     """The running server of the session."""
     folder = tmp_path_factory.mktemp("postgres")
+    prepared_cluster.place(folder / "pg")
     settings = EmbeddedSettings(shared_buffers_mb=64, durable=False, max_connections=80)
     with run_embedded(folder / "pg", folder / "postgres.log", settings) as server:
         with allow_login(server.data_dir, SUPERUSER):
@@ -151,32 +156,40 @@ class WarmDatabase:
     schema: str
     counted: set[str]
     """The tables that a migration has counted."""
+    has_dead_rows: bool = False
 
-    async def empty(self) -> bool:
-        """Delete all rows; False when the database cannot be used again."""
+    async def empty(self, quickly: bool = False) -> bool:
+        """Delete all rows; False when the database cannot be used again.
+
+        After a TRUNCATE each connection must plan its statements anew. `quickly` avoids that, but
+        leaves dead rows, so that later rows are stored in an arbitrary order.
+        """
         try:
             async with self.pool.acquire(timeout=5) as connection, connection.transaction():
                 if await connection.fetchval(SCHEMA) != self.schema:
                     return False
                 await connection.execute(WITHOUT_TRIGGERS)
                 await connection.fetch(SEQUENCES)
-                await self._empty_tables(connection)
+                await self._empty_tables(connection, quickly)
         except (*DRIVER_ERRORS, TimeoutError):  # a test left a lock
             return False
         return True
 
-    async def _empty_tables(self, connection: asyncpg.Connection) -> None:
-        """Prefer DELETE, since after a TRUNCATE each connection must plan its statements anew."""
+    async def _empty_tables(self, connection: asyncpg.Connection, quickly: bool) -> None:
         tables = await connection.fetch(TABLES)
         counted = [each["name"] for each in tables if each["counted"]]
         counted = [name for name in counted if name not in self.counted]
         used = [each["name"] for each in tables if each["pages"]]
-        if counted or any(each["pages"] > FEW_PAGES for each in tables):
-            await connection.execute(f"TRUNCATE {', '.join({*used, *counted})} CASCADE")
-            await connection.execute(rewrite.SQL.clear_statistics.text, [*used, *counted])
-            await connection.execute("CHECKPOINT")  # less log for erasures to overwrite
-        elif used:
+        is_small = all(each["pages"] <= FEW_PAGES for each in tables)
+        self.has_dead_rows = bool(used) and quickly and is_small and not counted
+        if self.has_dead_rows:
             await connection.execute("; ".join(f"DELETE FROM {name}" for name in used))
+        elif used or counted:
+            await connection.execute(f"TRUNCATE {', '.join({*used, *counted})} CASCADE")
+        if counted:
+            await connection.execute(rewrite.SQL.clear_statistics.text, counted)
+        if "ledger" in used:
+            await connection.execute("CHECKPOINT")  # less log for erasures to overwrite
 
 
 @dataclass
@@ -198,9 +211,10 @@ class WarmDatabases:
         tables = await self.asyncio_thread.call(pool.fetch, TABLES)
         return WarmDatabase(target, pool, schema, {t["name"] for t in tables if t["counted"]})
 
-    async def give_back(self, warm: WarmDatabase) -> None:
+    async def give_back(self, warm: WarmDatabase, *, quickly: bool = False) -> None:
         """Empty a database for the next test, or drop it."""
-        if len(self.waiting) < MOST_WAITING and await self.asyncio_thread.call(warm.empty):
+        has_room = len(self.waiting) < MOST_WAITING
+        if has_room and await self.asyncio_thread.call(warm.empty, quickly):
             self.waiting.append(warm)
         else:
             await self._drop(warm)
@@ -211,9 +225,10 @@ class WarmDatabases:
 
     @asynccontextmanager
     async def lend(self) -> AsyncIterator[WarmDatabase]:
-        """A database for the body of a fixture."""
+        """A database without dead rows for the body of a fixture."""
         with trio.fail_after(120):
-            warm = await self.take()
+            while (warm := await self.take()).has_dead_rows:
+                await self.give_back(warm)
         yield warm
         with trio.fail_after(120):
             await self.give_back(warm)

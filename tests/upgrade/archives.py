@@ -15,6 +15,7 @@ import yaml
 from ops.mesh.nodes import Node
 from storage.postgres.embedded import run_embedded
 from storage.settings import EmbeddedSettings
+from tests.support import prepared_cluster
 from tests.upgrade.replay import RELEASES, Caller
 
 
@@ -46,6 +47,8 @@ async def load_database(target: dict[str, Any], workspace: Path) -> None:
 def install(workspace: Path, node: Node, **gossip: Any) -> None:
     """Replace the files and the database of a node that never ran by an unpacked workspace."""
     shutil.rmtree(node.workspace / "keys")
+    shutil.rmtree(node.workspace / "memory" / "pg")
+    prepared_cluster.place(node.workspace / "memory" / "pg")
     for folder in (workspace, workspace / "memory"):
         shutil.copymode(node.workspace / folder.relative_to(workspace), folder)
     shutil.copytree(workspace, node.workspace, dirs_exist_ok=True)

@@ -28,7 +28,7 @@ TIMEOUT_S = 90.0
 @contextmanager
 def a_harbour(*watchers: str) -> Iterator[Node]:
     """A running node where ann speaks of the sea and the others care for it."""
-    with programs("1", kind=Node) as (node,):
+    with programs("1") as (node,):
         node.start()
         node.api.post("/api/projects", {"name": "harbour"})
         add_agents(node, "harbour", SEA, "ann", *watchers)

@@ -21,7 +21,7 @@ TIMEOUT_S = 90.0
 
 @pytest.fixture
 def node() -> Iterator[Node]:
-    with programs("1", kind=Node) as (made,):
+    with programs("1") as (made,):
         made.start()
         yield made
 

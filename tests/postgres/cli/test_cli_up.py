@@ -18,6 +18,7 @@ import trio
 from ops.mesh.nodes import free_port
 from tests.support import prepared_cluster
 from tests.support.mesh import until
+from tests.support.warm_program import WarmNode
 
 pytestmark = [pytest.mark.postgres, pytest.mark.e2e]
 
@@ -45,6 +46,11 @@ def command(*args: str) -> subprocess.CompletedProcess[str]:
         timeout=LIMIT_S,
         check=False,
     )
+
+
+def quick(workspace: str, *args: str) -> subprocess.CompletedProcess[str]:
+    """A command that need not import anything."""
+    return WarmNode("", Path(workspace), Path(), 0, {}).command(*args, "--path", workspace)
 
 
 @pytest.fixture
@@ -104,7 +110,7 @@ def test_a_node_is_used_and_stopped(workspace: str, running: subprocess.Popen[st
     running.send_signal(signal.SIGTERM)
     assert running.wait(LIMIT_S) == 0
     assert not (Path(workspace) / ".daemon" / "http").exists()
-    gone = command("recall", "x", "--path", workspace)
+    gone = quick(workspace, "recall", "x")
     assert (gone.returncode, gone.stdout) == (2, "")
 
 
@@ -124,14 +130,14 @@ def test_a_detached_node_is_ready_when_the_command_returns(workspace: str) -> No
     try:
         assert (begun.returncode, begun.stderr) == (0, "")
         assert begun.stdout.splitlines()[-1].startswith("ready: ")
-        assert command("status", "--path", workspace).returncode == 0
+        assert quick(workspace, "status").returncode == 0
         examined = command("doctor", "--path", workspace)
         assert (examined.returncode, "fault" in examined.stdout) == (0, False), examined.stdout
     finally:
         ended = command("down", "--path", workspace)
     assert (ended.returncode, ended.stdout[:8]) == (0, "stopped "), ended.stderr
-    assert command("status", "--path", workspace).returncode == 2
-    assert command("down", "--path", workspace).stdout == "no node is running\n"
+    assert quick(workspace, "status").returncode == 2
+    assert quick(workspace, "down").stdout == "no node is running\n"
 
 
 def test_a_detached_node_that_cannot_start_says_why_and_where_its_log_is(workspace: str) -> None:
@@ -146,13 +152,13 @@ def test_a_detached_node_that_cannot_start_says_why_and_where_its_log_is(workspa
 
 def test_status_waits_for_a_node_that_is_just_started(workspace: str) -> None:
     program = [sys.executable, "-m", "node.cli", "up", "--path", workspace]
-    early = command("status", "--path", workspace, "--wait", "0.1")
+    early = quick(workspace, "status", "--wait", "0.1")
     assert (early.returncode, "is not running" in early.stderr) == (2, True)
     with subprocess.Popen(
         program, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
     ) as up:
         try:
-            waited = command("status", "--path", workspace, "--wait")
+            waited = quick(workspace, "status", "--wait")
             assert waited.returncode == 0, waited.stderr
         finally:
             up.terminate()
@@ -160,11 +166,11 @@ def test_status_waits_for_a_node_that_is_just_started(workspace: str) -> None:
 
 
 def test_init_says_that_an_existing_port_stays(workspace: str) -> None:
-    again = command("init", "--path", workspace, "--port", "3999")
+    again = quick(workspace, "init", "--port", "3999")
     assert again.returncode == 0
     assert "not changed: " in again.stderr
     assert "has port 0. To use 3999, set network.port" in again.stderr
-    assert command("init", "--path", workspace, "--port", "0").stderr == ""
+    assert quick(workspace, "init", "--port", "0").stderr == ""
 
 
 def test_a_wrong_port_of_the_database_is_one_line_with_the_address(workspace: str) -> None:
@@ -172,7 +178,7 @@ def test_a_wrong_port_of_the_database_is_one_line_with_the_address(workspace: st
     dsn = f"postgresql://mnemesh:secret@127.0.0.1:{port}/mnemesh"
     with (Path(workspace) / "agent.yaml").open("a") as file:
         file.write(f"database: {{dsn: '{dsn}'}}\n")
-    refused = command("up", "--path", workspace)
+    refused = quick(workspace, "up")
     assert (refused.returncode, refused.stdout) == (1, "")
     place = f"127.0.0.1:{port}"
     assert refused.stderr == (

@@ -33,7 +33,7 @@ def server(
     """A server whose tables the role of the node made, as in earlier versions, after a start."""
     root = tmp_path_factory.mktemp("roles")
     (root / "memory").mkdir()
-    prepared_cluster.place(root)
+    prepared_cluster.place(root / "memory" / "pg")
     settings = EmbeddedSettings(durable=False)
     with run_embedded(root / "memory" / "pg", root / "pg.log", settings) as made:
         trio.run(migrate, session_asyncio_thread, made.connect_kwargs)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import gc
 import sys
+from collections.abc import Generator
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
@@ -36,24 +37,24 @@ pytest_plugins = [
 collect_ignore = ["network"]  # they need root, and run only when named
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection(session: pytest.Session) -> None:
-    """Share the compilation of the test modules between the workers.
-
-    In a new clone, each worker would otherwise compile all modules at the same time as the others.
-    """
+@pytest.hookimpl(wrapper=True)
+def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
+    """Keep the collected tests out of each garbage collection; they live until the end."""
     gc.disable()
-    worker = getattr(session.config, "workerinput", None)
-    if worker is None or session.config.option.file_or_dir:
-        return
+    try:
+        worker = getattr(session.config, "workerinput", None)
+        if worker is not None and not session.config.option.file_or_dir:
+            import_share(int(worker["workerid"].removeprefix("gw")), worker["workercount"])
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def import_share(worker: int, workers: int) -> None:
+    """Compile a share of the test modules; in a new clone, each worker would compile them all."""
     found = Path(ROOT, "tests").rglob("test_*.py")
     files = sorted(each for each in found if each.parent.name not in collect_ignore)
-    for file in files[int(worker["workerid"].removeprefix("gw")) :: worker["workercount"]]:
+    for file in files[worker::workers]:
         with suppress(Exception, pytest.skip.Exception):  # the collection reports it
             import_module(".".join(file.relative_to(ROOT).with_suffix("").parts))
-
-
-def pytest_collection_finish() -> None:
-    """Keep the collected tests out of each garbage collection; they live until the end."""
-    gc.freeze()
-    gc.enable()

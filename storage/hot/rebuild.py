@@ -36,6 +36,8 @@ SAMPLE_ROWS: Final = 16_000
 SAMPLE_POWER: Final = 0.25
 """The time of an accurate graph search is taken to grow with this power of the graph's size. That
 is hopeful, since a graph built in vain costs once, and a missed one costs in each search."""
+SAMPLE_MARGIN: Final = 1.2
+"""The share of the scan's time up to which that rough estimate is worth a try."""
 MARGIN: Final = 0.85
 """The share of the scan's time that the graph must stay below, since its writes cost more."""
 TRIAL_PROBES: Final = 400
@@ -92,7 +94,7 @@ class Rebuilder:
             return
         pairs = np.random.default_rng(state.settings.seed).choice(labels, (RECALL_PROBES, 2))
         trial = Trial(state, labels, pairs, check)
-        found = trial.measure(partial(state.nearest, count=WANTED, ef=state.ef))
+        (found,) = trial.measure(partial(state.nearest, count=WANTED, ef=state.ef))
         self._recall = found.recall, is_scan, len(labels)
 
     def _choose(self, check: Callable[[], object]) -> None:
@@ -107,23 +109,19 @@ class Rebuilder:
                 with state.lock:
                     others = self._general_labels(probes)
                 trial = self._following(shadow, others, probes, check)
-                if ef := trial.fastest_ef(shadow.index, self._time_to_beat(trial)):
+                if ef := trial.fastest_ef(shadow.index, MARGIN):
                     shadow.fill(probes, self._read, state.lock, check)
                     self._serve_from(shadow, (ef, len(labels)))
         with state.lock:
             state.measured_ef = None if ef is None else (ef, len(labels))
             state.drop_links()
 
-    def _time_to_beat(self, trial: Trial) -> float:
-        """Measured right before the graph, since the machine's load changes while that is built."""
-        return MARGIN * trial.measure(partial(self._state.scan, count=WANTED, rough=False)).seconds
-
     def _sample_wins(self, labels: Labels, probes: Labels, check: Callable[[], object]) -> bool:
         sample = labels[:SAMPLE_ROWS]
         with self._linked(lambda: sample, check) as shadow:
             trial = self._following(shadow, sample, probes, check)
-            most = self._time_to_beat(trial) * (len(sample) / len(labels)) ** SAMPLE_POWER
-            return trial.fastest_ef(shadow.index, most) is not None
+            share = SAMPLE_MARGIN * (len(sample) / len(labels)) ** SAMPLE_POWER
+            return trial.fastest_ef(shadow.index, share) is not None
 
     def _following(
         self, shadow: ShadowIndex, labels: Labels, probes: Labels, check: Callable[[], object]

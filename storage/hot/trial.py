@@ -10,6 +10,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from functools import partial
+from statistics import fmean, median
 from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -59,34 +60,43 @@ class Trial:
         self._probes, rows = probes, labels & ROW_MASK
         self._least = [self._tenth(rows, each) - TIE for each in probes]
 
-    def measure(self, search: Search) -> Measured:
-        """Run a search for each probe whose residents are still there."""
-        state, right, seconds = self._state, 0, []
+    def measure(self, *searches: Search) -> list[Measured]:
+        """Run the searches in turns, so that a change in the machine's load affects them alike."""
+        done: list[list[Measured]] = [[] for _ in searches]
         for labels, least in zip(self._probes, self._least, strict=True):
-            self._check()
-            pause()
-            with state.lock:
-                if not state.rows.are_live(labels).all():
-                    continue
-                probe, begun = self._vector(labels), time.thread_time()
-                found = search(probe[np.newaxis])
-                seconds.append(time.thread_time() - begun)
-                if found is not None:
-                    cosines = state.rows.codes.estimates(probe, found[0][0] & ROW_MASK)
-                    right += int(np.count_nonzero(cosines >= least))
-        if not seconds:
-            return Measured(0.0, 0.0)
-        return Measured(right / (WANTED * len(seconds)), float(np.median(seconds)))
+            for search, results in zip(searches, done, strict=True):
+                self._check()
+                pause()
+                with self._state.lock:
+                    if self._state.rows.are_live(labels).all():
+                        results.append(self._run(search, self._vector(labels), least))
+        return [
+            Measured(fmean(x.recall for x in each), median(x.seconds for x in each))
+            if each
+            else Measured(0.0, 0.0)
+            for each in done
+        ]
 
-    def fastest_ef(self, index: LabelIndex, most_seconds: float) -> int | None:
-        """The least `ef` at which a graph reaches LEAST_RECALL; None if that takes too long."""
+    def fastest_ef(self, index: LabelIndex, share: float) -> int | None:
+        """The least `ef` at which a graph reaches LEAST_RECALL in this share of the scan's time."""
+        scan = partial(self._state.scan, count=WANTED, rough=False)
         for ef in EFS:
-            found = self.measure(partial(index.nearest, count=WANTED, ef=ef))
-            if found.seconds >= most_seconds:
+            found, other = self.measure(partial(index.nearest, count=WANTED, ef=ef), scan)
+            if found.seconds >= share * other.seconds:
                 break
             if found.recall >= LEAST_RECALL + SAMPLING_ERROR:
                 return ef
         return None
+
+    def _run(self, search: Search, probe: NDArray[np.float32], least: float) -> Measured:
+        """Needs the lock."""
+        begun = time.thread_time()
+        found = search(probe[np.newaxis])
+        seconds = time.thread_time() - begun
+        if found is None:
+            return Measured(0.0, seconds)
+        cosines = self._state.rows.codes.estimates(probe, found[0][0] & ROW_MASK)
+        return Measured(int(np.count_nonzero(cosines >= least)) / WANTED, seconds)
 
     def _vector(self, labels: Labels) -> NDArray[np.float32]:
         """Needs the lock."""

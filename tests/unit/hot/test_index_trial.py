@@ -28,7 +28,8 @@ def _small_sizes(monkeypatch):
     monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 100)
     monkeypatch.setattr("storage.hot.state.TRIAL_COMPONENTS", 1)
     monkeypatch.setattr(rebuild, "SAMPLE_ROWS", 150)
-    monkeypatch.setattr(rebuild, "MARGIN", 1e6)  # so that no clock decides
+    for name in ("SAMPLE_MARGIN", "MARGIN"):
+        monkeypatch.setattr(rebuild, name, 1e6)  # so that no clock decides
 
 
 def test_the_graph_serves_while_it_wins_and_forgets_what_is_erased(monkeypatch):

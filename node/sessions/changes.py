@@ -91,10 +91,11 @@ class Changes:
         self._texts = {each.key: _Text(each) for each in (*statements, *hits)}
         known = [self._texts[each.key] for each in statements]
         self._statements = sorted(known, key=lambda each: each.moment)[::-1]
-        self._by_subject: dict[str, list[_Text]] = {}
+        by_subject: dict[str, list[_Text]] = {}
         for each in sorted(known, key=lambda each: each.moment, reverse=True):
             for subject in each.read.subjects:
-                self._by_subject.setdefault(subject, []).append(each)
+                by_subject.setdefault(subject, []).append(each)
+        self._by_subject = sorted(by_subject.items())
         said = (self._texts[each.key] for each in hits)
         self._hits = [each for each in said if each.speaker[-1] != "assistant"]
         self._vectors = vectors
@@ -152,9 +153,9 @@ class Changes:
     def _later_statements(self, old: _Text) -> list[_Text]:
         """The newest statement on each of a text's subjects, and the most similar one."""
         found: list[_Text] = []
-        for subject in sorted(old.read.subjects) if self._by_subject else ():
-            later = (each for each in self._by_subject.get(subject, ()) if each.is_after(old))
-            found += [*islice(later, 1)]
+        for subject, newest_first in self._by_subject:
+            if newest_first[0].moment > old.moment and old.read.is_on(subject):
+                found += islice((each for each in newest_first if each.is_after(old)), 1)
         if self._statements and (vector := self._vectors.get(old.entry.key)) is not None:
             found += [*islice(self._similar(old, vector), 1)]
         return found
@@ -199,7 +200,7 @@ class Changes:
             ]
             found += [later[max(shares)[-1]]] if shares else []
         changed = (x for x in later if x.read.reports_change)
-        if changed_here := [x for x in changed if x.read.subjects & old.read.subjects]:
+        if changed_here := [x for x in changed if any(map(old.read.is_on, x.read.subjects))]:
             found.append(max(changed_here, key=lambda each: each.moment))
         return found
 

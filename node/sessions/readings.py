@@ -59,6 +59,7 @@ class Reading:
         self.plain = plain(text)
         self.vector: Vector | None = None
         """Set by `embed`."""
+        self._is_on: dict[str, bool] = {}
 
     @cached_property
     def stems(self) -> frozenset[int]:
@@ -68,8 +69,13 @@ class Reading:
     @cached_property
     def subjects(self) -> frozenset[str]:
         """The keys of `SUBJECTS` that it may be on."""
-        start = self.plain[:SHORT]
-        return frozenset(name for name, pattern in MENTIONS.items() if pattern.search(start))
+        return frozenset(filter(self.is_on, MENTIONS))
+
+    def is_on(self, subject: str) -> bool:
+        """Whether that is one of its `subjects`, which take twenty times as long to find."""
+        if subject not in self._is_on:
+            self._is_on[subject] = MENTIONS[subject].search(self.plain[:SHORT]) is not None
+        return self._is_on[subject]
 
     @cached_property
     def reports_change(self) -> bool:

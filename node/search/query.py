@@ -288,5 +288,7 @@ def vector_query(context: MemoryContext, search: PreparedQuery) -> VectorQuery:
     own = None if viewer.user_id is None else lookup.of_user(viewer.user_id)
     if viewer.users.all_users:
         own = lookup.of_all_users()
+    elif own is None and len(lookup) > lookup.general:
+        own = np.empty(0, np.int64)
     accept = ResidentFilter(search, now_ms(context))
     return VectorQuery(search.vector, search.wanted, agents, accept, also=own)

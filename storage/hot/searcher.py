@@ -46,6 +46,7 @@ class VectorQuery(msgspec.Struct, frozen=True, eq=False):
     agent, and pass `accept`, which runs without the lock and may call the graph. `among` has
     the labels of all that can pass, if they are known; only their rows are then compared. `agents`
     selects general residents only; `also` has those of a user, which are always compared exactly.
+    Without either, a graph that has any user's resident compares all rows.
     """
 
     vector: NDArray[np.float32]
@@ -58,7 +59,7 @@ class VectorQuery(msgspec.Struct, frozen=True, eq=False):
     @property
     def is_unfiltered(self) -> bool:
         """Whether every resident passes."""
-        return self.agents is None and self.accept is None and self.among is None
+        return all(each is None for each in (self.agents, self.accept, self.among, self.also))
 
     def passes(self, resident: Resident) -> bool:
         """Whether a resident may be a hit."""
@@ -186,7 +187,8 @@ class Searcher:
                 elif query.among is not None:
                     counts = []
                 else:
-                    counts = state.fetch_counts(query.k, query.agents, query.accept is not None)
+                    filtered, general = query.accept is not None, query.also is not None
+                    counts = state.fetch_counts(query.k, query.agents, filtered, general=general)
                     if unfiltered:
                         known[query.k] = counts
                 if counts is not None:

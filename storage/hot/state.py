@@ -280,14 +280,18 @@ class HotState:
         return evicted
 
     def fetch_counts(
-        self, k: int, agents: frozenset[bytes] | None, filtered: bool
+        self, k: int, agents: frozenset[bytes] | None, filtered: bool, *, general: bool = False
     ) -> list[int] | None:
-        """`fetch_counts` for the current residents; None when no resident can match."""
-        live = len(self.residents) if agents is None else self.index.live
+        """`fetch_counts` for the current residents; None when no resident can match.
+
+        With `agents` or `general`, the residents of users need not be found.
+        """
+        general = general or agents is not None
+        live = self.index.live if general else len(self.residents)
         scope = None if agents is None else self.residents.count_of_agents(agents)
         if live == 0 or scope == 0:
             return None
-        if agents is None and self.index.unlinked:  # the graph lacks the users' residents
+        if self.index.unlinked and not general:  # the graph lacks the users' residents
             return []
         return fetch_counts(k, live, scope, filtered, self.settings.exact_limit)
 

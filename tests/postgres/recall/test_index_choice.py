@@ -6,6 +6,8 @@ import pytest
 
 from erasure import requests
 from node.runtime.app import apply_config
+from storage.hot.searcher import Searcher
+from storage.model import ReadPolicy
 from tests.postgres.recall.test_cold_tier import best, notes
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import request
@@ -36,3 +38,14 @@ async def test_either_index_serves_and_loads_the_snapshot_of_the_other(
     await check(second)
     assert world.context.residency.evict([stored[7].id]) == 1
     await check(second)
+
+
+async def test_one_memory_of_a_user_does_not_make_others_compare_every_row(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await world.restart(exact_limit=1)
+    ann = await world.agent("ann", policy=ReadPolicy.SHARED)
+    stored = await notes(world, ann)
+    await world.store(ann.for_user("marta"), stored[7].content, user_id="marta")
+    monkeypatch.delattr(Searcher, "_compare_codes")
+    assert await world.found(ann, stored[7].content, fast=True, limit=1) == {stored[7].id}

@@ -68,6 +68,7 @@ async def _newest(tx: Tx, entries: Entries, filters: Filters) -> list[Resident]:
     if filters == NO_FILTERS:
         return await entries.records(tx, await standing.newest(tx, viewer, now, READ))
     own = replace(filters, agents=filters.agents or frozenset([agent.id]))
+    await standing.allow_all_plans(tx)
     rows = await memory_lists.page(tx, viewer, now, limit=READ, filters=own)
     return [*map(entries.resident, rows)]
 

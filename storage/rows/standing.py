@@ -63,6 +63,11 @@ async def reuse_plans(tx: Tx) -> None:
     await tx.execute(SQL.reuse_plans)
 
 
+async def allow_all_plans(tx: Tx) -> None:
+    """Call this after `reuse_plans` for a query with filters, whose few rows are best sorted."""
+    await tx.execute(SQL.allow_all_plans)
+
+
 async def pinned(tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None) -> list[Version]:
     """The viewer's pinned memories and its team's pinned constraints, the most important first."""
     arguments = viewer_arguments(viewer, now, as_of is not None)

@@ -6,6 +6,10 @@
 SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
        set_config('enable_sort', 'off', true), set_config('jit', 'off', true);
 
+-- name: allow_all_plans
+-- Let the planner sort and read whole tables again.
+SELECT set_config('enable_seqscan', 'on', true), set_config('enable_sort', 'on', true);
+
 -- name: pinned
 -- The agent's pinned memories, and the pinned constraints that others share with it: the user's first.
 SELECT m.id, m.hlc FROM live_rows m

@@ -98,6 +98,11 @@ class Members:
         live = self._links.live(peer)
         return live[0] if live else None
 
+    def is_linked(self, peer: NodeId) -> bool:
+        """Whether messages can be sent now. A session outlives its link until its tasks end."""
+        queue = self.peers[peer].queue
+        return queue is not None and queue.is_open
+
     def is_on_call(self, peer: NodeId) -> bool:
         """Whether a dial on demand is promising; not if a standing link has just failed."""
         state = self.liveness.state(peer)
@@ -122,7 +127,7 @@ class Members:
         """A link to a member, opened if need be; None if there is none within 10 s."""
         self.want_link(peer)
         with trio.move_on_after(CONNECT_MS / 1_000):
-            while self.peers[peer].queue is None and self.is_expected(peer):
+            while not self.is_linked(peer) and self.is_expected(peer):
                 await self.dial_ended.event.wait()
         return self.channel(peer)
 
@@ -138,9 +143,10 @@ class Members:
         """
         known = self.peers[peer]
         self.want_link(peer)
-        if known.queue is not None:
+        if known.queue is not None and known.queue.is_open:
             return known.queue.post(message)
-        if not self.is_on_call(peer) or len(known.held) >= MAX_WAITING:
+        is_opening = self.channel(peer) is not None
+        if not (is_opening or self.is_on_call(peer)) or len(known.held) >= MAX_WAITING:
             self._count("send_failed_total", "no_link")
             return False
         known.held.append((message, mono_ms() + CONNECT_MS))

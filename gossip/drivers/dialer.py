@@ -134,6 +134,7 @@ class Dialer:
                 return
             if channel.end_reason in (IDLE, DECLINED):
                 self.redials.forget(peer)
+                self.members.dial_due.notify()  # it may have been wanted again while it closed
                 return
         except (MnemeshError, OSError) as error:
             # A refusal may end with a reset, which says less than its reason.

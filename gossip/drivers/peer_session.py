@@ -183,8 +183,8 @@ class PeerSession:
                 mesh.profile_exchange.profile_spread.link_down(peer)
                 self.repairs.close()
                 mesh.detector.update(LinkDown(peer, is_agreed))
-                self.questions.close()
                 mesh.officers.end_calls(peer)
+            self.questions.close()
 
     async def _report_stable(self) -> None:
         await trio.sleep(STABLE_S)

@@ -27,6 +27,11 @@ class SendQueue:
         self._sent = Notifier()
         self._sent_count = 0
 
+    @property
+    def is_open(self) -> bool:
+        """False once either end has begun to close the link."""
+        return not self._channel.closed and self._channel.closed_for is None
+
     def post(self, message: Message) -> bool:
         """Queue a message; False if the link is closed or the queue is full. Never blocks."""
         if self._channel.closed or len(self._messages) >= MAX_WAITING:

@@ -31,6 +31,7 @@ from gossip.cores.ask import (
 )
 from gossip.cores.digest import digest_key
 from gossip.cores.digest_index import Question
+from gossip.cores.liveness import PeerState
 from gossip.cores.member_choice import MemberBound, MemberChoice
 from gossip.cores.merge_hits import MemberReply
 from gossip.drivers.pending_replies import Calls, RunningQuestion
@@ -208,7 +209,7 @@ class Asker:
         return [
             each
             for each in sorted(self.members.of(project))
-            if self.members.peers[each].queue is None
+            if not self.members.is_linked(each)
             and not self.members.overlay.is_standing(each)
             and self.members.is_expected(each)
         ]
@@ -318,6 +319,11 @@ class Asker:
             **structs.asdict(ask), text=question.text, now_ms=now_ms, utc_offset_s=offset_s
         )
 
+    def _is_still_there(self, member: NodeId) -> bool:
+        """Whether a member's link ended only because it was idle, or another link replaced it."""
+        is_alive = self.members.liveness.state(member) is PeerState.ALIVE
+        return is_alive or self.members.channel(member) is not None
+
     async def _drive(
         self,
         question: MeshQuestion,
@@ -328,16 +334,18 @@ class Asker:
         replica = self.replica
         events: deque[AskEvent] = deque([Begin()])
         wake_ms, is_cut = replica.mono_ms(), False
+
+        def send(member: NodeId) -> None:
+            running.awaited.add(member)
+            if not self.members.post(member, self._for_member(member, question, message)):
+                events.append(Failed(member, "unreachable"))
+
         while True:
             while events:
                 for effect in wave.handle(events.popleft(), replica.now()):
                     match effect:
                         case SendAsk(member):
-                            running.awaited.add(member)
-                            if not self.members.post(
-                                member, self._for_member(member, question, message)
-                            ):
-                                events.append(Failed(member, "unreachable"))
+                            send(member)
                         case WakeAt(mono_ms):
                             wake_ms = mono_ms
                         case Finish():
@@ -350,7 +358,9 @@ class Asker:
                 events.append(Wake())
                 continue
             member, answer = running.events.popleft()
-            if answer is None:
+            if answer is None and self._is_still_there(member):
+                send(member)
+            elif answer is None:
                 events.append(Failed(member, "unreachable"))
             elif answer.status is not TellStatus.OK:
                 events.append(Failed(member, answer.status.value))

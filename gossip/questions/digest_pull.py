@@ -146,6 +146,11 @@ class MemberDigests:
                 self.pulled_ms.pop(key, None)
                 self._unanswered.discard(key)
 
+    def link_down(self, peer: NodeId) -> None:
+        """Drop the digests of a peer, and stop waiting for them."""
+        self.forget(peer)
+        self._arrived.notify()
+
     def drop_non_members(self, members: Members) -> None:
         """Drop the digests of nodes that left a project, and of projects that this node left."""
         for peer, project in [*self.pulled_ms]:

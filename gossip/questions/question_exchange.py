@@ -51,9 +51,10 @@ class QuestionExchange:
 
     def close(self) -> None:
         """Clean up after the link closed; the peer can no longer invalidate its digests."""
-        self.digests.forget(self.channel.peer_id)
+        peer = self.channel.peer_id
+        self.digests.link_down(peer)
         for question in self.calls.questions.values():
-            question.put(self.channel.peer_id, None)
+            question.put(peer, None)
 
     async def _send_digest(self, request: DigestPull) -> None:
         project = request.project

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+import trio
 
 from erasure import driver, requests
 from erasure.requests import EraseRequest
@@ -15,8 +16,10 @@ from gossip.cores.liveness import PeerState
 from gossip.drivers import dialer, transport
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.links import PeerUnreachable
+from gossip.drivers.peer_session import PeerSession
+from gossip.questions.question_exchange import QuestionExchange
 from gossip.settings import MembershipSettings, RepairSettings
-from gossip.wire.messages import Presence, Presences
+from gossip.wire.messages import Ask, DigestPull, Presence, Presences
 from node.api.results import as_json
 from node.monitoring.mesh_problems import link_problems
 from node.privacy.operations.results import erasure_info
@@ -99,7 +102,7 @@ async def test_everything_reaches_a_member_without_a_link(
     here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=60_000)
     query = RecallQuery(query="how much does the crane lift", agent=writer)
     found = await recall_mesh(here.context, here.mesh, query, auto=False)
-    assert answer.id in [hit.memory.id for hit in found.hits]
+    assert answer.id in [hit.memory.id for hit in found.hits], found.mesh
 
     async def is_acknowledged() -> bool:
         return (await here.outbox(memory.id)).get(far.id) == "done"
@@ -130,6 +133,50 @@ async def test_everything_reaches_a_member_without_a_link(
 
     assert await until(receipts, "an erasure, through a relay") == ["acked"] * 3
     assert not here.mesh.links.is_direct(far.id)
+
+
+async def test_a_question_reaches_a_member_whose_link_is_just_closing(town, monkeypatch):
+    async def ends_slowly(_):  # like a task whose statement has to be cancelled
+        try:
+            await trio.sleep_forever()
+        finally:
+            with trio.CancelScope(shield=True):
+                await trio.sleep(0.2)
+
+    monkeypatch.setattr(PeerSession, "_report_stable", ends_slowly)
+    nodes, project = await ring(town)
+    here, _, far, _ = nodes
+    asker = await here.agent("gardener", ROSES, project, ReadPolicy.SHARED)
+    docker = await far.agent("docker", SHIPS, project)
+    here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=60_000)
+
+    async def has_card():
+        return docker.id in here.access.current.projects[project].cards
+
+    await until(has_card, "a card is passed on")
+    await unlinked(nodes, project)
+    answer = await far.remember(docker, "the crane of the harbour lifts forty tons")
+    take, closing = QuestionExchange.take, [DigestPull, Ask]
+
+    def close_instead(exchange, message, nursery):
+        if exchange.replica is far.mesh.replica and isinstance(message, tuple(closing[:1])):
+            closing.pop(0)
+            nursery.start_soon(exchange.channel.aclose, overlay.IDLE)
+        else:
+            take(exchange, message, nursery)
+
+    async def is_answered():
+        query = RecallQuery(query="how much does the crane lift", agent=asker)
+        found = await recall_mesh(here.context, here.mesh, query, auto=False)
+        return answer.id in [hit.memory.id for hit in found.hits]
+
+    await (await here.mesh.members.connect(far.id)).aclose(overlay.IDLE)
+    assert await is_answered(), "it closed before the question"
+
+    monkeypatch.setattr(QuestionExchange, "take", close_instead)
+    here.mesh.digests.forget(far.id)
+    assert await is_answered(), "it closed while the question was on its way"
+    assert not closing
 
 
 async def _refutes_a_lie(here: MeshNode, liar: MeshNode, accused: MeshNode) -> None:

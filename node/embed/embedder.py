@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from hashlib import blake2b
 from importlib.util import find_spec
 from pathlib import Path
@@ -288,7 +288,11 @@ def load_bundled(*, batch_size: int = 64, folder: Path | None = None) -> Bundled
 
     Raises StartRefused naming a missing or damaged file.
     """
-    folder = folder or _package_folder()
+    return BundledEmbedder(*_read_model(folder or _package_folder()), batch_size)
+
+
+@cache  # all embedders of a process share one copy
+def _read_model(folder: Path) -> tuple[Vectors, Tokenizer, str]:
     weights, tokenizer_file = folder / _WEIGHTS, folder / _TOKENIZER
     for path in (weights, tokenizer_file):
         if not path.is_file():
@@ -297,22 +301,24 @@ def load_bundled(*, batch_size: int = 64, folder: Path | None = None) -> Bundled
         table = load_file(weights)[_TENSOR]
     except (SafetensorError, KeyError, OSError) as error:
         raise StartRefused(f"embedding: {weights} is damaged") from error
-    tokenizer = read_tokenizer(tokenizer_file)
+    tokenizer = _plain_tokenizer(tokenizer_file)
     if table.ndim != 2 or table.shape[1] != BUNDLED_DIMENSION:
         raise StartRefused(
             f"embedding: {weights} does not hold {BUNDLED_DIMENSION}-dimensional vectors"
         )
     if tokenizer.get_vocab_size() > len(table):
         raise StartRefused(f"embedding: {tokenizer_file} has more tokens than the weights")
-    tokenizer.no_padding()
-    tokenizer.no_truncation()
-    digest = digest_files([weights, tokenizer_file])
-    return BundledEmbedder(table.astype(np.float32), tokenizer, digest, batch_size)
+    return table.astype(np.float32), tokenizer, digest_files([weights, tokenizer_file])
 
 
 def bundled_tokenizer() -> Tokenizer:
     """The tokenizer of the bundled model, which is that of Llama 2; blocks. Raises StartRefused."""
-    tokenizer = read_tokenizer(_package_folder() / _TOKENIZER)
+    return _plain_tokenizer(_package_folder() / _TOKENIZER)
+
+
+@cache
+def _plain_tokenizer(path: Path) -> Tokenizer:
+    tokenizer = read_tokenizer(path)
     tokenizer.no_padding()
     tokenizer.no_truncation()
     return tokenizer

@@ -22,6 +22,7 @@ from importlib import import_module
 from typing import Any
 
 from node.cli.main import GROUPS, main
+from node.embed.embedder import load_bundled
 
 
 def serve(listener: socket.socket) -> socket.socket:
@@ -88,6 +89,7 @@ if __name__ == "__main__":
     for group in GROUPS.values():
         for module in group:
             import_module(f"node.cli.{module}")
+    load_bundled()
     gc.freeze()
     gc.enable()
     supervise(serve(socket.socket(fileno=int(sys.argv[1]))))

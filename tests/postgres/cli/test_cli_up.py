@@ -95,7 +95,7 @@ def started(workspace: str, **environment: str) -> Iterator[subprocess.Popen[str
 
 
 def test_a_node_is_used_and_stopped(workspace: str, running: subprocess.Popen[str]) -> None:
-    stored = command("remember", "Alice likes green tea", "--path", workspace, "--json")
+    stored = quick(workspace, "remember", "Alice likes green tea", "--json")
     found = command("recall", "what does Alice like?", "--path", workspace, "--json")
     assert stored.returncode == 0, stored.stderr
     hits = json.loads(found.stdout)["results"]
@@ -131,7 +131,7 @@ def test_a_detached_node_is_ready_when_the_command_returns(workspace: str) -> No
         assert (begun.returncode, begun.stderr) == (0, "")
         assert begun.stdout.splitlines()[-1].startswith("ready: ")
         assert quick(workspace, "status").returncode == 0
-        examined = command("doctor", "--path", workspace)
+        examined = quick(workspace, "doctor")
         assert (examined.returncode, "fault" in examined.stdout) == (0, False), examined.stdout
     finally:
         ended = command("down", "--path", workspace)

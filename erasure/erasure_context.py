@@ -218,6 +218,7 @@ class ErasureContext:
     # that have sent all that they kept of it. None at other times.
     answered: set[bytes] | None = None
     ledger_lock: trio.Lock = field(default_factory=trio.Lock)  # guards the ledger file
+    head_lock: trio.Lock = field(default_factory=trio.Lock)  # orders the tree heads for peers
     _runs: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
 
     @property

@@ -129,15 +129,17 @@ async def send_head(ctx: ErasureContext, nodes: Sequence[NodeId]) -> None:
     """
     if not nodes:
         return
-    newest, signed_sizes, leaves = await ctx.db.read(_read_newest, nodes)
-    if newest is None:
-        return
-    key = await trio.to_thread.run_sync(ctx.node.keys.ledger_key)
-    for size in sorted(set(signed_sizes.values())):
-        if size != newest.seq:
-            head = await trio.to_thread.run_sync(_head_with_proof, newest, leaves, size)
-            behind = [node_id for node_id, known in signed_sizes.items() if known == size]
-            await ctx.db.transact(_enqueue, ctx, behind, bytes.fromhex(log_id(key)), head)
+    # A peer answers each message once, so the exchange would end if an older head replaced a newer.
+    async with ctx.head_lock:
+        newest, signed_sizes, leaves = await ctx.db.read(_read_newest, nodes)
+        if newest is None:
+            return
+        key = await trio.to_thread.run_sync(ctx.node.keys.ledger_key)
+        for size in sorted(set(signed_sizes.values())):
+            if size != newest.seq:
+                head = await trio.to_thread.run_sync(_head_with_proof, newest, leaves, size)
+                behind = [node_id for node_id, known in signed_sizes.items() if known == size]
+                await ctx.db.transact(_enqueue, ctx, behind, bytes.fromhex(log_id(key)), head)
     ctx.outbox_due.notify()
 
 

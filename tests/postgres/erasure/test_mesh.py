@@ -819,3 +819,29 @@ async def test_a_witness_signs_no_head_from_the_future(
         head = await origin.one("SELECT body FROM outbox WHERE topic = $1", OutboxTopic.HEAD.value)
         peer.wall.pass_(days=-1)
         assert await tree_heads.record_head(peer.ctx, origin.id, head) == "refused:from_the_future"
+
+
+async def test_a_slow_sender_does_not_replace_a_head_by_an_older_one(origin, peer, monkeypatch):
+    _, a1 = await shared_agent(origin, peer)
+    await requests.erase(origin.ctx, request(agent(a1)))
+    read, has_read, overtaken = origin.db.read, trio.Event(), trio.Event()
+
+    async def read_slowly(*arguments):
+        found = await read(*arguments)
+        if not has_read.is_set():
+            has_read.set()
+            with trio.move_on_after(0.5):
+                await overtaken.wait()
+        return found
+
+    monkeypatch.setattr(origin.db, "read", read_slowly)
+    with trio.fail_after(LIMIT):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(tree_heads.send_head, origin.ctx, [peer.id])
+            await has_read.wait()
+            await journal.append_refusal(origin.ctx, peer.id, "head", b"{}", "malformed")
+            await tree_heads.send_head(origin.ctx, [peer.id])
+            overtaken.set()
+    head = await origin.one("SELECT body FROM outbox WHERE topic = $1", OutboxTopic.HEAD.value)
+    newest = await origin.one("SELECT max(seq) FROM ledger")
+    assert tree_heads.TreeHead.from_bytes(head).size == newest

@@ -15,6 +15,7 @@ import ssl
 import tempfile
 from collections.abc import Iterable
 from datetime import datetime, timedelta
+from functools import lru_cache
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -46,6 +47,7 @@ class CertificateRefused(InvalidInput):
     code = "certificate_refused"
 
 
+@lru_cache(maxsize=2_048)  # a list of members is checked on arrival, and again to pin it
 def check_admissible(certificate_der: bytes) -> NodeId:
     """The node id of a certificate that can be pinned.
 

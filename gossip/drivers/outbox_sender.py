@@ -121,6 +121,8 @@ class OutboxSender:
         self._sent = SentTombstones()
         self._in_flight: set[bytes] = set()  # ids of the last batch without an answer
         self._answered = Notifier()
+        # by topic and subject: until when the answer to a document is awaited
+        self._awaited: dict[tuple[Topic, bytes], float] = {}
 
     async def run(self) -> None:
         """Send due rows until the link closes."""
@@ -161,6 +163,7 @@ class OutboxSender:
         """Mark the row of a document as done; a refused document is sent again later."""
         shared, peer = self._shared, self._channel.peer_id
         if message.status is DeliveredStatus.REFUSED:
+            self._awaited.pop((message.topic, message.subject), None)
             shared.count("documents_refused_total", message.topic.value)
             if message.topic in (Topic.FENCE, Topic.NOTICE):
                 shared.refused[peer].add(message.subject, message.reason)
@@ -168,6 +171,7 @@ class OutboxSender:
         shared.refused[peer].settle(message.subject)
         topic, now = OutboxTopic(message.topic.value), shared.node.wall()
         await shared.db.transact(outbox.mark_done, topic, peer, [message.subject], now)
+        self._awaited.pop((message.topic, message.subject), None)
 
     async def _read(self, tx: Tx, now: datetime) -> tuple[list[OutboxItem], datetime | None]:
         """The due rows or, without any, the time of the next retry."""
@@ -177,6 +181,8 @@ class OutboxSender:
 
     async def _send_batch(self, rows: Sequence[OutboxItem], *, is_backlog: bool) -> None:
         """Send rows, and wait for the answers to their records, so that none is sent twice."""
+        now = trio.current_time()
+        self._awaited = {key: until for key, until in self._awaited.items() if until > now}
         await self._shared.db.transact(self._mark_sent, rows)
         self._in_flight.clear()
         self.offered = {}
@@ -232,7 +238,11 @@ class OutboxSender:
                 await self._send_revision(item)
 
     async def _send_document(self, item: OutboxItem) -> None:
+        """Skip one whose answer is awaited: a link loses nothing, and repeats slow the peer."""
         topic, size = Topic(item.topic), len(item.body)
+        if item.attempts and (topic, item.subject) in self._awaited:  # a new body has no attempts
+            return
+        self._awaited[topic, item.subject] = trio.current_time() + REPLY_S
         for offset in range(0, size, MAX_CHUNK):
             chunk = item.body[offset : offset + MAX_CHUNK]
             await self._channel.send(Deliver(topic, item.subject, size, offset, chunk))

@@ -1,0 +1,40 @@
+"""When the outbox sends a document again."""
+
+import pytest
+import trio
+
+from gossip.drivers.outbox_sync import Deletions
+from storage.rows import outbox
+from storage.rows.outbox import OutboxTopic
+from tests.support.mesh import until
+
+
+@pytest.mark.parametrize("verdicts", [["accepted"], ["refused:unknown_erasure", "accepted"]])
+async def test_a_slow_peer_gets_a_document_again_only_after_a_refusal(town, monkeypatch, verdicts):
+    a, b = [await town.node(name) for name in "ab"]
+    await town.join("p", a, b)
+    await a.linked(b)
+    received, has_time = [], trio.Event()
+
+    async def accept_slowly(_self, _peer, _topic, body):
+        received.append(body)
+        await has_time.wait()
+        return verdicts[min(len(received), len(verdicts)) - 1]
+
+    async def send(body):
+        frame = OutboxTopic.DOCUMENT, [b.id], body, body
+        await a.db.transact(outbox.enqueue, *frame, project_id=None, now=a.wall())
+        a.mesh.outbox.due.notify()
+
+    async def is_delivered():
+        return await a.value("SELECT bool_and(state = 'done') FROM outbox")
+
+    monkeypatch.setattr(Deletions, "_accept", accept_slowly)
+    await send(b"first")
+    await until(lambda: a.value("SELECT max(attempts) > 1 FROM outbox"), "it is due again")
+    await send(b"second")
+    await until(lambda: a.value("SELECT min(attempts) > 1 FROM outbox"), "the next one is sent")
+    has_time.set()
+    await until(is_delivered, "both are accepted")
+    assert received[:2] == [b"first", b"second"]
+    assert received.count(b"first") >= len(verdicts)

@@ -24,6 +24,12 @@ VALUE: Final = re.compile(
 _STACKED: Final = re.compile(r"(?<=\d)[^\S\n]*+\n\s*+(?=\d)")
 """A line break between two numbers, which a space would turn into one: `1 200`."""
 _PERIOD: Final = re.compile(r"(?:19|20)\d\d(?:[-/]\d\d)?")
+_SYMBOL: Final = (
+    r"(?:[kMGmµμnc]?(?:[gmsWVAJNlLB]|Wh|Hz|Pa|mol)[²³23]?|[%‰$€£¥₹thdK]|°[CF]?|[kM]?(?:EUR|USD|GBP)"
+    r"|CHF|JPY|hPa|bar|psi|ppm|rpm|min|hours|days|years|pcs|lbs?|oz|ft|mph|kcal|d[lLB])"
+)
+_UNIT: Final = re.compile(rf"{_SYMBOL}(?:/{_SYMBOL})?|\([^\d()][^()]{{0,11}}\)|\[[^\d\]]{{1,12}}]")
+_NO_UNIT: Final = ("", "-", "–", "[-]", "unit", "units")
 
 
 class Cell(NamedTuple):
@@ -49,6 +55,9 @@ class Table:
         title = rows.pop(0)[0] if has_title and rows[0][0] else ""
         header = rows.pop(0)
         while len(rows) > 1 and (joined := joined_header(header, rows[0])):
+            header = joined
+            del rows[0]
+        if len(rows) > 1 and (joined := with_units(header, *rows[:2])):
             header = joined
             del rows[0]
         return cls(title, header + [""] * (max(map(len, rows), default=0) - len(header)), rows)
@@ -85,6 +94,21 @@ def shortened(text: str) -> str:
 def is_value(cell: str) -> bool:
     """Whether a cell is a number, a date or an address. A year or a month can also be a name."""
     return bool(VALUE.fullmatch(cell)) and not _PERIOD.fullmatch(cell)
+
+
+def with_units(header: Sequence[str], row: Sequence[str], below: Sequence[str]) -> list[str] | None:
+    """The column names with their units, if `row` has only units, each above a number."""
+    names, has_unit = [], False
+    for cells in zip_longest(header, row, below, fillvalue=""):
+        name, unit, value = map(str.strip, cells)
+        if unit.lower() in _NO_UNIT or unit == name:
+            names.append(name)
+        elif _UNIT.fullmatch(unit) and (not value or VALUE.fullmatch(value)):
+            names.append(f"{name} ({unit.strip('()[]')})".strip())
+            has_unit |= bool(value)
+        else:
+            return None
+    return names if has_unit else None
 
 
 def joined_header(upper: Sequence[str], lower: Sequence[str]) -> list[str] | None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import chain, compress, groupby, islice
 from typing import Final, TypeAlias
 
-from node.importing.parsers.grid import VALUE, is_value, joined_header
+from node.importing.parsers.grid import VALUE, is_value, joined_header, with_units
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
     RESTRICTING,
@@ -129,6 +129,8 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
             and (joined := joined_header(upper, header))
         ):
             header, start = joined, start - 1
+        if end + 1 < len(top) and (joined := with_units(header, top[end][1], top[end + 1][1])):
+            header, end = joined, end + 1
     if re.search("nn-+nn", shape := "".join("n" if name.strip() else "-" for name in header)):
         gap = shape.index("n-") + 1
         if not any(_filled(cells[gap : gap + 1]) for _, cells in top):

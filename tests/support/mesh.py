@@ -440,7 +440,7 @@ async def town(
     nursery: trio.Nursery,
     monkeypatch: pytest.MonkeyPatch,
 ) -> AsyncIterator[Town]:
-    """Room for nodes; a test has 60 seconds. Their clocks are not those of the kernel."""
+    """Room for nodes; a test has two minutes. Their clocks are not those of the kernel."""
     monkeypatch.setattr(clock, "largest_error_ms", lambda: None)
     with trio.fail_after(120):
         made = Town(asyncio_thread, postgres_server, warm_databases, tmp_path, nursery)

@@ -1,17 +1,23 @@
 """When the outbox sends a document again."""
 
+from dataclasses import replace
+
 import pytest
 import trio
 
 from gossip.drivers.outbox_sync import Deletions
+from gossip.settings import MembershipSettings
 from storage.rows import outbox
 from storage.rows.outbox import OutboxTopic
-from tests.support.mesh import until
+from tests.support.mesh import FAST, until
+
+PATIENT = replace(FAST, membership=MembershipSettings(suspect_s=60, dead_s=60))
+"""A peer that is busy with a document answers no ping."""
 
 
 @pytest.mark.parametrize("verdicts", [["accepted"], ["refused:unknown_erasure", "accepted"]])
 async def test_a_slow_peer_gets_a_document_again_only_after_a_refusal(town, monkeypatch, verdicts):
-    a, b = [await town.node(name) for name in "ab"]
+    a, b = [await town.node(name, settings=PATIENT) for name in "ab"]
     await town.join("p", a, b)
     await a.linked(b)
     received, has_time = [], trio.Event()

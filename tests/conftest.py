@@ -37,6 +37,10 @@ pytest_plugins = [
 collect_ignore = ["network"]  # they need root, and run only when named
 
 
+def pytest_configure() -> None:
+    import_module("tests.support.jitter").install()
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
     """Keep the collected tests out of each garbage collection; they live until the end."""

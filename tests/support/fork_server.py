@@ -23,6 +23,7 @@ from typing import Any
 
 from node.cli.main import GROUPS, main
 from node.embed.embedder import load_bundled
+from tests.support import jitter
 
 
 def serve(listener: socket.socket) -> socket.socket:
@@ -90,6 +91,7 @@ if __name__ == "__main__":
         for module in group:
             import_module(f"node.cli.{module}")
     load_bundled()
+    jitter.install()
     gc.freeze()
     gc.enable()
     supervise(serve(socket.socket(fileno=int(sys.argv[1]))))

@@ -105,6 +105,10 @@ class Counts:
         counts = self._read(name) - self._cleared
         return sum(n for (key, tag), n in counts.items() if key == name and label in (None, tag))
 
+    def __str__(self) -> str:
+        counts = +self._read() if self._services else {}
+        return ", ".join(f"{name}[{label}] {n}" for (name, label), n in sorted(counts.items()))
+
     def _read(self, only: str | None = None) -> Counter[tuple[str, str]]:
         assert self._services is not None
         counts: Counter[tuple[str, str]] = Counter()
@@ -407,6 +411,7 @@ class Town:
 
     async def close(self) -> None:
         for each in self.nodes:
+            print(f"node {each.name} counted: {each.counted}")  # shown if the test has failed
             if each.running:
                 await each.stop()
         for each in reversed(self.nodes):

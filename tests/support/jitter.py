@@ -1,8 +1,9 @@
 """Random pauses that make races between tasks and nodes show within a few runs.
 
 A busy machine slows all tasks alike, so it seldom changes their order. With `TEST_JITTER=0.05`,
-that share of the database calls and of the messages from peers is delayed on its own, in the test
-process and in the nodes that it forks. Each link keeps the order of its messages.
+that share of the database calls and of the messages from peers is delayed on its own, and so are
+most dials, in the test process and in the nodes that it forks. Each link keeps the order of its
+messages.
 """
 
 from __future__ import annotations
@@ -16,19 +17,17 @@ import trio
 from gossip.drivers.channel import PeerChannel
 from storage.postgres.pool import Database
 
-LONGEST_S = 0.4
-DELAYED = {
-    Database: ("transact", "read", "read_committed", "autocommit"),
-    PeerChannel: ("receive",),
-}
+LONGEST_S = 1.5
+"""Longer than the period of most background tasks. Half of the pauses are below 0.1 s."""
 
 
 def install() -> None:
     """Add the pauses to this process, if the environment asks for them."""
     if share := float(os.environ.get("TEST_JITTER", "0")):
-        for owner, names in DELAYED.items():
-            for name in names:
-                setattr(owner, name, delayed(getattr(owner, name), share))
+        for name in ("transact", "read", "read_committed", "autocommit"):
+            setattr(Database, name, delayed(getattr(Database, name), share))
+        PeerChannel.receive = delayed(PeerChannel.receive, share)
+        trio.open_tcp_stream = delayed(trio.open_tcp_stream, 1.0)
 
 
 def delayed(method, share: float):
@@ -36,7 +35,7 @@ def delayed(method, share: float):
 
     async def pause() -> None:
         if chance.random() < share / 2:
-            await trio.sleep(LONGEST_S * chance.random() ** 2)
+            await trio.sleep(LONGEST_S * chance.random() ** 4)
 
     @wraps(method)
     async def call(*args, **kwargs):

@@ -35,6 +35,7 @@ from gossip.cores.walk_events import (
     STOP_REASONS,
     CopyDropped,
     CopyLeft,
+    CopyLost,
     CopyStorage,
     DeliveryIntent,
     InEvent,
@@ -111,6 +112,8 @@ class Walk:
                 return self._ack(event, now)
             case CopyLeft():
                 return self._left(event, now)
+            case CopyLost():
+                return self._lost(event.send, now)
             case CopyDropped():
                 return self._dropped(event)
             case TimerExpired():
@@ -318,6 +321,15 @@ class Walk:
             pending.sent_ms = now.mono_ms
         wait_ms = self.round_trips.wait_ms(event.peer, round(self.settings.ack.timeout_s * 1_000))
         return [ScheduleTimer(event.peer, event.diff_id, now.mono_ms + wait_ms)]
+
+    def _lost(self, send: SendCopy, now: Moment) -> list[OutEvent]:
+        """Retry at once, also if the peer had read the copy and thereby stopped its timer."""
+        pending = self._pending.setdefault(
+            (send.diff_id, send.peer), _Pending(send.hop, now.mono_ms, send.attempt)
+        )
+        if pending.attempt > send.attempt:  # a retry is on its way already
+            return []
+        return self._timer(TimerExpired(send.peer, send.diff_id), now)
 
     def _dropped(self, event: CopyDropped) -> list[OutEvent]:
         """Record the timeout, and plan again for the branch of a copy that never left.

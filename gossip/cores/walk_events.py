@@ -187,6 +187,12 @@ class CopyLeft(msgspec.Struct, frozen=True):
     diff_id: bytes
 
 
+class CopyLost(msgspec.Struct, frozen=True):
+    """The link of a copy has ended before the peer committed or refused the copy."""
+
+    send: SendCopy
+
+
 class CopyDropped(msgspec.Struct, frozen=True):
     """A `SendCopy` is given up. With `diff` and `facts`, its branch may go to another peer."""
 
@@ -287,7 +293,14 @@ class ScheduleTimer(msgspec.Struct, frozen=True):
 
 
 InEvent: TypeAlias = (
-    StartWalk | RecvCopy | RecvAck | CopyLeft | CopyDropped | TimerExpired | PersistRefused
+    StartWalk
+    | RecvCopy
+    | RecvAck
+    | CopyLeft
+    | CopyLost
+    | CopyDropped
+    | TimerExpired
+    | PersistRefused
 )
 OutEvent: TypeAlias = (
     Persist | RecordDelivery | SendCopy | SendAck | ScorePeer | Metric | ScheduleTimer

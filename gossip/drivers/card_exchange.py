@@ -148,7 +148,7 @@ class CardExchange:
 
     async def _take(self, channel: PeerChannel, message: Cards) -> None:
         replica = self.replica
-        keys, taken = replica.node.keys, False
+        keys, taken, is_behind = replica.node.keys, False, False
         held = {card.wire for card in _cards(replica, channel.shared_projects)}
         news: list[Card] = []
         for wire in (each for each in message.cards if each not in held):
@@ -169,14 +169,16 @@ class CardExchange:
                     "refused_total", "card"
                 )  # its timestamp would override later moves
                 continue
+            is_behind |= known is None or known.hlc < card.hlc
             if await replica.db.transact(_keep_card, replica, card):
                 news.append(card)
                 taken |= (
                     keys.has_agent(card.agent_id)
                     or keys.moving_agent_key(card.agent_id) is not None
                 )
-        if news:
+        if news or is_behind:  # another link may have saved a card that is not in effect yet
             await replica.access.reload(replica.db)
+        if news:
             self._pass_on(news, channel.peer_id)
             await self.purge_homeless()
             self.retry_unverified()

@@ -13,6 +13,7 @@ import trio
 from msgspec import structs
 
 from gossip.cores.fanout import is_leaf
+from gossip.cores.walk_events import SendCopy
 from gossip.drivers.busy_database import retry_if_busy
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.copy_queue import QueuedCopy
@@ -20,10 +21,10 @@ from gossip.drivers.inbound import trusted_diff
 from gossip.drivers.relay_cache import RelayedDiff
 from gossip.drivers.send_queue import SendQueue
 from gossip.drivers.walk_driver import WalkDriver
-from gossip.wire.codec import PAGE_BYTES
-from gossip.wire.field_limits import COPIES_PER_FRAME
+from gossip.wire.codec import PAGE_BYTES, paginate
+from gossip.wire.field_limits import CARDS_PER_PAGE, COPIES_PER_FRAME
 from gossip.wire.hello import KNOWS_USERS, takes_batches
-from gossip.wire.messages import Copies, Copy, Hop, WalkCopy
+from gossip.wire.messages import Cards, Copies, Copy, Hop, WalkCopy
 from storage.postgres.pool import Tx
 from storage.rows import tombstones, withdrawals
 
@@ -49,7 +50,12 @@ class CopySender:
         self._peer = channel.peer_id
         self._queue = walks.queue(channel.peer_id)
         self._takes_batches = takes_batches(channel.own, channel.hello)
-        self._unanswered: dict[bytes, int] = {}  # monotonic send times by diff id, oldest first
+        self._unanswered: dict[bytes, tuple[SendCopy, int]] = {}  # with monotonic send times
+        self._sent_cards: set[int] = set()  # hashes, so that no erased agent's name stays here
+
+    def cards_sent(self, message: Cards) -> None:
+        """Record cards that the peer will have read before any later copy."""
+        self._sent_cards.update(map(hash, message.cards))
 
     def answered(self, diff_ids: Sequence[bytes]) -> None:
         """Record that the peer has committed or refused copies."""
@@ -70,7 +76,7 @@ class CopySender:
                 else:
                     await changed.wait()
         finally:
-            self._walks.link_ended(self._peer)
+            self._walks.link_ended(self._peer, [send for send, _ in self._unanswered.values()])
 
     def _take(self) -> list[QueuedCopy]:
         queue, mono = self._queue, self._replica.now().mono_ms
@@ -79,7 +85,9 @@ class CopySender:
             window, limit = UNBATCHED_WINDOW, queue.pace.available(mono)
         if len(self._unanswered) >= window:
             late = mono - ANSWER_MS
-            self._unanswered = {key: at for key, at in self._unanswered.items() if at > late}
+            self._unanswered = {
+                key: (send, at) for key, (send, at) in self._unanswered.items() if at > late
+            }
         room = window - len(self._unanswered)
         batch = queue.singles.take(min(limit, room + window))
         batch += queue.bursts.take(min(limit, room) - len(batch))
@@ -90,15 +98,18 @@ class CopySender:
     async def _send(self, batch: Sequence[QueuedCopy]) -> None:
         replica, walks, peer = self._replica, self._walks, self._peer
         batch = [each for each in batch if walks.core.awaits(peer, each.send.diff_id)]
+        mono = replica.now().mono_ms
+        self._unanswered |= {each.send.diff_id: (each.send, mono) for each in batch}
         try:
-            await self._messages.flush()  # such as the card of a new agent
+            await self._messages.flush()
+            await self._send_cards(batch)
             copies = await retry_if_busy(self._copies, batch)
         finally:  # also on an error, so that they are sent again
             walks.leave(peer, [each.send.diff_id for each in batch])
         if gone := [each.send.diff_id for each in batch if each.send.diff_id not in copies]:
             replica.hooks.count("send_failed_total", "gone", len(gone))
             walks.give_up(peer, gone)
-        self._unanswered |= dict.fromkeys(copies, replica.now().mono_ms)
+            self.answered(gone)
         if self._takes_batches:
             for frame in _frames(list(copies.values())):
                 await self._channel.send(Copies(frame))
@@ -106,6 +117,16 @@ class CopySender:
         for copy in copies.values():
             hop = Hop(*structs.astuple(copy.branch)[: len(Hop.__struct_fields__)])
             await self._channel.send(Copy(copy.body, copy.sig, hop, False))
+
+    async def _send_cards(self, batch: Sequence[QueuedCopy]) -> None:
+        """Send the authors' cards once; a forwarded copy can overtake the one from their home."""
+        projects, shared = self._replica.access.current.projects, self._channel.shared_projects
+        authors = {(diff.project_id, diff.agent_id) for _, diff in self._cached(batch)}
+        cards = [projects[each].cards.get(agent) for each, agent in authors if each in shared]
+        wires = [card.wire for card in cards if card and hash(card.wire) not in self._sent_cards]
+        for message in map(Cards, paginate(wires, CARDS_PER_PAGE)):
+            await self._channel.send(message)
+            self.cards_sent(message)
 
     async def _copies(self, batch: Sequence[QueuedCopy]) -> dict[bytes, WalkCopy]:
         """The copies that may still be sent, by diff id, with the time in the queue as age."""

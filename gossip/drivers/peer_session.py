@@ -221,6 +221,7 @@ class PeerSession:
         mesh, channel = self.mesh, self.channel
         for cards in mesh.cards.messages_for(channel):
             await channel.send(cards)
+            self.copies.sender.cards_sent(cards)
         for project in sorted(channel.shared_projects):
             own = mesh.profile_exchange.message_for(channel, project)
             if own is not None and not channel.tombstones_only:  # else it gets no content

@@ -25,6 +25,7 @@ from gossip.cores.walk import Walk
 from gossip.cores.walk_events import (
     CopyDropped,
     CopyLeft,
+    CopyLost,
     CopyStorage,
     InEvent,
     Metric,
@@ -143,9 +144,25 @@ class WalkDriver:
         sent = max(0, self.core.unacked - self.backlog().total())
         return sent + sum(map(len, self._uncommitted.values()))
 
-    def link_ended(self, peer: NodeId) -> None:
-        """Leave the copies that a peer has only read to repair; no timer would resend them."""
-        self.leave_to_repair(peer, [*self._uncommitted.pop(peer, ())])
+    def link_ended(self, peer: NodeId, unanswered: Collection[SendCopy]) -> None:
+        """Queue a link's unanswered copies for the next link, which may be open already.
+
+        Older copies that the peer has only read are left to repair; no timer would resend them.
+        """
+        read = self._uncommitted.pop(peer, set())
+        lost = [
+            CopyLost(each)
+            for each in unanswered
+            if each.diff_id in read or self.core.awaits(peer, each.diff_id)
+        ]
+        self._retry(lost)
+        self.leave_to_repair(peer, [*read - {each.diff_id for each in unanswered}])
+
+    def _retry(self, events: Sequence[CopyLost | TimerExpired]) -> None:
+        """Queue copies again, and leave those without a retry left to repair."""
+        for late in _outcomes(self._run(self._handle(events))):
+            self._owe(late.peer, [late.diff_id])
+            self._unrecorded.append(late)
 
     def repaired(self, peer: NodeId, project: ProjectId) -> None:
         """Record that a peer's repair has found nothing more to fetch."""
@@ -242,6 +259,8 @@ class WalkDriver:
         self.give_up(peer, diff_ids)
 
     def _owe(self, peer: NodeId, diff_ids: Sequence[bytes]) -> None:
+        if peer not in self._members.liveness:  # it was removed, and will fetch nothing
+            return
         owed, mono = self._owed[peer], self.replica.now().mono_ms
         for diff_id in diff_ids[: max(0, MAX_OWED - len(owed))]:
             if (relayed := self.relay.get(diff_id, mono)) is not None:
@@ -254,11 +273,9 @@ class WalkDriver:
         while self._timers and self._timers[0][0] <= now:
             _, diff_id, peer = heapq.heappop(self._timers)
             expired.append(TimerExpired(peer, diff_id))
-        effects = self._run(self._handle(expired))
-        for late in _outcomes(effects):
-            self._owe(late.peer, [late.diff_id])
+        self._retry(expired)
         waiting, self._unrecorded = self._unrecorded, []
-        await self._record([*waiting, *effects])
+        await self._record(waiting)
         ack = self.core.settings.ack
         for peer, queue in list(self._queues.items()):
             if not queue or self._members.channel(peer) is not None:

@@ -12,12 +12,15 @@ import trio
 from gossip import views
 from gossip.cores.limits import PeerGrade
 from gossip.drivers import copy_sender, walk_driver, walk_starts
+from gossip.drivers.copy_exchange import CopyExchange
 from gossip.drivers.inbound import trusted_diff
 from gossip.drivers.walk_driver import Arrival, WalkDriver
 from gossip.settings import AckSettings, MembershipSettings
 from gossip.wire.hello import BATCHES, FEATURES
 from gossip.wire.messages import Acks, AckStatus, Hop
+from storage.identity.record_verification import open_card
 from storage.model import AgentProfile, MemoryId, NodeId, ReadPolicy
+from storage.rows import registry
 from tests.support.memory import lit
 from tests.support.mesh import SLOW_REPAIR, MeshNode, Town, until
 
@@ -161,6 +164,44 @@ async def test_interested_members_beyond_the_fanout_get_one_copy_from_another(to
     await arrive(await nodes[0].remember_many(writer, texts(20)), *nodes[1:])
     assert nodes[0].count("copies_total", "out,sent") == 20
     assert sum(each.count("copies_total", "out,sent") for each in nodes) == 40
+
+
+@pytest.mark.parametrize("lost_in", ["_take_batch", "_receive"], ids=["unread", "unstored"])
+async def test_copies_that_are_lost_with_a_link_take_the_next_one_and_keep_their_branch(
+    town: Town, monkeypatch: pytest.MonkeyPatch, lost_in: str
+) -> None:
+    nodes = [await town.node(name, settings=replace(PATIENT, fanout=1)) for name in "abc"]
+    writer = await gardeners(town, *nodes)
+    step = getattr(CopyExchange, lost_in)
+
+    async def lose(exchange: CopyExchange, *_: object) -> None:
+        monkeypatch.setattr(CopyExchange, lost_in, step)
+        await exchange._messages.flush()
+        await exchange._channel.aclose("duplicate")
+
+    monkeypatch.setattr(CopyExchange, lost_in, lose)
+    await arrive(await nodes[0].remember_many(writer, texts(20)), *nodes[1:])
+    assert getattr(CopyExchange, lost_in) is step
+    assert sum(each.count("copies_total", "out,sent") for each in nodes) == 40
+    assert sum(each.count("energy_violation_total") for each in nodes) == 0
+
+
+@pytest.mark.parametrize("is_committed", [False, True], ids=["unsent", "not yet in effect"])
+async def test_the_first_copies_of_an_agent_do_not_overtake_its_card(
+    town: Town, monkeypatch: pytest.MonkeyPatch, is_committed: bool
+) -> None:
+    a, b, c = [await town.node(name, settings=replace(PATIENT, fanout=1)) for name in "abc"]
+    project = (await gardeners(town, a, b, c)).project_id
+    monkeypatch.setattr(a.mesh.cards, "announce", lambda: None)
+    writer = await a.agent("newcomer", ROSES, project)
+    if is_committed:  # by the session of another link
+        card = a.mesh.replica.access.current.projects[project].cards[writer.id]
+        for each in (b, c):
+            known = each.mesh.replica.access.current
+            opened = open_card(card.wire, known, each.local.scopes.handle_key)
+            assert await each.db.transact(registry.put_card, opened)
+    await arrive(await a.remember_many(writer, texts(3)), b, c)
+    assert b.count("refused_total", "acl") == c.count("refused_total", "acl") == 0
 
 
 async def test_a_batch_stores_all_but_its_deleted_and_erased_memories(town: Town) -> None:

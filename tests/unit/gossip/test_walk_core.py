@@ -6,6 +6,7 @@ from gossip.cores.profile import Candidate
 from gossip.cores.walk_events import (
     CopyDropped,
     CopyLeft,
+    CopyLost,
     CopyStorage,
     DeliveryIntent,
     Persist,
@@ -407,6 +408,31 @@ def test_a_missing_ack_causes_two_retries_then_a_timeout():
         RecordDelivery(b"d" * 32, node(1), "timeout"),
     ]
     assert core.unacked == 0
+
+
+@pytest.mark.parametrize("was_read", [False, True])
+def test_lost_links_use_the_same_two_retries(was_read):
+    core = walk()
+    log = only(core.handle(copy(facts(peers(NEAR), complete=True)), at()), SendCopy)
+    for ms in (0, 10, 20):
+        left(core, ms)
+        if was_read:
+            core.handle(RecvAck(node(1), b"d" * 32, AckStatus.RECEIVED), at(ms))
+        log += core.handle(CopyLost(log[-1]), at(ms))
+    assert log[1:] == [
+        structs.replace(log[0], attempt=1),
+        structs.replace(log[0], attempt=2),
+        RecordDelivery(b"d" * 32, node(1), "timeout"),
+    ]
+    assert core.unacked == 0
+
+
+def test_a_lost_link_adds_no_retry_to_one_that_is_queued():
+    core = walk()
+    (first,) = only(core.handle(copy(facts(peers(NEAR), complete=True)), at()), SendCopy)
+    left(core)
+    assert only(core.handle(TimerExpired(node(1), b"d" * 32), at(2_000)), SendCopy)
+    assert core.handle(CopyLost(first), at(2_010)) == []
 
 
 def test_an_answer_after_the_timeout_completes_the_delivery():

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import click
+import httpx
 
 from node.cli.command_group import ERASURE_USAGE, CommandGroup, Failure, NumberRange, json_option
 from node.cli.node_api import LONG_TIMEOUT_S, Api, Method, Node, http_request, read_json, with_node
@@ -202,7 +203,6 @@ def erase_user(
         whose = f"the agents of project {request['project']}"
     if not request["dry_run"]:
         _confirm(f"user {request['user_id']} for {whose}", request["user_id"], yes)
-    request["wait"] = False  # this command shows the progress itself
     answer = request_erasure(node, Api.erase_user, request, wait, timeout, quiet=as_json)
     code = print_erasure(node, answer, as_json)
     for erasure_id in answer.get("related", ()):
@@ -330,10 +330,19 @@ def request_erasure(
 ) -> dict[str, Any]:
     """Request an erasure with the options that are set, wait for it, and return its state."""
     given = {name: value for name, value in request.items() if value not in (None, False)}
-    answer: dict[str, Any] = read_json(checked(node.send(method, **given)))
+    answer: dict[str, Any] = read_json(checked(_begin(node, method, given)))
     if request["dry_run"] or not answer.get("erasure_id"):
         return answer
     return answer | _follow(node, answer, wait, timeout, quiet=quiet)
+
+
+def _begin(node: Node, method: Method[...], given: dict[str, Any]) -> httpx.Response:
+    """Ask for an early answer, since the command shows the progress and has its own timeout."""
+    if method is Api.erase_user:
+        response = node.send(method, **given, wait=False)
+        if response.is_success or "unknown field" not in response.text:  # 0.3 has no `wait`
+            return response
+    return node.send(method, **given)
 
 
 def _follow(

@@ -12,6 +12,7 @@ import pytest
 from erasure import driver, legal_holds
 from erasure.tier_registry import OTHER_TIERS, TABLE_TIERS
 from erasure.user_records import read
+from node.cli.privacy.erase import PENDING
 from tests.postgres.cli.test_cli_node import run
 from tests.postgres.privacy.test_erased_users import (
     ANN,
@@ -77,6 +78,16 @@ async def test_an_erasure_for_one_agent_says_so_and_one_call_covers_all(
     assert (shown.count("evidence: mnemesh certificate"), "warning" in shown) == (2, False)
     assert await left_of_ann(node) == []
     assert await texts(node, BOB, "sales") == ["Bob likes tea"]
+
+
+async def test_the_command_reports_a_slow_erasure_at_its_own_timeout(
+    served: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("WAIT_S", "CERTIFICATE_WAIT_S"):  # nothing drives the erasure
+        monkeypatch.setattr(f"node.privacy.operations.users.{name}", 0.0)
+    shown = await run(served, "erase", "user", ANN, "--yes", "--timeout", "0", "--json")
+    assert shown.exit_code == PENDING, shown.output
+    assert json.loads(shown.stdout)["erasure_id"].startswith("er_")
 
 
 async def in_team(node: Edge) -> None:

@@ -183,7 +183,7 @@ class Node:
                     self.node_id = api.get("/api/node")["node_id"]
                     return time.monotonic() - begun
             time.sleep(POLL_S)
-        raise NodeFailed(f"node {self.name} was not ready after {timeout:.0f} s, see {self.log}")
+        raise NodeFailed(f"node {self.name} was not ready after {timeout:.0f} s: {self.log_tail()}")
 
     def start(self) -> float:
         """Start the node; returns the seconds until it serves."""

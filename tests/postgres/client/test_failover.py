@@ -110,7 +110,8 @@ async def in_order(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[None]:
         monkeypatch.setattr(module, "HEAD_START_S", 60.0)
         monkeypatch.setattr(module, "READY_S", 60.0)
     monkeypatch.setattr(failover, "WATCH_S", 60.0)
-    monkeypatch.setattr(connection, "WATCH_S", 60.0)
+    for module in (connection, failover):
+        monkeypatch.setattr(module, "WATCH_S", 60.0)
     with trio.fail_after(120):
         yield
 

@@ -479,18 +479,20 @@ async def test_a_silent_link_ends_at_the_idle_deadline():
         assert channel.closed
 
 
-async def test_stalled_handshakes_fill_only_their_pool_and_leave_it_at_the_deadline():
-    limits = ChannelLimits(handshake_s=0.5, half_open=3)
+async def test_stalled_handshakes_fill_only_their_pool_and_leave_it_at_the_deadline(mock_clock):
+    mock_clock.rate = 1
+    limits = ChannelLimits(handshake_s=30, half_open=3)
     ours = links(A, [B.certificate_der], limits=limits)
     theirs = links(B, [A.certificate_der])
     async with listening(ours) as address:
         early = await connect(address, theirs, A.node_id)
         host, port = parse_address(address)
         stalled = [await trio.open_tcp_stream(host, port) for _ in range(3)]
-        await trio.testing.wait_all_tasks_blocked(0.05)
+        await until(lambda: not has_slot(ours))
         with pytest.raises(PeerUnreachable):
             await connect(address, theirs, A.node_id)
         assert await served(early)
+        mock_clock.jump(limits.handshake_s)
         await until(lambda: has_slot(ours))
         assert await served(await connect(address, theirs, A.node_id))
         for stream in stalled:

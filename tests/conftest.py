@@ -33,6 +33,7 @@ pytest_plugins = [
     "tests.support.postgres",
     "tests.support.memory",
     "tests.support.kernels",
+    "tests.support.skipped_fixtures",
 ]
 collect_ignore = ["network"]  # they need root, and run only when named
 

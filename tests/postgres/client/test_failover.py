@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -104,16 +104,13 @@ async def listening_for(proxy: Proxy, nursery: trio.Nursery) -> str:
 
 
 @pytest.fixture
-async def in_order(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[None]:
+def in_order(monkeypatch: pytest.MonkeyPatch) -> None:
     """An address is tried only after those before it have failed, however slow the machine is."""
     for module in (dialing, failover):
         monkeypatch.setattr(module, "HEAD_START_S", 60.0)
         monkeypatch.setattr(module, "READY_S", 60.0)
     monkeypatch.setattr(failover, "WATCH_S", 60.0)
-    for module in (connection, failover):
-        monkeypatch.setattr(module, "WATCH_S", 60.0)
-    with trio.fail_after(120):
-        yield
+    monkeypatch.setattr(connection, "WATCH_S", 60.0)
 
 
 async def contents(edge: Edge) -> list[str]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
 from erasure import driver, legal_holds
 from erasure.tier_registry import OTHER_TIERS, TABLE_TIERS
@@ -83,7 +84,8 @@ async def test_an_erasure_for_one_agent_says_so_and_one_call_covers_all(
 async def test_the_command_reports_a_slow_erasure_at_its_own_timeout(
     served: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("WAIT_S", "CERTIFICATE_WAIT_S"):  # nothing drives the erasure
+    monkeypatch.setattr(driver, "_attempt", lambda *_: trio.sleep_forever())
+    for name in ("WAIT_S", "CERTIFICATE_WAIT_S"):
         monkeypatch.setattr(f"node.privacy.operations.users.{name}", 0.0)
     shown = await run(served, "erase", "user", ANN, "--yes", "--timeout", "0", "--json")
     assert shown.exit_code == PENDING, shown.output

@@ -84,7 +84,10 @@ async def test_an_erasure_for_one_agent_says_so_and_one_call_covers_all(
 async def test_the_command_reports_a_slow_erasure_at_its_own_timeout(
     served: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(driver, "_attempt", lambda *_: trio.sleep_forever())
+    async def never(*_: object) -> None:
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(driver, "_attempt", never)
     for name in ("WAIT_S", "CERTIFICATE_WAIT_S"):
         monkeypatch.setattr(f"node.privacy.operations.users.{name}", 0.0)
     shown = await run(served, "erase", "user", ANN, "--yes", "--timeout", "0", "--json")

@@ -31,7 +31,6 @@ from gossip.cores.ask import (
 )
 from gossip.cores.digest import digest_key
 from gossip.cores.digest_index import Question
-from gossip.cores.liveness import PeerState
 from gossip.cores.member_choice import MemberBound, MemberChoice
 from gossip.cores.merge_hits import MemberReply
 from gossip.drivers.pending_replies import Calls, RunningQuestion
@@ -320,9 +319,11 @@ class Asker:
         )
 
     def _is_still_there(self, member: NodeId) -> bool:
-        """Whether a member's link ended only because it was idle, or another link replaced it."""
-        is_alive = self.members.liveness.state(member) is PeerState.ALIVE
-        return is_alive or self.members.channel(member) is not None
+        """Whether a member's link may have ended because it was idle, or another has replaced it.
+
+        An idle link also looks broken if a write fails before the member's `Bye` has been read.
+        """
+        return self.members.is_expected(member) or self.members.channel(member) is not None
 
     async def _drive(
         self,

@@ -135,7 +135,8 @@ async def test_everything_reaches_a_member_without_a_link(
     assert not here.mesh.links.is_direct(far.id)
 
 
-async def test_a_question_reaches_a_member_whose_link_is_just_closing(town, monkeypatch):
+@pytest.mark.parametrize("reason", [overlay.IDLE, "ended"], ids=["Bye read", "Bye unread"])
+async def test_a_question_reaches_a_member_whose_link_is_just_closing(town, monkeypatch, reason):
     async def ends_slowly(_):  # like a task whose statement has to be cancelled
         try:
             await trio.sleep_forever()
@@ -161,7 +162,7 @@ async def test_a_question_reaches_a_member_whose_link_is_just_closing(town, monk
     def close_instead(exchange, message, nursery):
         if exchange.replica is far.mesh.replica and isinstance(message, tuple(closing[:1])):
             closing.pop(0)
-            nursery.start_soon(exchange.channel.aclose, overlay.IDLE)
+            nursery.start_soon(exchange.channel.aclose, reason)
         else:
             take(exchange, message, nursery)
 

@@ -109,6 +109,8 @@ class Membership:
         """Save the peer's hello and make its outbox rows due."""
         replica = self.replica
         await replica.db.transact(_record_contact, replica, channel)
+        if channel.closed:  # the link that replaced it may have brought a newer state
+            return
         peer = self.members.peers[channel.peer_id]
         peer.last_contact, peer.features = replica.node.wall(), channel.hello.features
         peer.quarantined = channel.hello.quarantined

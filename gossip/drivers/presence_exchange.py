@@ -76,7 +76,7 @@ class PresenceExchange:
                 )
             case Pong():
                 self._take_pong(channel, message)
-            case LinkState():
+            case LinkState() if not channel.closed:
                 self.members.overlay.told(peer, message.use)
                 self.members.peers[peer].quarantined = message.quarantined
             case Presences():

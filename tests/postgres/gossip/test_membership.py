@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
+from msgspec import structs
 
 from gossip.cores.liveness import PeerState
 from gossip.drivers import peer_session
@@ -19,7 +20,7 @@ from gossip.drivers.membership import Membership
 from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.drivers.transport import serve
 from gossip.wire.codec import WireError
-from gossip.wire.messages import Message, Ping
+from gossip.wire.messages import LinkState, LinkUse, Message, Ping
 from storage.errors import MnemeshError
 from storage.model import NodeId, ProjectId
 from storage.postgres.database_errors import DatabaseUnavailable, ServerStopped
@@ -153,6 +154,20 @@ async def test_a_new_certificate_in_one_project_cuts_no_link_in_another(town: To
     await b.start()
     await a.linked(b)
     assert set(a.mesh.hellos.named_projects(b.id)) == projects
+
+
+async def test_a_replaced_link_does_not_mark_its_member_as_quarantined(town: Town) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    await town.join("p", a, b)
+    await a.linked(b)
+    (replaced,) = a.mesh.links.live()
+    replaced.hello = structs.replace(replaced.hello, quarantined=True)
+    await replaced.aclose("duplicate")
+    await a.linked(b)
+
+    await a.mesh.membership.record_hello(replaced)  # its commit ends after that of the next link
+    a.mesh.presences.take(replaced, LinkState(LinkUse.NEEDED, quarantined=True))
+    assert not a.mesh.members.peers[b.id].quarantined
 
 
 async def test_a_newer_access_list_reaches_members_through_others(town: Town) -> None:

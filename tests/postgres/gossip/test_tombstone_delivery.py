@@ -175,8 +175,8 @@ async def test_a_tombstone_and_its_content_in_any_order_end_in_absence(
     await a.change("UPDATE outbox SET state = 'done', done_at = now()")
     await a.stop()
 
+    await a.start(gossiping=False)  # first, or b may declare it dead while it starts
     await b.start()
-    await a.start(gossiping=False)
     channel = await a.dial(b)
     for what in order:
         if what == "tomb":

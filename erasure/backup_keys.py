@@ -7,18 +7,21 @@ later lacks the rows, and one that is running learns of the erasure from the key
 from __future__ import annotations
 
 import asyncio
-from datetime import timedelta
+from datetime import datetime, timedelta
 
+import msgspec
 import trio
 
 from erasure.erasure_context import ErasureContext, ErasureRun, State, reached
 from erasure.parts import DestroyedKeys
 from storage.backups import binding, owners
+from storage.backups.keyring import Keyring
 from storage.backups.owners import Owners
 from storage.model import Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, registry
 from storage.rows.erasures import ErasureRow
+from storage.rows.revisions import Shared
 from storage.user_scope import UserScope
 
 
@@ -61,19 +64,39 @@ async def has_keys(ctx: ErasureContext, user: UserScope) -> bool:
 async def claim(ctx: ErasureContext, row: ErasureRow) -> DestroyedKeys | None:
     """What a certificate or receipt may state about the keys. In the asyncio thread.
 
-    Nothing if a plain backup may still exist, or a hold let later backups keep some of the data.
+    Nothing if a backup may still exist that has some of the data under no key or another owner's,
+    or if a hold let later backups keep some.
     """
     if ctx.keyring is None or _has_held(row) or ctx.knows_no_backups():
         return None
     at = await asyncio.to_thread(ctx.keyring.destroyed_at, row.erasure_id)
     if at is None or at < row.started_at:  # an earlier run destroyed them, and the data came back
         return None
-    plain = await asyncio.to_thread(ctx.keyring.last_plain_backup, at)
+    last = await asyncio.to_thread(_last_readable_backup, ctx, ctx.keyring, row, at)
     window = row.config.get("backup_window_ms")
-    if plain is not None and (window is None or at - plain < timedelta(milliseconds=window)):
+    if last is not None and (window is None or at - last < timedelta(milliseconds=window)):
         return None
     copies = ctx.keyring_copies_ms
     return DestroyedKeys(at, None if copies is None else at + timedelta(milliseconds=copies))
+
+
+def _last_readable_backup(
+    ctx: ErasureContext, keyring: Keyring, row: ErasureRow, at: datetime
+) -> datetime | None:
+    """When the last backup began in which the keys destroyed `at` leave some data readable."""
+    backups = [keyring.last_backup(at, is_encrypted=False)]
+    moves = [logged for logged, users in keyring.steps_of("given") if row.handle in users]
+    if row.kind == ScopeKind.PROJECT:
+        # An agent that has left this node may have shared its earlier memories elsewhere.
+        moves += [logged for logged, _ in keyring.steps_of("moved")]
+        for logged, value in keyring.steps_of("shared"):
+            moved = msgspec.convert(value, Shared)
+            project = Scope(ScopeKind.PROJECT, moved.project_id)
+            if project.handle(ctx.node.scopes.handle_key) == row.handle:
+                moves.append(moved.at or logged)
+    if moves:
+        backups.append(keyring.last_backup(max(moves), is_encrypted=True))
+    return max(filter(None, backups), default=None)
 
 
 def _has_held(row: ErasureRow) -> bool:
@@ -85,8 +108,8 @@ async def _covered(tx: Tx, scope: Scope) -> list[Owners]:
     assert known is not None
     covered = [owners.data_of(scope, known.tag_key)]
     if isinstance(scope, UserScope):
-        projects = (x.project_id for x in await registry.agents(tx) if x.id == scope.owner.id)
-        covered += owners.tokens_of(scope, next(projects, None), known.tag_key)
+        agents = {each.id: each.project_id for each in await registry.agents(tx)}
+        covered += owners.tokens_of(scope, agents, known.tag_key)
     return covered
 
 

@@ -28,6 +28,7 @@ from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, Ro
 from erasure.issue import nodes_to_notify
 from erasure.offline.schema import Graph
 from erasure.tier_registry import MEMORY_TIERS, check_catalog, check_other_tiers
+from storage.activity import REST_S
 from storage.errors import MnemeshError, NotFound
 from storage.health import TaskKind
 from storage.model import Scope, ScopeKind
@@ -149,12 +150,11 @@ async def run(
     retries: dict[str, tuple[float, float]] = {}
     task_status.started()
     while True:
-        due, pause = ctx.run_due.event, POLL_SECONDS
+        due, pause, resting_s = ctx.run_due.event, POLL_SECONDS, POLL_SECONDS
         with ctx.node.health.attempt("erasures"):
             if not await _drive_due(ctx, retries):
-                pause = IDLE_POLL_SECONDS
-        with trio.move_on_after(pause):
-            await due.wait()
+                pause, resting_s = IDLE_POLL_SECONDS, REST_S
+        await ctx.db.activity.pause(pause, resting_s, due)
 
 
 async def _drive_due(ctx: ErasureContext, retries: dict[str, tuple[float, float]]) -> int:

@@ -25,6 +25,7 @@ from erasure.log_entries import LedgerKind, LogState, log_id, tree_head
 from erasure.offline import hashes, signed_json
 from erasure.offline.signed_json import Envelope, keyid
 from erasure.parts import LedgerRef, Witness
+from mnemesh import disk
 from storage.durable_files import sync_folder
 from storage.errors import StartRefused
 from storage.local_node import LocalNode
@@ -191,7 +192,7 @@ def last_copied(folder: Path) -> tuple[int, bytes]:
         if whole < len(tail):
             file.truncate(start + whole)
             file.flush()
-            os.fsync(file.fileno())
+            disk.sync(file.fileno())
     if whole == 0:
         return 0, b""
     try:
@@ -220,6 +221,6 @@ def _write_lines(folder: Path, rows: list[EntryRow]) -> None:
     with os.fdopen(handle, "ab") as file:
         file.writelines(map(line_of, rows))
         file.flush()
-        os.fsync(file.fileno())
+        disk.sync(file.fileno())
     if fresh:
         sync_folder(folder)

@@ -28,6 +28,7 @@ from storage.postgres.pool import Tx
 from storage.rows import erasures
 from storage.rows.maintenance import rewrite
 from storage.rows.maintenance.rewrite import WalRetention
+from storage.table_registry import EXEMPT
 
 log = logging.getLogger(__name__)
 
@@ -150,7 +151,7 @@ async def _sign(
 def rewritten_tables() -> list[str]:
     """Every table that an erasure deletes from or changes."""
     tiers = (tier.table for tier in tier_registry.TABLE_TIERS)
-    return sorted({*tiers, *tier_registry.EXEMPT, *PLAN_TABLES, "node_files"})
+    return sorted({*tiers, *EXEMPT, *PLAN_TABLES, "node_files"})
 
 
 async def _rewrite_tables(

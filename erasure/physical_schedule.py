@@ -64,6 +64,11 @@ class PhysicalSchedule:
         self._resting_until: datetime | None = None
         self._failure: str | None = None
 
+    @property
+    def has_bytes(self) -> bool:
+        """Whether the last tick has left a rewrite waiting."""
+        return any(each.has_bytes for each in self._pending.values())
+
     async def backlog(self) -> Backlog | None:
         """What waits for a rewrite; None if nothing does."""
         waiting = await self._waiting()

@@ -5,6 +5,9 @@ of a batch and the marks on their items commit together, so the counts of the ce
 was removed. Every function can run again after a crash.
 
 `rid` is a record's id as text. `ctx.checkpoint` marks a point where tests inject a crash.
+
+An erasure counts every record that it found, even if another erasure deleted it first. Counting
+each record once would make one erasure wait for another that may be failing.
 """
 
 from __future__ import annotations
@@ -23,15 +26,12 @@ from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, Sa
 from erasure.offline import hashes
 from erasure.offline.schema import Graph
 from erasure.tier_registry import (
-    GRAPH_PLAN,
-    GRAPH_TABLES,
     MEMORY_TIERS,
     REMOVAL_ORDER,
     SLOTS,
     TABLE_TIERS,
     VECTORS,
     ExternalTier,
-    TableTier,
     Target,
     tier_named,
 )
@@ -45,6 +45,7 @@ from storage.rows.erasure_items import ErasureItem
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import Bounds
+from storage.table_registry import GRAPH_PLAN, GRAPH_TABLES, TableTier
 
 SAMPLES = 20
 """Number of memories whose texts and vectors the verification searches for."""

@@ -19,23 +19,6 @@ _WINDOW: Final = re.compile(
 )
 _DAY: Final = timedelta(days=1)
 
-RELOADABLE: Final = frozenset(
-    {
-        "batch_rows",
-        "graph",
-        "k_min",
-        "backup_window_ms",
-        "physical",
-        "max_offline_ms",
-        "due_ms",
-        "audit_until_ms",
-        "keep_names_ms",
-        "content_suppression_ms",
-        "officer_nodes",
-    }
-)
-"""Fields that a reload changes for later erasures."""
-
 
 class Window(NamedTuple):
     """A period of each day, from `start` after midnight in UTC; it may go past midnight."""

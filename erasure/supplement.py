@@ -24,7 +24,6 @@ from erasure.tier_registry import (
     REMOVAL_ORDER,
     SLOTS,
     TABLE_TIERS,
-    TableTier,
     Target,
     tier_named,
 )
@@ -36,6 +35,7 @@ from storage.rows.erasures import ErasureRow
 from storage.rows.knowledge import derived_memories
 from storage.rows.maintenance import logged_recalls
 from storage.rows.scopes import Bounds
+from storage.table_registry import TableTier
 
 CAUSE = "found again when the erasure was repeated"
 RELEASED = "legal hold released"

@@ -15,14 +15,7 @@ from erasure.erasure_context import ErasureContext, ScopePresent
 from erasure.log_entries import LedgerKind
 from erasure.offline import hashes
 from erasure.parts import Verification
-from erasure.tier_registry import (
-    EXEMPT,
-    OTHER_TIERS,
-    TABLE_TIERS,
-    Target,
-    check_catalog,
-    has_rows,
-)
+from erasure.tier_registry import OTHER_TIERS, TABLE_TIERS, Target, check_catalog, has_rows
 from erasure.verification import TierRecords
 from storage.errors import MnemeshError
 from storage.model import MemoryId, Scope
@@ -31,6 +24,7 @@ from storage.rows import erasure_items, erasures, scopes
 from storage.rows.erasure_items import HELD, LeafBatch
 from storage.rows.erasures import DocumentRow
 from storage.rows.scopes import Bounds
+from storage.table_registry import EXEMPT
 from storage.user_scope import UserScope
 
 

@@ -1,8 +1,8 @@
 """The tiers of a node: all tables, memory structures and files that can contain copies of memories.
 
-A table with a scope or memory column must be a tier or be listed in `EXEMPT`, and each name in
-`OTHER_TIERS` needs an ExternalTier; otherwise the node refuses to start. The composition root adds
-the tiers of higher layers. Certificates list all searched tiers, including empty ones.
+A table with a scope or memory column must be a tier or exempt in `storage.table_registry`, and each
+name in `OTHER_TIERS` needs an ExternalTier; otherwise the node refuses to start. The composition
+root adds the tiers of higher layers. Certificates list all searched tiers, including empty ones.
 
 A removal level is the guarantee for removed records: L1 unreachable, though their bytes may remain
 in files; L2 overwritten, or their file replaced.
@@ -11,9 +11,9 @@ in files; L2 overwritten, or their file replaced.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -22,10 +22,10 @@ from storage.hot.graph import HotGraph
 from storage.local_node import LocalNode
 from storage.model import AgentId, MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.postgres.queries import Query, load
 from storage.rows import scopes, user_scopes
-from storage.rows.scopes import SQL, ScopedTable
+from storage.rows.scopes import ScopedTable
 from storage.rows.tombstones import Fence
+from storage.table_registry import EXEMPT, TABLES, TableTier
 from storage.user_scope import UserScope
 
 MEMORY_TIERS: Final = ("agg.beacon", "agg.l1", "agg.l2", "pg.memories")
@@ -41,197 +41,14 @@ class UnknownTier(StartRefused):
     code = "unknown_tier"
 
 
-@dataclass(frozen=True, slots=True)
-class TableTier:
-    """Rows of one table."""
-
-    name: str
-    table: str
-    plan: Query  # selects the ids of the records to erase
-    remove: Query  # deletes records by id
-    how: str = "row-delete"
-    level: str = "L1"
-    # Whether rows have an epoch, the generation of their scope; others stay if it was reopened
-    # (accepts writes again after its erasure).
-    epoched: bool = True
-    constants: Mapping[str, Any] = field(default_factory=lambda: MappingProxyType({}))
-    # Replaces `plan` for a user. Without it, `plan` gets the user's memories as `:selected`.
-    user_plan: Query | None = None
-
-    def plan_for(self, scope: Scope | None) -> Query:
-        """The query that selects the records of a scope."""
-        return self.user_plan if self.user_plan and isinstance(scope, UserScope) else self.plan
-
-
-def _summaries(kind: str) -> TableTier:
-    return TableTier(
-        f"agg.{kind}",
-        "memories",
-        SQL.plan_summaries,
-        SQL.remove_memories,
-        how="drop",
-        constants=MappingProxyType({"kind": kind}),
-        user_plan=user_scopes.SQL.plan_summaries,
-    )
-
-
-GRAPH_TABLES: Final = (
-    "memory_entity_mentions",
-    "derived_memories",
-    "memory_hints",
-    "entity_comparisons",
-    "task_meta",
-    "entity_communities",
-    "entity_dependency_history",
-    "epistemic_assertions",
-    "ontology_contradictions",
-    "entity_dependencies",
-    "entity_attributes",
-    "entity_aspects",
-    "entity_aliases",
-    "entities",
-    "ontology_proposals",
-    "graphs",
-)
-"""Tables of the knowledge graph, referring rows before the rows that they refer to."""
-_GRAPH: Final = load("graph_erasure")
-GRAPH_PLAN: Final = _GRAPH.plan_records
-"""The plan of each of these tables."""
-_SESSIONS: Final = load("sessions")
-
-
-def _graph_rows(table: str) -> TableTier:
-    remove: Query = getattr(_GRAPH, f"remove_{table}")
-    place = MappingProxyType({"place": table})
-    return TableTier(
-        f"pg.{table}", table, GRAPH_PLAN, remove, constants=place, user_plan=GRAPH_PLAN
-    )
-
-
-TABLE_TIERS: Final = (
-    TableTier(
-        "pg.memories",
-        "memories",
-        SQL.plan_memories,
-        SQL.remove_memories,
-        user_plan=SQL.plan_memories,
-    ),
-    _summaries("l1"),
-    _summaries("l2"),
-    _summaries("beacon"),
-    TableTier("pg.embeddings", "embeddings", SQL.plan_embeddings, SQL.remove_embeddings),
-    TableTier("pg.memory_accesses", "memory_accesses", SQL.plan_accesses, SQL.remove_accesses),
-    TableTier("pg.diffs", "diffs", SQL.plan_diffs, SQL.remove_diffs),  # signed memory versions
-    # Marks flag diffs whose memory was summarised; withdrawals end the sharing of a memory.
-    TableTier("pg.diff_marks", "diff_marks", SQL.plan_marks, SQL.remove_marks),
-    TableTier("pg.withdrawals", "withdrawals", SQL.plan_withdrawals, SQL.remove_withdrawals),
-    TableTier(
-        "pg.memory_history",
-        "memory_history",
-        SQL.plan_history,
-        SQL.remove_history,
-        user_plan=user_scopes.SQL.plan_history,
-    ),
-    TableTier("pg.memory_jobs", "memory_jobs", SQL.plan_jobs, SQL.remove_jobs),
-    TableTier(
-        "pg.recall_log",
-        "recall_log",
-        SQL.plan_recalls,
-        SQL.remove_recalls,
-        epoched=False,
-        user_plan=user_scopes.SQL.plan_recalls,
-    ),
-    TableTier(
-        "pg.a2a_tasks",
-        "a2a_tasks",
-        SQL.plan_tasks,
-        SQL.remove_tasks,
-        epoched=False,
-        user_plan=user_scopes.SQL.plan_tasks,
-    ),
-    TableTier(
-        "pg.deliveries", "deliveries", SQL.plan_deliveries, SQL.remove_deliveries, epoched=False
-    ),
-    TableTier(
-        "pg.sessions",
-        "sessions",
-        _SESSIONS.plan_sessions,
-        _SESSIONS.remove_sessions,
-        epoched=False,
-        user_plan=user_scopes.SQL.plan_sessions,
-    ),
-    TableTier(
-        "pg.session_contexts",
-        "session_contexts",
-        _SESSIONS.plan_contexts,
-        _SESSIONS.remove_contexts,
-        epoched=False,
-        user_plan=user_scopes.SQL.plan_contexts,
-    ),
-    TableTier(
-        "pg.session_memories",
-        "session_memories",
-        _SESSIONS.plan_uses,
-        _SESSIONS.remove_uses,
-        epoched=False,
-        user_plan=user_scopes.SQL.plan_uses,
-    ),
-    # Profiles list the interests of nodes; cards are the signed public keys of agents.
-    TableTier("pg.profiles", "profiles", SQL.plan_profiles, SQL.remove_profiles, epoched=False),
-    TableTier("pg.agent_cards", "agent_cards", SQL.plan_cards, SQL.remove_cards, epoched=False),
-    TableTier("pg.agents", "agents", SQL.plan_agents, SQL.remove_agents, epoched=False),
-    *map(_graph_rows, GRAPH_TABLES),
-)
-"""In the order of their `plan` queries: memories first, the rows that refer to them after."""
-
-REMOVAL_ORDER: Final = (
-    *(f"pg.{table}" for table in GRAPH_TABLES),
-    "pg.embeddings",
-    "pg.memory_accesses",
-    "pg.diff_marks",
-    "pg.diffs",
-    "pg.withdrawals",
-    "pg.memory_history",
-    "pg.memory_jobs",
-    "pg.recall_log",
-    "pg.a2a_tasks",
-    "pg.session_memories",
-    "pg.session_contexts",
-    "pg.sessions",
-    "pg.deliveries",
-    "agg.l1",
-    "agg.l2",
-    "agg.beacon",
-    "pg.memories",
-    "pg.profiles",
-    "pg.agent_cards",
-    "pg.agents",
-)
+_BY_NAME: Final = {tier.name: tier for table in TABLES for tier in table.tiers}
+REMOVAL_ORDER: Final = tuple(_BY_NAME)
 """Referring rows before the rows that they refer to."""
 
-EXEMPT: Final[Mapping[str, str]] = MappingProxyType(
-    {
-        "scopes": "epochs by handle; the raw id is deleted at the closure",
-        "erasures": "journal of runs: handles, digests and times",
-        "erasure_holds": "hold register: ids, grounds and dates",
-        "issued_tokens": "roles and dates of tokens; label and user id are deleted by an erasure",
-        "clusters": "means of several memories: recomputed or dropped without an erased input",
-        "tombstones": "ids and stamps that refuse late copies",
-        "deleted_memories": "hashes of deleted ids, for a day, by which indexes follow the rows",
-        "followers": "hosts and folders of readers and standbys, and ids of erasures to confirm",
-        "changed_topics": "transaction numbers, for an hour, by which followers reload caches",
-        "selected_memories": "ids of erased memories until their tombstones are stable",
-        "fences": "handles and epochs that refuse late copies",
-        "projects": "name, key and access list of a project: signatures are verified with them",
-        "members": "ids and liveness of nodes",
-        "sync_marks": "tombstone numbers acknowledged between two nodes",
-        "gossip_floors": "clock values",
-        "holders": "peers with copies, to be notified: ids until the tombstones are stable",
-        "outbox": "signed ids, digests and documents in transit; deleted after delivery",
-    }
-)
-"""Tables without content that keep their rows, with the reason. The closure is the signed end of an
-erasure; a tombstone is stable when it is old and all members have acknowledged it."""
+_PLANNED_FIRST: Final = ("pg.memories", "agg.l1", "agg.l2", "agg.beacon", "pg.diffs")
+"""Tiers whose planned records the plans of other tiers read."""
+TABLE_TIERS: Final = tuple(_BY_NAME[name] for name in dict.fromkeys(_PLANNED_FIRST + REMOVAL_ORDER))
+"""In the order of their `plan` queries."""
 
 _OTHER_MEANING: Final = frozenset({("agents", "project_id"), ("deliveries", "project_id")})
 """Columns that contain a project's id although the row does not belong to that project."""

@@ -13,12 +13,13 @@ from typing import Any, Final
 
 import msgspec
 
-from erasure.tier_registry import TABLE_TIERS, TableTier
+from erasure.tier_registry import TABLE_TIERS
 from storage.model import ID_BYTES, id_text
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
 from storage.rows import scopes, user_scopes
 from storage.rows.scopes import Bounds
+from storage.table_registry import TableTier
 from storage.user_scope import UserScope
 
 PAGE: Final = 500

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+import trio
+
 from erasure.erasure_context import ErasureContext
 from gossip.cores.limits import PeerEvent, PeerGrade, PeerScores
 from gossip.cores.moment import Moment
@@ -12,6 +14,7 @@ from gossip.cores.quarantine import Quarantines
 from gossip.hooks import MeshHooks
 from gossip.members import mono_ms
 from gossip.settings import AskSettings, GossipSettings
+from storage.activity import REST_S
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Database
@@ -40,6 +43,13 @@ class Replica:
     def __post_init__(self) -> None:
         self.quarantines = Quarantines(self.settings.quarantine)
         self.scores = PeerScores(self.settings.limits)
+
+    async def pause(
+        self, seconds: float, resting_s: float, until: trio.Event | None = None
+    ) -> None:
+        """`Activity.pause` for a task that has nothing to do on a node without projects."""
+        has_projects = bool(self.access.current.projects)
+        await self.db.activity.pause(seconds, resting_s if has_projects else REST_S, until)
 
     def mono_ms(self) -> int:
         """The monotonic clock in milliseconds."""

@@ -42,6 +42,8 @@ from storage.rows import node_state, tombstones
 log = logging.getLogger(__name__)
 
 TICK_S = 0.25
+RESTING_TICK_S = 0.5
+"""The failure detector goes on while the node rests."""
 PROFILE_S = 5.0
 REAPPLY_S = 1.0
 SWEEP_S = 1.0
@@ -69,6 +71,7 @@ async def run(
     ticks = Ticks(mesh, mesh.replica.now())
     handler = partial(peer_session.handle, mesh)
     relayed = RelayDialer(
+        mesh.replica,
         mesh.members,
         mesh.relays,
         handler,
@@ -96,8 +99,8 @@ async def run(
         nursery.start_soon(_every, mesh, "revocation", REAPPLY_S, strangers.ask_if_removed)
         nursery.start_soon(_every, mesh, "contacts", PROFILE_S, contacts.save_if_due)
         nursery.start_soon(contacts.save_at_stop)
-        nursery.start_soon(_every, mesh, "tick", TICK_S, ticks.run)
-        nursery.start_soon(_every, mesh, "links", TICK_S, overlay.tick)
+        nursery.start_soon(_every, mesh, "tick", TICK_S, ticks.run, 2 * RESTING_TICK_S)
+        nursery.start_soon(_every, mesh, "links", TICK_S, overlay.tick, RESTING_TICK_S)
         nursery.start_soon(_every, mesh, "profile", PROFILE_S, Refresh(mesh).run)
         nursery.start_soon(_every, mesh, "sweep", SWEEP_S, sweep.run)
         nursery.start_soon(_every, mesh, "access", REAPPLY_S, partial(reapply_access, mesh))
@@ -143,6 +146,7 @@ class Ticks:
 
     mesh: GossipContext
     last: Moment
+    had_projects: bool = True  # else the last pause may have been a long one
 
     async def run(self) -> None:
         """Check clocks, quarantines and invalid digests, then run the timers of walks."""
@@ -151,7 +155,8 @@ class Ticks:
         jump = now.wall_ms - self.last.wall_ms - waited
         self.last = now
         mesh.replica.quarantines.handle_all(ClockJump(jump), now)
-        if waited > mesh.replica.settings.quarantine.down_s * 1000:
+        was_due, self.had_projects = self.had_projects, bool(mesh.replica.access.current.projects)
+        if was_due and waited > mesh.replica.settings.quarantine.down_s * 1000:
             log.warning("the process was suspended for %d s", waited // 1000)
             await mesh.quarantine.start(mesh.replica.access.current.projects, waited)
             mesh.members.overlay.visit_all()
@@ -228,9 +233,13 @@ async def _sign_for_new_model(mesh: GossipContext) -> None:
 
 
 async def _every(
-    mesh: GossipContext, name: str, seconds: float, work: Callable[[], Awaitable[None]]
+    mesh: GossipContext,
+    name: str,
+    seconds: float,
+    work: Callable[[], Awaitable[None]],
+    resting_s: float = PROFILE_S,
 ) -> None:
     while True:
         with mesh.replica.node.health.attempt(f"gossip.{name}"):
             await work()
-        await trio.sleep(seconds)
+        await mesh.replica.pause(seconds, resting_s)

@@ -3,7 +3,7 @@
 `node/config/load.py` makes them from the configuration file. A bad value raises InvalidInput that
 starts with the full key. Fields made by `_hot` may change while the node runs; those made by
 `_cold` need a restart. What all nodes must agree on (cost constants, frame size, encodings) is in
-code.
+code. `ops/dev reference` copies the comment of each field into the example file and the manual.
 
 Each message that carries it is a copy, with a hop header that each sender rewrites. A node wants
 (replicates) a memory whose affinity reaches `tau`, which is set, or measured on the node's own
@@ -67,7 +67,8 @@ class RepairSettings(_Checked):
     """Pulling of tombstones and missed diffs."""
 
     SECTION: ClassVar[str] = "gossip.repair"
-    period_s: float = _hot(30.0, above=0, high=3_600)  # seconds between pulls from a peer, +-20 %
+    # interval for asking a peer for missed memories, +-20 %
+    period_s: float = _hot(30.0, above=0, high=3_600)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,9 +76,9 @@ class AckSettings(_Checked):
     """Retries of walk copies."""
 
     SECTION: ClassVar[str] = "gossip.ack"
-    # minimum seconds before a copy is sent again; more on links with long round trips
+    # minimum wait for a copy to be acknowledged; longer on slow links
     timeout_s: float = _hot(2.0, above=0, high=60)
-    retries: int = _hot(2, 0, 10)  # further sends before the delivery counts as `timeout`
+    retries: int = _hot(2, 0, 10)  # resends of an unacknowledged copy, 0 to 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,8 +86,8 @@ class OutboxSettings(_Checked):
     """Back-off of outbox rows without an answer: doubled from `retry_min_s`, +-20 %."""
 
     SECTION: ClassVar[str] = "gossip.outbox"
-    retry_min_s: float = _hot(0.5, above=0, high=300)  # seconds
-    retry_max_s: float = _hot(300.0, above=0, high=3_600)  # seconds
+    retry_min_s: float = _hot(0.5, above=0, high=300)  # initial delay; doubles with each attempt
+    retry_max_s: float = _hot(300.0, above=0, high=3_600)  # maximum delay
 
     def __post_init__(self) -> None:
         _Checked.__post_init__(self)
@@ -101,10 +102,12 @@ class QuarantineSettings(_Checked):
     """When a node that may have missed deletions stops sending content, and when it resumes."""
 
     SECTION: ClassVar[str] = "gossip.quarantine"
-    down_s: float = _hot(60.0, above=0, high=DAY_S)  # enter after this many seconds down
-    sync_s: float = _hot(300.0, above=0, high=DAY_S)  # enter after this many seconds unsynced
-    jump_s: float = _hot(5.0, above=0, high=DAY_S)  # enter on a larger clock jump, in seconds
-    peers: int = _hot(3, 1, 64)  # leave after syncs with this many live members, or all if fewer
+    down_s: float = _hot(60.0, above=0, high=DAY_S)  # starts after the node was down this long
+    # starts after this long without deletions from any peer
+    sync_s: float = _hot(300.0, above=0, high=DAY_S)
+    jump_s: float = _hot(5.0, above=0, high=DAY_S)  # starts after a clock jump of this size
+    # peers to get deletions from before it ends, 1 to 64; all if there are fewer
+    peers: int = _hot(3, 1, 64)
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,17 +115,17 @@ class LimitSettings(_Checked):
     """Rate limits of peers and of local agents."""
 
     SECTION: ClassVar[str] = "gossip.limits"
-    peer_diffs_per_s: int = _hot(5_000, 1, 100_000)  # walk copies a second read from one peer
-    peer_diffs_burst: int = _hot(5_000, 1, 1_000_000)  # walk copies read from it at once
-    peer_bytes_per_s: int = _hot(1 << 20, 1 << 16, 1 << 32)  # bytes a second read from one peer
-    agent_diffs_per_s: int = _hot(5_000, 1, 100_000)  # walks a second that one agent starts
-    # energy units a minute for one agent
+    peer_diffs_per_s: int = _hot(5_000, 1, 100_000)  # copies from one peer
+    peer_diffs_burst: int = _hot(5_000, 1, 1_000_000)  # burst of copies from one peer
+    peer_bytes_per_s: int = _hot(1 << 20, 1 << 16, 1 << 32)  # bytes from one peer, at least 65536
+    agent_diffs_per_s: int = _hot(5_000, 1, 100_000)  # announcements by one local agent
+    # energy units for the walks of one local agent
     agent_energy_per_min: int = _hot(20_000_000, 16, 1_000_000_000)
-    # profiles (lists of interests) a minute accepted from one peer, per project
-    profiles_per_min: int = _hot(12, 1, 60)
-    repair_per_min: int = _hot(30, 1, 6_000)  # pulls a minute by one peer, per project
-    tombstones_per_s: int = _hot(200, 1, 100_000)  # pushed by one peer, per second
-    # links between other members that may run through this node; 0: it relays none
+    profiles_per_min: int = _hot(12, 1, 60)  # interest profiles from one peer, per project
+    repair_per_min: int = _hot(30, 1, 6_000)  # requests for missed memories per link and project
+    # deletions that one peer pushes; excess is delayed, never refused
+    tombstones_per_s: int = _hot(200, 1, 100_000)
+    # links between other members through this node; 0 relays none
     relayed_links: int = _hot(512, 0, 65_536)
 
 
@@ -131,7 +134,8 @@ class HlcSettings(_Checked):
     """Tolerance for hybrid logical clocks (HLC) that lag; `clock.DRIFT_MS` limits a lead."""
 
     SECTION: ClassVar[str] = "gossip.hlc"
-    drift_s: float = _cold(5.0, above=0, high=60)  # seconds added to the expiry of a diff
+    # clock skew allowance added to a diff's expiry, at most 60
+    drift_s: float = _cold(5.0, above=0, high=60)
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,11 +143,16 @@ class MembershipSettings(_Checked):
     """How many members have a standing link, and when a silent one becomes suspect and dead."""
 
     SECTION: ClassVar[str] = "gossip.membership"
-    preset: Literal["lan", "wan"] = _cold("lan")  # names the defaults of the other fields
-    ping_s: float = _cold(1.0, above=0, high=60)  # seconds between pings, each to one silent link
-    suspect_s: float = _cold(3.0, above=0, high=600)  # seconds of silence until suspect
-    dead_s: float = _cold(12.0, above=0, high=3_600)  # seconds from suspect to dead
-    links: int = _cold(16, 2, 1_000)  # standing links in a project; others open on demand
+    # lan or wan; wan sets the values below to 5, 15 and 45 s
+    preset: Literal["lan", "wan"] = _cold("lan")
+    # interval between pings, each to the link that has been silent longest
+    ping_s: float = _cold(1.0, above=0, high=60)
+    # silence, despite a ping, after which a peer is suspect
+    suspect_s: float = _cold(3.0, above=0, high=600)
+    # time after which a suspect that cannot be reached is dead
+    dead_s: float = _cold(12.0, above=0, high=3_600)
+    # standing links in a project, 2 to 1000; other members are dialled on demand
+    links: int = _cold(16, 2, 1_000)
 
     def __post_init__(self) -> None:
         _Checked.__post_init__(self)
@@ -180,30 +189,41 @@ class GossipSettings(_Checked):
     """The section `gossip` of the configuration."""
 
     SECTION: ClassVar[str] = "gossip"
-    kappa: int = _hot(5, 1, 50)  # energy units of a new diff for each member that wants it
-    eps: float = _hot(0.12, 0, 0.5)  # share of a walk's energy that explorers may cost
-    fanout: int = _hot(6, 1, 24)  # copies that a node forwards per received copy
-    fanout_cap: int = _hot(24, 1, 24)  # copies of one diff that a node ever sends
-    patience: int = _hot(16, 0, 16)  # uninterested nodes in a row that may pass a diff on
-    skip: int = _hot(32, 0, 32)  # ids in a hop header of peers that have the diff
-    hop_max: int = _hot(64, 1, 64)  # hops of a new diff
-    ttl_s: int = _hot(3_600, 1, DAY_S)  # seconds that a new diff may be forwarded
-    keep_all: int = _hot(0, 0, 100_000_000)  # copies per project up to which all are wanted
-    min_copies: int = _hot(0, 0, 8)  # other members that should store each memory of this node
-    tau: float | None = _hot(None)  # lowest affinity of a wanted vector, -1 to 1; None: measured
-    tau_floor: float | None = _hot(None)  # lower bound of a measured `tau`
-    relay_cache_s: int = _hot(600, 0, DAY_S)  # seconds that diffs are cached for forwarding
-    relay_cache_mib: int = _hot(64, 0, 65_536)  # size of that cache in MiB
-    name: str | None = _cold(None)  # shown to peers; None: the host name
-    listen: str | None = _cold(None)  # host:port for peers; None: do not listen
-    advertise: str | None = _cold(None)  # host:port that peers dial, when `listen` is not reachable
-    peers: tuple[str, ...] = _cold(())  # host:port to dial besides the addresses of members
+    name: str | None = _cold(None)  # shown by `mnemesh members`; null: the host name
+    listen: str | None = _cold(None)  # host:port for peers, usually port 3851; null: none
+    advertise: str | None = _cold(None)  # host:port that peers dial, if not `listen`
+    peers: tuple[str, ...] = _cold(())  # host:port list to connect to on startup
+    kappa: int = _hot(5, 1, 50)  # a new memory's energy per interested peer, 1 to 50
+    # share of the energy for copies to peers of unknown interests, 0 to 0.5
+    eps: float = _hot(0.12, 0, 0.5)
+    fanout: int = _hot(6, 1, 24)  # copies forwarded per copy received
+    fanout_cap: int = _hot(24, 1, 24)  # most copies of one memory a node ever sends, 1 to 24
+    patience: int = _hot(16, 0, 16)  # uninterested peers in a row that may pass a copy on, 0 to 16
+    skip: int = _hot(32, 0, 32)  # peers a copy lists as already having it, 0 to 32
+    hop_max: int = _hot(64, 1, 64)  # maximum hops from the origin, 1 to 64
+    ttl_s: int = _hot(3_600, 1, DAY_S)  # age at which a walk ends, at most 86400
+    # copies per project up to which this node keeps every shared memory; beyond that, interests
+    # select. `mnemesh init` writes 20000
+    keep_all: int = _hot(0, 0, 100_000_000)
+    # copies of each shared memory that this node gives to members, 0 to 8, even if they do not want
+    # it. `mnemesh init` writes 2
+    min_copies: int = _hot(0, 0, 8)
+    # minimum cosine similarity to want a memory, -1 to 1; null or auto: measured for the model
+    tau: float | None = _hot(None)
+    # lower bound of an automatic `tau`; null or auto: none for a calibrated model, 0.30 for
+    # precomputed vectors
+    tau_floor: float | None = _hot(None)
+    relay_cache_s: int = _hot(600, 0, DAY_S)  # how long copies are kept for forwarding
+    relay_cache_mib: int = _hot(64, 0, 65_536)  # RAM for these copies
     repair: RepairSettings = field(default_factory=RepairSettings, metadata={"hot": True})
     ack: AckSettings = field(default_factory=AckSettings, metadata={"hot": True})
+    # retries of deletions and documents
     outbox: OutboxSettings = field(default_factory=OutboxSettings, metadata={"hot": True})
+    # the node sends no memories until it has all deletions
     quarantine: QuarantineSettings = field(
         default_factory=QuarantineSettings, metadata={"hot": True}
     )
+    # excess is delayed or refused
     limits: LimitSettings = field(default_factory=LimitSettings, metadata={"hot": True})
     hlc: HlcSettings = field(default_factory=HlcSettings, metadata={"hot": False})
     membership: MembershipSettings = field(

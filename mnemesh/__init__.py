@@ -29,9 +29,11 @@ else:
         "assistants",
         "client",
         "credentials",
+        "disk",
         "embedded",
         "hook",
         "lease",
+        "leased_client",
         "scrub",
         "versions",
     )

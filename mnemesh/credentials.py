@@ -1,10 +1,9 @@
 """Finds credentials in text: by their format, by the name beside them, or by being random.
 
-The formats are those of the rule set of gitleaks, against which `ops/dev bench secrets` checks this
-module. No scanner is loaded, because the hook runs this before each prompt, and detect-secrets
-alone takes longer to start than the whole hook may. For the same reason a pattern is compiled only
-if the text has a word that it needs. Patterns that could backtrack are bounded, since a prompt can
-be a pasted file.
+The formats are those of the rule set of gitleaks. No scanner is loaded, because the hook runs this
+before each prompt, and detect-secrets alone takes longer to start than the whole hook may. For the
+same reason a pattern is compiled only if the text has a word that it needs. Patterns that could
+backtrack are bounded, since a prompt can be a pasted file.
 """
 
 from __future__ import annotations

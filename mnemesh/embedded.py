@@ -1,26 +1,33 @@
-"""`mnemesh.open`: a client that brings its own node."""
+"""`mnemesh.open`: a client that brings its own node.
+
+The client is imported while the node starts, since each takes a while.
+"""
 
 from __future__ import annotations
 
-import atexit
 import os
 import subprocess
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
+from importlib import import_module
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-import anyio
-import anyio.abc
-import anyio.to_thread
-
-from mnemesh.client.address import SOCKET, NodeAddress, workspace_folder
-from mnemesh.client.blocking import BlockingClient
-from mnemesh.client.client import Client, open_client
-from mnemesh.client.exceptions import ClientError, InvalidArgument
+from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.folders import workspace_folder
 from mnemesh.lease import PROGRAM, START_TIMEOUT_S, Lease
+
+if TYPE_CHECKING:
+    from mnemesh.client.client import Client
+    from mnemesh.leased_client import EmbeddedClient as EmbeddedClient
+else:
+
+    def __getattr__(name: str) -> object:
+        if name == "EmbeddedClient":
+            return import_module("mnemesh.leased_client").EmbeddedClient
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def open(
@@ -52,7 +59,10 @@ def open(
     Raises InvalidArgument for an unusable folder or model, and NodeUnavailable with the reason if
     the node does not start.
     """
-    return EmbeddedClient(_lease(path, model, start_timeout_s), agent=agent, token=token)
+    lease = _lease(path, model, start_timeout_s)
+    from mnemesh.leased_client import EmbeddedClient
+
+    return EmbeddedClient(lease, agent=agent, token=token)
 
 
 @asynccontextmanager
@@ -65,56 +75,18 @@ async def open_async(
     start_timeout_s: float = START_TIMEOUT_S,
 ) -> AsyncIterator[Client]:
     """`open` for asyncio and trio: `async with mnemesh.open_async("./memory") as memory`."""
+    import anyio.to_thread
+
     lease = await anyio.to_thread.run_sync(partial(_lease, path, model, start_timeout_s))
+    from mnemesh.client.client import open_client
+    from mnemesh.leased_client import address_of
+
     try:
-        async with open_client(_address(lease), agent=agent, token=token) as client:
+        async with open_client(address_of(lease), agent=agent, token=token) as client:
             yield client
     finally:
         with anyio.CancelScope(shield=True):
             await anyio.to_thread.run_sync(lease.release)
-
-
-class EmbeddedClient(BlockingClient):
-    """The `BlockingClient` that `open` returns; it keeps its node running until it is closed."""
-
-    def __init__(self, lease: Lease, *, agent: str | None, token: str | None) -> None:
-        self._lease = lease
-        try:
-            super().__init__(_address(lease), agent=agent, token=token)
-        except BaseException:
-            lease.release()
-            raise
-        atexit.register(self.close)
-
-    @property
-    def path(self) -> Path:
-        """The workspace."""
-        return self._lease.workspace
-
-    def close(self) -> None:
-        """Close the connection; the last user also waits for the node to stop. Idempotent."""
-        atexit.unregister(self.close)
-        try:
-            super().close()
-        finally:
-            self._lease.release()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _LeasedAddress(NodeAddress):
-    """The socket of a node that is started again when it does not answer."""
-
-    lease: Lease
-
-    async def connect(self) -> anyio.abc.ByteStream:
-        try:
-            return await NodeAddress.connect(self)
-        except (FileNotFoundError, ConnectionRefusedError):
-            try:
-                await anyio.to_thread.run_sync(self.lease.revive, abandon_on_cancel=True)
-            except ClientError as error:
-                raise ConnectionError(str(error)) from error
-        return await NodeAddress.connect(self)
 
 
 def _lease(
@@ -126,7 +98,7 @@ def _lease(
     workspace = workspace_folder(given, os.environ, Path.home())
     if model is not None:
         _init(workspace, os.fspath(model))
-    return Lease(workspace, timeout_s)
+    return Lease(workspace, timeout_s, partial(import_module, "mnemesh.leased_client"))
 
 
 def _init(workspace: Path, model: str) -> None:
@@ -148,7 +120,3 @@ def _init(workspace: Path, model: str) -> None:
     if process.returncode:
         reason = reason.removeprefix("Error: ").strip()
         raise InvalidArgument(reason or f"`mnemesh init` exited with status {process.returncode}")
-
-
-def _address(lease: Lease) -> NodeAddress:
-    return _LeasedAddress(path=str(lease.workspace / ".daemon" / SOCKET), lease=lease)

@@ -23,9 +23,10 @@ if __name__ == "__main__":
 
 from mnemesh.assistants import autostart
 from mnemesh.assistants.http import request
-from mnemesh.assistants.progress import Progress
+from mnemesh.assistants.progress import Progress, prompter
 from mnemesh.assistants.repository import off_marker, repository
-from mnemesh.assistants.speakers import cleaned, summary_of, typed
+from mnemesh.assistants.speakers import SCRIPT, cleaned, summary_of, typed
+from mnemesh.disk import sync
 from mnemesh.versions import restart_notice
 
 TYPE_CHECKING = False
@@ -48,6 +49,8 @@ FORWARD_S = 1.0
 """With `--url`: the longest waits for an address, and for storing the spooled events."""
 REJECTED = ("invalid", "content_too_large", "content_suppressed", "scope_erased", "tombstoned")
 """Error codes with which the node will never accept an event."""
+FUTILE = (("end", "not_found"), ("retract", "forbidden"))
+"""The same for one kind of event: the session is unknown, or the token may not forget."""
 AT_PROMPTS = ["constraints", "profile", "memories"]
 NEWER_FIELDS = ("repository", "exclude", "captured_at")
 """Fields of requests that nodes before 0.4 refuse."""
@@ -79,8 +82,13 @@ def handle(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any]:
         return {}
     if not os.path.isdir(options["path"]):
         raise FileNotFoundError(f"there is no workspace at {options['path']}")
-    here = repository(folder, project)
     progress = Progress(options["path"], owner)
+    if name == "SessionStart" and event.get("source") in ("startup", "resume"):
+        progress.folder = None
+    # The model may have changed into a nested clone since, or renamed the folder.
+    began = (each for each in (project, progress.folder) if each and os.path.isdir(each))
+    folder = progress.folder = next(began, folder)
+    here = repository(folder, keep=True)
     try:
         query = record_event(event, options, owner | {"repository": here}, progress)
         url = None
@@ -107,14 +115,18 @@ def record_event(
     name, harness = event["hook_event_name"], options["harness"]
     transcript = event.get("transcript_path")
 
-    def record(kind: str, text: str = "") -> None:
-        more = {"harness": harness, "share": "share" in options}
+    def record(kind: str, text: str = "", **more: object) -> None:
+        more |= {"harness": harness, "share": "share" in options}
         spool(options["path"], owner | more | {"kind": kind, "text": text})
 
     # No Stop comes after an answer that the user interrupts.
     if name == "Stop" or (progress.is_answering and name in ("UserPromptSubmit", "SessionEnd")):
-        if answer := progress.new_answer(transcript, harness, event.get("last_assistant_message")):
+        last = event.get("last_assistant_message")
+        answer = progress.new_answer(transcript, harness, last, owner["repository"])
+        if answer:
             record("assistant", answer)
+        elif answer is None and progress.exchange_ms is not None:
+            record("retract", since_ms=progress.exchange_ms)  # the request names the fact, too
         progress.is_answering = False
     if name == "SessionStart":
         progress.delete_old()
@@ -126,13 +138,16 @@ def record_event(
         return ""
     if name == "UserPromptSubmit":
         progress.is_answering, progress.is_compacted = True, False
-        if prompt := cleaned(typed(event["prompt"])):
-            record("user", prompt)
+        prompt = cleaned(typed(event["prompt"]))
+        progress.begin_exchange(prompt)
+        if prompt:
+            record(prompter(transcript, harness), prompt)
             return prompt if len(prompt) <= 2 * QUERY else f"{prompt[:QUERY]} {prompt[-QUERY:]}"
     elif name == "PostCompact":
         if not progress.is_compacted:  # else SessionStart came first, and its context is new
             progress.shown = []
-        summary = "" if has_private_text(transcript) else event.get("compact_summary") or ""
+        is_unsafe = progress.has_forgotten or has_private_text(transcript)
+        summary = "" if is_unsafe else event.get("compact_summary") or ""
         record("summary", cleaned(summary_of(summary)))
     elif name == "SessionEnd":
         record("end")
@@ -169,7 +184,7 @@ def spool(workspace: str, event: dict[str, Any]) -> None:
     with open(os.open(f"{name}.part", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         file.write(json.dumps(event).encode())
         file.flush()
-        os.fsync(file.fileno())
+        sync(file.fileno())
     os.rename(f"{name}.part", f"{name}.json")
 
 
@@ -301,8 +316,8 @@ def forward(state: str, url: str) -> str:
             if event["session"] in waiting:
                 continue
             answer = store(url, event, int(name[:20]) // 1_000_000, deadline)
-            is_unknown = event["kind"] == "end" and answer.get("code") == "not_found"
-            if "error" in answer and not (is_unknown or answer.get("code") in REJECTED):
+            is_futile = (event["kind"], answer.get("code")) in FUTILE
+            if "error" in answer and not (is_futile or answer.get("code") in REJECTED):
                 waiting[event["session"]] = f"turns wait in {folder}: {answer['error']}"
             else:
                 os.unlink(os.path.join(folder, name))
@@ -313,11 +328,14 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
     """Send one spooled event; of a compaction, only the session's start."""
     kind = event["kind"]
     body = {name: event[name] for name in ("session", "agent_id", "user_id")}
-    at = time.strftime(f"%Y-%m-%dT%H:%M:%S.{at_ms % 1000:03}Z", time.gmtime(at_ms // 1000))
+    at = time_text(at_ms)
+    if kind == "retract":
+        body["filters"] = {"sequence": body.pop("session"), "since": time_text(event["since_ms"])}
+        return request(url, "/api/memory/forget", body, deadline)
     if kind == "end":
         return request_any_release(url, "/api/sessions/end", body | {"captured_at": at}, deadline)
     body["harness"] = event["harness"]
-    if kind not in ("user", "assistant"):
+    if kind not in ("user", SCRIPT, "assistant"):
         return request_any_release(url, "/api/sessions/start", body | {"captured_at": at}, deadline)
     if event.get("repository"):
         body["metadata"] = {"repository": event["repository"]}
@@ -326,6 +344,11 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
         {"role": kind, "content": piece, "created_at": at} for piece in pieces(event["text"])
     ]
     return request(url, "/api/sessions/append", body, deadline)
+
+
+def time_text(at_ms: int) -> str:
+    """A time as the node's API takes it."""
+    return time.strftime(f"%Y-%m-%dT%H:%M:%S.{at_ms % 1000:03}Z", time.gmtime(at_ms // 1000))
 
 
 def is_locked(path: str) -> bool:

@@ -25,8 +25,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from mnemesh.client.address import SOCKET, ownership_fault, short_socket_path
 from mnemesh.client.exceptions import Closed, InvalidArgument, NodeUnavailable
+from mnemesh.client.folders import SOCKET, ownership_fault, short_socket_path
 
 PROGRAM: Final = (sys.executable, "-P", str(Path(__file__).with_name("__main__.py")))
 """The command that runs this installation of mnemesh from any directory."""
@@ -44,8 +44,15 @@ _WORKSPACE: Final = "lock"
 class Lease:
     """One program's use of a workspace's node. All methods block, and are thread-safe."""
 
-    def __init__(self, workspace: Path, timeout_s: float = START_TIMEOUT_S) -> None:
+    def __init__(
+        self,
+        workspace: Path,
+        timeout_s: float = START_TIMEOUT_S,
+        meanwhile: Callable[[], object] = lambda: None,
+    ) -> None:
         """Join the users of `workspace` and wait until a node serves it, starting one if needed.
+
+        `meanwhile` is called while that node starts.
 
         Raises InvalidArgument for an unusable folder, and NodeUnavailable if no node starts.
         """
@@ -53,19 +60,32 @@ class Lease:
         self._daemon = workspace / ".daemon"
         self._output = self._daemon / "logs" / "output.log"
         self._timeout_s = timeout_s
-        self._pid = os.getpid()
+        self._meanwhile = meanwhile
+        self._users: dict[int, int] = {}
+        """The locked descriptor of each process; a forked one must not unlock its parent's."""
         self._is_released = False
+        self._is_on_demand = True
         self._make_folders()
-        self._users = _open(self._daemon / _USERS)
-        try:
-            deadline = time.monotonic() + timeout_s
-            with self._turn(deadline):
-                self._wait(lambda: _try_lock(self._users, fcntl.LOCK_SH), deadline)
-                self._await_node(deadline)
-                self._is_on_demand = self._is_held(_ON_DEMAND)
-        except BaseException:
-            _close(self._users)
-            raise
+        self.join()
+
+    def join(self) -> None:
+        """Count this process among the users, unless it is one; a forked process is not."""
+        if os.getpid() in self._users:
+            return
+        deadline = time.monotonic() + self._timeout_s
+        with self._turn(deadline):
+            if self._is_released or os.getpid() in self._users:
+                return
+            users = _open(self._daemon / _USERS)
+            try:
+                self._wait(lambda: _try_lock(users, fcntl.LOCK_SH), deadline)
+                if self._is_on_demand:
+                    self._await_node(deadline)
+                    self._is_on_demand = self._is_held(_ON_DEMAND)
+            except BaseException:
+                _close(users)
+                raise
+            self._users[os.getpid()] = users
 
     def revive(self) -> None:
         """Start an on-demand node again if it has died. Raises NodeUnavailable and Closed.
@@ -83,10 +103,10 @@ class Lease:
 
     def release(self) -> None:
         """Leave; the last user waits until an on-demand node has exited. Idempotent."""
-        if self._is_released or os.getpid() != self._pid:  # a forked child shares our locks
-            return
         self._is_released = True
-        _close(self._users)
+        if (users := self._users.pop(os.getpid(), None)) is None:
+            return
+        _close(users)
         deadline = time.monotonic() + STOP_TIMEOUT_S
         with suppress(FileNotFoundError), self._turn(deadline):  # the workspace may be deleted
             if not self._has_users():
@@ -122,7 +142,9 @@ class Lease:
                 if self._is_held(_WORKSPACE):  # another node is starting or stopping
                     started = None
                 elif started is None:
+                    explain_first_start(self.workspace)
                     started = self._start()
+                    self._meanwhile()
                 else:
                     raise NodeUnavailable(self._failure(started.returncode))
             return False
@@ -192,6 +214,14 @@ class Lease:
                     f"(see {self._output.parent})"
                 )
             time.sleep(POLL_S)
+
+
+def explain_first_start(workspace: Path) -> None:
+    """Tell a person at a terminal why the start takes longer, if no node has run here yet."""
+    is_new = not any((workspace / each).exists() for each in ("ledger/hlc", "memory/pg"))
+    if is_new and sys.stderr and sys.stderr.isatty():
+        text = f"mnemesh: creating the database of {workspace}, which takes a few seconds"
+        print(text, file=sys.stderr, flush=True)
 
 
 def stop_when_unused(workspace: Path) -> None:

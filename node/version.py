@@ -5,20 +5,12 @@ from __future__ import annotations
 import re
 import subprocess
 from functools import cache
-from importlib.metadata import PackageNotFoundError, distribution, version
+from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path
 
+from mnemesh.versions import VERSION as VERSION
+
 ROOT = Path(__file__).resolve().parents[1]
-
-
-def _installed() -> str:
-    try:
-        return version("mnemesh")
-    except PackageNotFoundError:
-        return "0.0.0"
-
-
-VERSION = _installed()
 
 
 @cache

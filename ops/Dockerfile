@@ -8,7 +8,7 @@
 # shows a mesh, and docs/security.md what other machines need.
 
 FROM python:3.11-slim-bookworm AS build
-# hnswlib has no wheels.
+# hnswlib has no wheels, and the kernels of the search are compiled too.
 # hadolint ignore=DL3008
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends g++ \

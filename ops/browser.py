@@ -1,4 +1,4 @@
-"""Chromium for the web page: its tests, its pictures and its benchmark."""
+"""Chromium for the web page: its tests and its pictures."""
 
 from __future__ import annotations
 

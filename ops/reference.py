@@ -1,7 +1,4 @@
-"""Generates docs/reference/ from the code.
-
-A setting is described by its comment in ops/agent.example.yaml, which tests compare with the code.
-"""
+"""Generates docs/reference/ and ops/agent.example.yaml from the code."""
 
 from __future__ import annotations
 
@@ -19,7 +16,6 @@ from typing import Annotated, Any, Final, Literal, get_args, get_origin, get_typ
 import click
 import msgspec
 from prometheus_client import CollectorRegistry
-from pydantic import BaseModel
 
 import erasure
 import gossip
@@ -33,16 +29,14 @@ from node.api.problems import status_of
 from node.cli.main import cli
 from node.config.load import Config
 from node.config.reload import is_hot
-from node.config.units import parse_duration, parse_size
 from node.knowledge.change_table import CHANGES, PAYLOADS
 from node.telemetry.metrics import Metrics
+from ops.declared_settings import declared, example_file, quantity_of
 from storage.errors import MnemeshError
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 FOLDER: Final = ROOT / "docs" / "reference"
 EXAMPLE: Final = ROOT / "ops" / "agent.example.yaml"
-LINE: Final = re.compile(r"(?P<indent> *)(?P<name>\w+):(?P<value>[^#]*)(?:#(?P<comment>.*))?")
-MARK: Final = re.compile(r"\[(hot|cold)\]")
 UNITS: Final = {
     "per_s": "per s",
     "per_min": "per min",
@@ -59,6 +53,9 @@ UNITS: Final = {
 TYPES: Final = {
     "tuple": "list",
     "RateLimit": "map",
+    "VolumeLimit": "map",
+    "dict": "map",
+    "_backup_window": "duration",
     "bool": "true or false",
     "float": "number",
     "int": "integer",
@@ -80,14 +77,15 @@ def _cell(text: str) -> str:
 def _settings() -> str:
     rows = [
         (
-            f"`{key}`",
-            _type_of(key, value),
-            f"`{value}`",
-            next((unit for end, unit in UNITS.items() if key.endswith(f"_{end}")), ""),
-            "hot" if is_hot(key) else "cold",
-            meaning,
+            f"`{each.key}`",
+            _type_of(each.hint),
+            f"`{each.default}`",
+            next((unit for end, unit in UNITS.items() if each.key.endswith(f"_{end}")), ""),
+            "hot" if is_hot(each.key) else "cold",
+            each.meaning,
         )
-        for key, value, meaning in settings(EXAMPLE.read_text(encoding="utf-8"))
+        for section in declared(Config())
+        for each in section.leaves()
     ]
     return (
         "# Settings\n\nThe keys of `agent.yaml` in the workspace; all are optional. `mnemesh "
@@ -98,52 +96,19 @@ def _settings() -> str:
     )
 
 
-def settings(example: str) -> Iterator[tuple[str, str, str]]:
-    """(key, default, meaning) of each line with a value in the commented example."""
-    above: list[str] = []
-    for line in example.splitlines():
-        match = LINE.fullmatch(line)
-        if match is None:
-            continue
-        above = [*above[: len(match["indent"]) // 2], match["name"]]
-        if value := match["value"].strip():
-            yield ".".join(above), value, MARK.sub("", match["comment"] or "").strip()
-
-
-def _type_of(key: str, default: str) -> str:
-    """The type of a key: from its annotation, or from the default when that says more."""
-    hint = _annotation(Config, key.split("."))
+def _type_of(hint: Any) -> str:
+    """The displayed type of a key with this annotation."""
+    if quantity := quantity_of(hint):
+        return quantity
+    if get_origin(hint) is Annotated:
+        hint = get_args(hint)[0]
     if get_origin(hint) is Literal:
         choices = get_args(hint)
         if len(choices) > 1:
             return " or ".join(choices)
         hint = type(choices[0])
     words = str(hint)
-    for parser, name in ((parse_duration, "duration"), (parse_size, "size")):
-        if parser.__name__ in words or _is_quantity(parser, default):
-            return name
     return next((name for kind, name in TYPES.items() if re.search(rf"\b{kind}\b", words)), "text")
-
-
-def _is_quantity(parser: Any, text: str) -> bool:
-    try:
-        parser(text)
-    except ValueError:
-        return False
-    return True
-
-
-def _annotation(model: Any, path: Sequence[str]) -> Any:
-    hints = get_type_hints(model, include_extras=True)
-    if isinstance(model, type) and issubclass(model, BaseModel):
-        names = {spec.alias or name: name for name, spec in model.model_fields.items()}
-        hint = hints[names[path[0]]]
-    else:
-        hint = hints[path[0]]
-    if len(path) == 1:
-        return hint
-    inner = get_args(hint)[0] if get_origin(hint) is Annotated else hint
-    return _annotation(get_args(inner)[0] if get_origin(inner) is Annotated else inner, path[1:])
 
 
 def _metrics() -> str:
@@ -362,7 +327,8 @@ def pages() -> dict[Path, str]:
         "errors": _error_codes(),
         "ontology": _operations(),
     }
-    return {FOLDER / f"{name}.md": f"{NOTICE}\n\n{text}" for name, text in texts.items()}
+    manual = {FOLDER / f"{name}.md": f"{NOTICE}\n\n{text}" for name, text in texts.items()}
+    return manual | {EXAMPLE: example_file()}
 
 
 if __name__ == "__main__":

@@ -165,8 +165,8 @@ class Memory:
     dated: bool = False  # the caller gave `created_at`; only then is the time part of its identity
     restated_at: datetime | None = None  # when its text was last stored again without a time
     user_id: UserId | None = None  # the end user that it belongs to; None: it is general
-    corrects: tuple[MemoryId, ...] = ()  # memories of other agents that it supersedes
-    corrected: bool = False  # `superseded_by` is such a correction, so it may become current again
+    corrects: tuple[MemoryId, ...] = ()  # the memories that it replaces, colleagues' first
+    corrected: bool = False  # it is superseded but stays shared, as when a colleague replaced it
 
     @property
     def stated_at(self) -> datetime:
@@ -222,6 +222,7 @@ class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
     restated_ms: int | None = None
     user_id: UserId | None = None
     terms: bytes | None = None  # of a user's resident; see `storage/words/user_words.py`
+    is_successor: bool = False  # it replaces other memories
 
     @classmethod
     def of(cls, memory: Memory) -> Details | None:
@@ -241,6 +242,7 @@ class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
             to_ms(memory.superseded_at) if memory.superseded_at else None,
             to_ms(memory.restated_at) if memory.restated_at else None,
             memory.user_id,
+            is_successor=bool(memory.corrects),
         )
         return None if found == NO_DETAILS else found
 

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 
 from storage.errors import InvalidInput
 
+MAX_WAL_MB = 2_048
+
 
 @dataclass(frozen=True, slots=True)
 class EmbeddedSettings:
@@ -16,11 +18,11 @@ class EmbeddedSettings:
 
     shared_buffers_mb: int = 256
     """PostgreSQL's page cache, MB; a smaller database takes only its own size."""
-    max_wal_mb: int = 2_048
+    max_wal_mb: int | None = MAX_WAL_MB
     """`max_wal_size`. The first change of a page after a checkpoint writes the whole page to the
     WAL. Inserts change index pages at random, so the WAL between two checkpoints, about half of
     this, must exceed those indexes: 450 MB for a million memories. Else a new memory writes 20 kB
-    of WAL instead of 4. A larger value makes crash recovery longer.
+    of WAL instead of 4. A larger value makes crash recovery longer. None leaves it to `limit_wal`.
     """
     max_connections: int = 20
     """Connections that the server accepts."""
@@ -36,7 +38,7 @@ class EmbeddedSettings:
     def __post_init__(self) -> None:
         if not 1 <= self.shared_buffers_mb <= 65_536:
             raise InvalidInput("database.embedded.shared_buffers_mb must be between 1 and 65536")
-        if not 64 <= self.max_wal_mb <= 65_536:
+        if self.max_wal_mb is not None and not 64 <= self.max_wal_mb <= 65_536:
             raise InvalidInput("database.embedded.max_wal_mb must be between 64 and 65536")
         if not 5 <= self.max_connections <= 1_000:
             raise InvalidInput("database.embedded.max_connections must be between 5 and 1000")

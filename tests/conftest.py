@@ -8,6 +8,7 @@ has a time limit: a busy machine must not turn a test red.
 from __future__ import annotations
 
 import gc
+import os
 import sys
 from collections.abc import Generator
 from contextlib import suppress
@@ -21,6 +22,7 @@ ROOT = str(Path(__file__).resolve().parent.parent)
 if ROOT not in sys.path:
     sys.path.insert(0, ROOT)
 
+os.environ["ORT_DISABLE_TELEMETRY"] = "1"  # for tests that import onnxruntime themselves
 gc.set_threshold(20_000, 20)  # mypy, hypothesis and imports allocate much that stays
 
 # The same examples in every run, so that a failure follows from a change; see CONTRIBUTING.md.
@@ -32,14 +34,19 @@ pytest_plugins = [
     "tests.support.asyncio_thread",
     "tests.support.postgres",
     "tests.support.memory",
-    "tests.support.kernels",
     "tests.support.skipped_fixtures",
+    "tests.support.tiers",
 ]
-collect_ignore = ["network"]  # they need root, and run only when named
+collect_ignore = ["network", "unit/ops/test_promises.py"]
+"""These run only when named: the first need root, and the second is part of `ops/dev check`."""
 
 
 def pytest_configure() -> None:
     import_module("tests.support.jitter").install()
+
+
+def pytest_report_header() -> str | None:
+    return import_module("tests.support.jitter").settings()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -49,17 +56,29 @@ def pytest_collection(session: pytest.Session) -> Generator[None, object, object
     try:
         worker = getattr(session.config, "workerinput", None)
         if worker is not None and not session.config.option.file_or_dir:
-            import_share(int(worker["workerid"].removeprefix("gw")), worker["workercount"])
+            number = int(worker["workerid"].removeprefix("gw"))
+            import_share(session.config, number, worker["workercount"])
         return (yield)
     finally:
         gc.freeze()
         gc.enable()
 
 
-def import_share(worker: int, workers: int) -> None:
+def import_share(config: pytest.Config, worker: int, workers: int) -> None:
     """Compile a share of the test modules; in a new clone, each worker would compile them all."""
     found = Path(ROOT, "tests").rglob("test_*.py")
-    files = sorted(each for each in found if each.parent.name not in collect_ignore)
+    names = [*collect_ignore, *([] if config.getoption("all") else ["e2e"])]
+    left_out = {Path(ROOT, "tests", name) for name in names}
+    files = sorted(each for each in found if left_out.isdisjoint((each, *each.parents)))
     for file in files[worker::workers]:
         with suppress(Exception, pytest.skip.Exception):  # the collection reports it
             import_module(".".join(file.relative_to(ROOT).with_suffix("").parts))
+
+
+@pytest.fixture(autouse=True)
+def _own_surroundings(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """Hooks see neither the developer's state folder nor an assistant that runs the tests."""
+    state = tmp_path_factory.getbasetemp() / f"state-{os.urandom(8).hex()}"
+    os.environ["XDG_STATE_HOME"] = str(state)
+    for name in ("CLAUDE_CODE_ENTRYPOINT", "CLAUDE_CODE_SESSION_ATTENDED", "CLAUDE_PROJECT_DIR"):
+        os.environ.pop(name, None)

@@ -22,6 +22,7 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
+from hatch_build import kernel_names
 from node.mcp.host_config import HOSTS
 from tests.support.mcp_calls import over_stdio
 from tests.support.services import Edge, edge, served
@@ -29,6 +30,8 @@ from tests.support.services import Edge, edge, served
 __all__ = ["edge", "served"]
 
 from node.a2a.routes import NOT_INSTALLED
+
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("mnemesh", "node", "gossip", "erasure", "storage")
@@ -82,7 +85,10 @@ def test_every_file_of_the_packages_is_inside(wheel: zipfile.ZipFile) -> None:
         for package in PACKAGES
         for file in (ROOT / package).rglob("*")
         if file.is_file() and "__pycache__" not in file.parts
+        if file.suffix not in (".so", ".stamp")
     }
+    suffix = sysconfig.get_config_var("EXT_SUFFIX")
+    wanted |= {f"storage/kernels/{name}{suffix}" for name in kernel_names(ROOT)}
     packed = {name for name in wheel.namelist() if ".dist-info/" not in name}
     assert packed == wanted
 
@@ -90,6 +96,12 @@ def test_every_file_of_the_packages_is_inside(wheel: zipfile.ZipFile) -> None:
 @pytest.mark.parametrize("folder", ["storage/rows/sql/", "storage/postgres/migrations/"])
 def test_statements_and_migrations_travel_along(wheel: zipfile.ZipFile, folder: str) -> None:
     assert [name for name in wheel.namelist() if name.startswith(folder) and name.endswith(".sql")]
+
+
+def test_the_wheel_is_tagged_for_its_python_and_platform(wheel: zipfile.ZipFile) -> None:
+    python = f"cp3{sys.version_info.minor}"
+    assert f"Tag: {python}-{python}-" in metadata_file(wheel, "WHEEL")
+    assert "Root-Is-Purelib: false" in metadata_file(wheel, "WHEEL")
 
 
 def test_the_command_is_mnemesh(wheel: zipfile.ZipFile) -> None:

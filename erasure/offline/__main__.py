@@ -107,7 +107,7 @@ def _documents(folder: Path, given: Mapping[str, Any]) -> dict[str, Path]:
 
 def _parser(command: str | None) -> argparse.ArgumentParser:
     parser = _Parser(
-        prog=command,
+        prog=command or Path(sys.argv[0]).name,
         description=DESCRIPTION,
         epilog=EXPLANATIONS,
         formatter_class=argparse.RawDescriptionHelpFormatter,

@@ -239,6 +239,8 @@ class Crosscheck:
                 base = addendum
             for entry in stated["recipients"]:
                 self._compare_receipt(addendum, entry)
+        if node_id == self.certificate.node_id:
+            self.report.levels = levels
         if about is None:
             self.report.add_pending(
                 PendingKind.RECEIPT, "the receipt behind its addenda was not given", node_id=node_id

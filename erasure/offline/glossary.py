@@ -1,4 +1,4 @@
-"""Tiers, levels and pending items in plain words, for the reports that people read."""
+"""Tiers and levels in plain words, for the reports that people read."""
 
 from __future__ import annotations
 
@@ -71,20 +71,6 @@ LEVELS: Final[Mapping[str, str]] = MappingProxyType(
 )
 """The guarantee that each level gives for the removed records of a tier."""
 
-PENDING_ITEMS: Final[Mapping[str, str]] = MappingProxyType(
-    {
-        "recipient": "a node has not sent its final response yet",
-        "receipt": "a node's signed response is not among the files",
-        "physical": "database files keep the bytes of deleted rows until they are overwritten",
-        "backup": "earlier backups still contain the data, unless no copy of their keys is left",
-        "closure": "the origin signs the closure after the last response, or on the due date",
-        "file": "a specified file does not exist",
-        "document": "other signed documents about this erasure may exist",
-        "witness": "no other node has signed a ledger state that includes the certificate",
-    }
-)
-"""What each kind of pending item means; the keys are the values of `PendingKind`."""
-
 
 def count_lines(counts: Mapping[str, int], levels: Mapping[str, str] | None = None) -> list[str]:
     """A line for each tier with records: number, meaning, name and level; at most 78 columns."""
@@ -100,10 +86,15 @@ def count_lines(counts: Mapping[str, int], levels: Mapping[str, str] | None = No
     return lines
 
 
-def tier_lines(tiers: Mapping[str, Any]) -> list[str]:
-    """The records that a certificate lists by tier, then the meaning of the levels among them."""
+def tier_lines(tiers: Mapping[str, Any], reached: Mapping[str, str] | None = None) -> list[str]:
+    """The records that a certificate lists by tier, then the meaning of the levels among them.
+
+    `reached` has the levels that later documents state.
+    """
     order = [*TIERS, *sorted(set(tiers) - set(TIERS))]
     found = {name: tiers[name]["found"] for name in order if name in tiers}
-    levels = {name: tiers[name]["level"] for name in found if found[name]}
+    levels = {
+        name: (reached or {}).get(name, tiers[name]["level"]) for name in found if found[name]
+    }
     lines = count_lines(found, levels)
     return lines + [f"{level}: {LEVELS[level]}" for level in sorted(set(levels.values()))]

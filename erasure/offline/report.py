@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
+import textwrap
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING
-
-from erasure.offline.glossary import PENDING_ITEMS
 
 if TYPE_CHECKING:
     from erasure.offline.signed_json import Json
@@ -29,6 +28,7 @@ class Verdict(IntEnum):
 
 
 _CONTROL = re.compile("[\x7f-\x9f]")
+_WRAPPER = textwrap.TextWrapper(100, "  - ", "    ", break_long_words=False, break_on_hyphens=False)
 _PRECEDENCE = (Verdict.MALFORMED, Verdict.KEY, Verdict.WRONG, Verdict.LEDGER, Verdict.PENDING)
 _HEADLINES = {
     Verdict.COMPLETE: "valid and complete",
@@ -97,6 +97,32 @@ class PendingItem:
 
 
 @dataclass(slots=True)
+class Summary:
+    """The state of an erasure in sentences for people; see `summary.summarise`."""
+
+    headline: str = ""
+    done: list[str] = field(default_factory=list)
+    left: list[str] = field(default_factory=list)
+    next: list[str] = field(default_factory=list)
+
+    @property
+    def sections(self) -> list[tuple[str, list[str]]]:
+        """The lists that are not empty, with their headings."""
+        named = (("Done", self.done), ("Left", self.left), ("What to do next", self.next))
+        return [(heading, sentences) for heading, sentences in named if sentences]
+
+    def lines(self) -> list[str]:
+        """The text for a terminal, after an empty line. A command is never broken."""
+        lines = ["", self.headline]
+        for heading, sentences in self.sections:
+            lines.append(f"{heading}:")
+            for each in sentences:
+                whole = re.sub("`.*?`", lambda found: found[0].replace(" ", "\0"), printable(each))
+                lines += [line.replace("\0", " ") for line in _WRAPPER.wrap(whole)]
+        return lines
+
+
+@dataclass(slots=True)
 class Report:
     """Errors, pending items, notes, and facts that the certificate states.
 
@@ -110,10 +136,13 @@ class Report:
     pending: list[PendingItem] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     facts: dict[str, Json] = field(default_factory=dict)
+    plain_facts: dict[str, list[str]] = field(default_factory=dict)  # printed in place of those
     records: list[str] = field(default_factory=list)
     not_covered: list[str] = field(default_factory=list)
     destroyed_keys: list[str] = field(default_factory=list)  # a sentence for each node
     held: int = 0
+    levels: dict[str, str] = field(default_factory=dict)  # of the certificate's tiers, by now
+    summary: Summary | None = None  # only of valid documents
 
     def add_error(self, verdict: Verdict, document: str, message: str) -> None:
         """Add an error; at most 500 are stored."""
@@ -165,13 +194,14 @@ class Report:
         lines = [f"result: {_HEADLINES[self.verdict]} (exit {self.exit_code})"]
         if self.held:
             lines[0] += f"; records NOT ERASED because of a legal hold: {self.held}"
-        lines.extend(f"{name}: {value}" for name, value in self.facts.items())
+        for name, value in self.facts.items():
+            lines.extend(f"{name}: {each}" for each in self.plain_facts.get(name, [f"{value}"]))
         lines.extend(self.records)
         lines.extend(f"cause: {cause.document}: {cause.message}" for cause in self.causes)
-        lines.extend(f"pending {item.text}" for item in self.pending)
-        kinds = dict.fromkeys(item.kind.value for item in self.pending)
-        lines.extend(f"{kind}: {PENDING_ITEMS[kind]}" for kind in kinds)
+        unwitnessed = [item for item in self.pending if item.kind is PendingKind.WITNESS]
+        lines.extend(f"pending {item.text}" for item in self.pending if item not in unwitnessed[1:])
         lines.extend(f"note: {note}" for note in self.notes)
+        lines.extend(self.summary.lines() if self.summary else ())
         return [printable(line) for line in lines]
 
 

@@ -28,6 +28,7 @@ from erasure.offline.signed_json import (
     Json,
     Malformed,
 )
+from erasure.offline.summary import retained_text, summarise
 from erasure.offline.trust import KeyRole, Trust
 
 MAX_FILES = 10_000
@@ -135,12 +136,14 @@ class _Verification:
             if signed is not None:
                 documents.add(signed)
         documents.check()
-        self._add_summary(documents)
+        self._add_facts(documents)
         self._check_ledger(documents, proof, head, log)
         if opening is not None:
             self._check_opening(certificate, opening)
         if user is not None:
             self._check_user(certificate, *user)
+        if not self.report.causes:
+            self.report.summary = summarise(documents)
         return self.report
 
     def _check_user(self, certificate: SignedDocument, user_id: str, proof: str) -> None:
@@ -339,7 +342,7 @@ class _Verification:
                 Verdict.WRONG, "opening", "the leaf is not under the root of its tier"
             )
 
-    def _add_summary(self, documents: Crosscheck) -> None:
+    def _add_facts(self, documents: Crosscheck) -> None:
         certificate = documents.certificate
         stated = certificate.predicate
         self.report.not_covered = sorted(
@@ -373,15 +376,15 @@ class _Verification:
             "recipients": stated["recipients"]["n"],
             "not covered": ", ".join(self.report.not_covered),
         }
+        scope = stated["scope"]
+        self.report.plain_facts = {
+            "scope": [f"{scope['kind']} {scope['handle']}, erasure number {scope['epoch']}"],
+            "kept": [retained_text(one) for one in stated["retained"]],
+        }
         if self.report.destroyed_keys:
             self.report.facts["encrypted backups"] = "; ".join(self.report.destroyed_keys)
         # Levels: L0 hidden, L1 unreachable by queries, L2 overwritten, L3 key destroyed.
         self.report.records = [
             "records found per tier, with their deletion level:",
-            *tier_lines(stated["tiers"]),
+            *tier_lines(stated["tiers"], self.report.levels),
         ]
-        if stated["mode"] == "clear":  # texts were stored unencrypted
-            self.report.notes.append(
-                "unreachable now (L1), bytes gone when pending.physical and pending.backups are "
-                "empty"
-            )

@@ -220,3 +220,8 @@ def measure_tau(vectors: Sequence[NDArray[np.floating]], floor: float, rng: rand
     mean = sum(cosines) / TAU_PAIRS
     spread = sqrt(sum((c - mean) ** 2 for c in cosines) / TAU_PAIRS)
     return min(max(floor, mean + TAU_DEVIATIONS * spread), 1.0)
+
+
+def quantise_stored(vector: NDArray[np.float32]) -> Quantised:
+    """A stored vector as peers see it, after its trip over the wire in half precision."""
+    return quantise_wire(vector.astype("<f2").tobytes(), "f16")

@@ -15,8 +15,7 @@ from numpy.typing import NDArray
 
 from gossip.cores.digest import MemberDigest, fingerprints
 from storage.model import NodeId, ProjectId
-from storage.words.segment import K1, B
-from storage.words.word_index import term_weights
+from storage.words.bm25 import K1, B, term_weights
 
 SIGN_SCALE: Final = 1.25
 """Scales the dot product with sign bits to a cosine: sqrt(pi / 2) for random directions."""
@@ -139,7 +138,7 @@ class DigestIndex:
             first = last
         coverage /= self._lengths
         best = coverage.max(initial=0.0)
-        words = dict(zip(terms, weights.tolist(), strict=True))
+        words = dict(zip(terms, weights, strict=True))
         return coverage / best if best else coverage, words
 
 

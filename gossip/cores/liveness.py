@@ -9,6 +9,9 @@ or keep a stopped node alive. Death is not gossiped: hearsay only starts the tim
 dead when this node's own link or dial has failed too. Only a link brings it back.
 
 Members of earlier versions have no presence, and are judged by their links alone.
+
+A death needs this node's own evidence because it changes whom a quarantine waits for. That costs
+each member one failed dial per death.
 """
 
 from __future__ import annotations

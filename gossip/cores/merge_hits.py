@@ -7,7 +7,7 @@ hits then go through the same scoring function.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -42,7 +42,6 @@ class Merged(NamedTuple):
     hits: tuple[MemberHit, ...]
     via: tuple[tuple[NodeId, ...], ...]  # the members that returned it; empty if found only locally
     cosines: NDArray[np.float32]  # 0 to 1
-    words: NDArray[np.float32]  # keyword score divided by the best one, 0 to 1
 
 
 def pack_context(values: Sequence[float]) -> bytes:
@@ -57,10 +56,8 @@ def unpack_context(packed: bytes) -> tuple[float, ...]:
     )
 
 
-def merge(
-    own: Iterable[MemberHit], replies: Iterable[MemberReply], score: Callable[[str], float]
-) -> Merged:
-    """Deduplicate all hits, independently of reply order. `score` gives a text's keyword score.
+def merge(own: Iterable[MemberHit], replies: Iterable[MemberReply]) -> Merged:
+    """Deduplicate all hits, independently of reply order.
 
     Of several versions of a memory a verified one is preferred, then the newest, then the local
     one.
@@ -76,11 +73,9 @@ def merge(
             if known is None or (hit.verified, hit.version) > (known.verified, known.version):
                 best[hit.memory_id] = hit
     ordered = sorted(best)
-    scores = np.array([score(best[each].text) for each in ordered], np.float32)
     cosines = np.array([best[each].cosine for each in ordered], np.float32)
     return Merged(
         tuple(best[each] for each in ordered),
         tuple(tuple(sorted(via.get(each, ()))) for each in ordered),
         np.clip(cosines, 0.0, 1.0),
-        scores / max(scores.max(initial=0.0), np.float32(1e-9)),
     )

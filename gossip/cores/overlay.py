@@ -13,6 +13,9 @@ standing links to:
 
 Other links open on demand, and close when neither end has used them for a minute. Repair needs a
 link, and a memory may be held by its home alone, so a node also visits every member now and then.
+
+Rings are possible because every node knows all members. Negotiating links, as HyParView does, is
+for nodes that know only a sample.
 """
 
 from __future__ import annotations

@@ -165,7 +165,7 @@ class CopyExchange:
         is_barred = self._replica.grade(self._peer) in (PeerGrade.REPAIR_ONLY, PeerGrade.DISCONNECT)
         if not asked and (is_barred or not is_admitted):
             raise CopyRefused(Refusal.RATE)
-        inbound = verify_copy(self._replica, body, sig, self._peer)
+        inbound = verify_copy(self._replica, body, sig, self._peer, any_model=asked)
         if inbound.record.content is None and self._content.is_full:
             raise CopyRefused(Refusal.RATE)
         return inbound
@@ -222,7 +222,11 @@ class CopyExchange:
         must_keep = isinstance(copy, Keep) and record.origin == self._peer and not inbound.of_user
         if not (asked or must_keep or record.kind == repair.REVISE):
             self._replica.hooks.count("refused_total", "unasked")
-        elif record.content is None and (must_keep or await repair.wants(self._replica, inbound)):
+        elif record.content is None and (
+            must_keep
+            or record.model != self._replica.model
+            or await repair.wants(self._replica, inbound)
+        ):
             nursery.start_soon(self._repair_long, inbound, must_keep)
         else:
             self._repaired.append(repair.Received(inbound, record.content, must_keep))
@@ -235,7 +239,10 @@ class CopyExchange:
         else:
             await self._store_repaired([repair.Received(inbound, content, must_keep)])
 
-    async def _store_repaired(self, batch: Sequence[repair.Received]) -> None:
+    async def _store_repaired(self, copies: Sequence[repair.Received]) -> None:
+        batch = await repair.embedded(self._replica, copies)
+        for diff_id in {x.inbound.diff_id for x in copies} - {x.inbound.diff_id for x in batch}:
+            self._refuse_repaired(diff_id, Refusal.MODEL)
         outcomes = await retry_if_busy(repair.store_copies, self._replica, self._peer, batch)
         acks = []
         for (status, reason), each in zip(outcomes, batch, strict=True):

@@ -64,8 +64,7 @@ class Dialer:
                     if self.redials.take(self.replica.mono_ms(), on_demand=on_demand):
                         self.active.add(key)
                         nursery.start_soon(self.run_link, key, address, peer, handler)
-                with trio.move_on_after(DIAL_INTERVAL_S):
-                    await due.wait()
+                await self.replica.pause(DIAL_INTERVAL_S, DIAL_INTERVAL_S, due)
 
     def targets(self) -> list[Target]:
         """The links that are missing and due: live members first, then the shortest back-offs."""

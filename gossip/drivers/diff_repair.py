@@ -20,7 +20,7 @@ from typing import TypeVar
 import msgspec
 import trio
 
-from gossip.cores.affinity import wants_each
+from gossip.cores.affinity import quantise_stored, wants_each
 from gossip.cores.diff_cursor import TAU_TOLERANCE_PPM, DiffCursor, interests_hash
 from gossip.cores.profile import KnownProfiles, Profile
 from gossip.cores.quarantine import Quarantines
@@ -29,7 +29,7 @@ from gossip.drivers.pending_replies import PendingReplies
 from gossip.drivers.tombstone_repair import SavedMarks
 from gossip.drivers.transfers import Transfers
 from gossip.wire.field_limits import IDS_PER_FETCH
-from gossip.wire.hello import KNOWS_USERS, shares_deltas
+from gossip.wire.hello import EMBEDS_COPIES, KNOWS_USERS, shares_deltas
 from gossip.wire.messages import Busy, Page, PageSince, Pull, PullSince
 from storage.identity import clock
 from storage.model import Hlc, MemoryId, NodeId, ProjectId
@@ -170,10 +170,11 @@ class DiffRepair:
         with_users = KNOWS_USERS in channel.hello.features
         if isinstance(request, Pull):
             return await self._list_all(peer, request, profile, with_users)
-        return await self._list_since(peer, request, profile, with_users)
+        embeds = EMBEDS_COPIES in channel.hello.features
+        return await self._list_since(peer, request, profile, with_users, embeds)
 
     async def _list_since(
-        self, peer: NodeId, request: PullSince, profile: Profile, with_users: bool
+        self, peer: NodeId, request: PullSince, profile: Profile, with_users: bool, embeds: bool
     ) -> PageSince:
         project, upto = request.project, request.after_seq
         top, issued = (await self._newest.get()).get(project, (0, upto))
@@ -192,12 +193,14 @@ class DiffRepair:
             kept_since=self._kept_since(),
             now=self.wall(),
             with_users=with_users,
+            model=profile.model if embeds else None,
         )
         for _ in range(SCANS_PER_PAGE):
             if upto >= top or listing.is_full:
                 break
             rows = await self.db.read_committed(read, project, upto)
-            if (last := listing.fill([row for row in rows if row.is_listed])) is not None:
+            listed = [_in_model(row, profile.model) for row in rows if row.is_listed]
+            if (last := listing.fill(listed)) is not None:
                 upto = last.seq
             else:
                 upto = rows[-1].seq if len(rows) == SCAN_PAGE else top
@@ -231,6 +234,14 @@ class DiffRepair:
         """The oldest copies that are passed on; the tombstones of older ones may be gone."""
         oldest_ms = clock.wall_ms(self.wall) - self.tombstones_kept_d * DAY_MS + HOUR_MS
         return clock.from_millis(max(0, oldest_ms))
+
+
+def _in_model(row: NumberedDiff, model: str) -> NumberedDiff:
+    """The row as the peer will see it once it has embedded the text, if it has to."""
+    if row.vector is None:
+        return row
+    q = quantise_stored(row.vector)
+    return row._replace(q8=q.raw, model=model)
 
 
 @dataclass(slots=True)

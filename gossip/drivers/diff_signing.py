@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 import numpy as np
 from numpy.typing import NDArray
 
-from gossip.cores.affinity import from_q8, quantise_wire
+from gossip.cores.affinity import from_q8, quantise_stored, quantise_wire
 from gossip.cores.profile import Profile
 from gossip.drivers.card_exchange import CardExchange
 from gossip.drivers.inbound import check_row_not_deleted
@@ -82,7 +82,7 @@ def sign_diff(
         origin_node=node.node_id,
         hlc=memory.hlc,
         model=model,
-        q8=quantise_wire(vector.astype(WIRE_DTYPE).tobytes(), "f16").raw,
+        q8=quantise_stored(vector).raw,
         body=body,
         sig=records.sign(key, records.DOMAIN_DIFF, body),
         expires_at=expires_at,
@@ -143,7 +143,7 @@ def encode_diff(
                 metadata=records.or_unset(memory.metadata),
                 user_id=records.or_unset(memory.user_id),
             ),
-            parents=memory.corrects,
+            parents=memory.corrects[: records.MAX_CORRECTED],
             e0_milli=energy,
             ttl_ms=ttl_ms,
             hop_max=hop_max,

@@ -20,7 +20,7 @@ from gossip.cores.walk_events import Refusal, SeenWalk, WalkDiff
 from gossip.drivers import revision
 from gossip.hooks import Announced
 from gossip.replica import Replica
-from storage.content import check_text, normalize
+from storage.content import NormalContent, check_text, normalize
 from storage.errors import Conflict, InvalidInput, ScopeErased, Tombstoned
 from storage.identity import clock, records
 from storage.identity.clock import ObserveResult
@@ -36,7 +36,7 @@ from storage.items.values import ITEM, item_content
 from storage.metadata import parse_metadata
 from storage.model import MAX_AHEAD, Memory, MemoryId, MemoryKind, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import diffs, memories, tombstones, withdrawals
+from storage.rows import corrections, diffs, memories, revisions, tombstones, withdrawals
 from storage.rows.knowledge import derived_memories
 from storage.rows.memories import StoredMemory
 from storage.rows.scopes import Epochs
@@ -106,12 +106,18 @@ def trusted_diff(body: bytes, sig: bytes) -> Inbound:
     return Inbound(diff_id, body, sig, record, q, records.vector(record))
 
 
-def verify_copy(replica: Replica, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
-    """Parse and verify a diff from a peer. Raises CopyRefused with the first failed check."""
+def verify_copy(
+    replica: Replica, body: bytes, sig: bytes, peer: NodeId, *, any_model: bool = False
+) -> Inbound:
+    """Parse and verify a diff from a peer. Raises CopyRefused with the first failed check.
+
+    With `any_model`, the caller replaces a vector of another model; see `repair.embedded`.
+    """
     inbound = open_diff(replica, body, sig, peer)
     if not replica.quarantines.may_take_content(inbound.record.project):
         raise CopyRefused(Refusal.JOINING)
-    if inbound.record.model != replica.model or len(inbound.vector) != replica.dim:
+    is_same_model = inbound.record.model == replica.model
+    if not (len(inbound.vector) == replica.dim if is_same_model else any_model):
         raise CopyRefused(Refusal.MODEL)
     if replica.node.clock.observe(inbound.hlc) is not ObserveResult.ACCEPTED:
         raise CopyRefused(Refusal.DRIFT)
@@ -262,7 +268,7 @@ async def store_diff(
     memory = as_memory(replica, inbound, content, now, is_home=is_home)
     has_new_text = False
     if await memories.insert(tx, memory):
-        await memories.insert_vector(tx, memory, record.model, inbound.vector)
+        await memories.insert_vector(tx, memory, replica.model, inbound.vector)
     else:
         (old,) = await memories.by_ids(tx, [memory.id], lock=True)
         if old.agent_id != memory.agent_id or old.hlc == memory.hlc:
@@ -272,7 +278,7 @@ async def store_diff(
         if old.hlc > memory.hlc:
             raise Outdated()
         has_new_text = old.content != content
-        await _replace(tx, old, memory, inbound, is_home=is_home)
+        await _replace(tx, old, memory, inbound, replica.model, is_home=is_home)
     await replica.hooks.deliver(
         tx, [Announced(memory, inbound.diff_id, inbound.q.raw, has_new_text)]
     )
@@ -298,6 +304,7 @@ def diff_row(replica: Replica, inbound: Inbound, now: datetime) -> diffs.DiffRow
     record = inbound.record
     stamped = datetime.fromtimestamp(clock.millis(inbound.hlc) / 1000, UTC)
     expiry = stamped + timedelta(milliseconds=record.ttl_ms)
+    q = inbound.q if record.model == replica.model else quantise_wire(record.emb, record.emb_dtype)
     return diffs.DiffRow(
         diff_id=inbound.diff_id,
         kind=record.kind,
@@ -311,12 +318,23 @@ def diff_row(replica: Replica, inbound: Inbound, now: datetime) -> diffs.DiffRow
         else record.origin,
         hlc=inbound.hlc,
         model=record.model,
-        q8=inbound.q.raw,
+        q8=q.raw,
         body=inbound.body,
         sig=inbound.sig,
         expires_at=expiry,
         drop_after=max(expiry, now) + timedelta(hours=replica.diff_grace_h),
     )
+
+
+def normal_text(record: DiffBody, content: str) -> NormalContent:
+    """The forms of a diff's text. Raises InvalidInput."""
+    meta = record.meta
+    is_item = meta.source_type == ITEM  # a JSON value stored under a key
+    options = records.or_none(meta.metadata)
+    normal = item_content(content, options) if is_item else normalize(content)
+    if is_item and normal.given != content:  # a repeated key could hide an unchecked value
+        raise InvalidInput("the value of an item has another form")
+    return normal
 
 
 def as_memory(
@@ -325,11 +343,7 @@ def as_memory(
     """The row of a peer's memory; `is_home` if its agent belongs to this node."""
     record = inbound.record
     meta = record.meta
-    is_item = meta.source_type == ITEM  # a JSON value stored under a key
-    options = records.or_none(meta.metadata)
-    normal = item_content(content, options) if is_item else normalize(content)
-    if is_item and normal.given != content:  # a repeated key could hide an unchecked value
-        raise InvalidInput("the value of an item has another form")
+    normal = normal_text(record, content)
     created = min(datetime.fromtimestamp(meta.created_ms / 1000, UTC), now + MAX_AHEAD)
     expires = record.meta.expires_ms
     return Memory(
@@ -367,7 +381,9 @@ def as_memory(
     )
 
 
-async def _replace(tx: Tx, old: Memory, new: Memory, inbound: Inbound, *, is_home: bool) -> None:
+async def _replace(
+    tx: Tx, old: Memory, new: Memory, inbound: Inbound, model: str, *, is_home: bool
+) -> None:
     """Replace a row by its next version; the diffs of older ones are deleted.
 
     Raises Conflict when a legal hold keeps the old text.
@@ -380,7 +396,10 @@ async def _replace(tx: Tx, old: Memory, new: Memory, inbound: Inbound, *, is_hom
     is_compared = is_home and old.content_hash is not None
     content_hash = normalize(new.content).content_hash if is_compared else None
     await memories.change(tx, replace(new, content_hash=content_hash))
-    model = inbound.record.model
+    if old.superseded_by is not None and not old.corrected and not is_home:
+        # It was replaced while this node was its home, and its new home shares it again.
+        await corrections.mark(tx, {old.id: corrections.CURRENT})
+    revisions.log_edit(tx, old, new)
     if has_new_text or await memories.vector_if_any(tx, new.id, model) is None:
         await memories.replace_vectors(tx, new, model, inbound.vector)
 

@@ -49,6 +49,7 @@ BATCH = TOMBS_PER_PAGE
 """Outbox rows that are read per batch."""
 POLL_S = 1.0
 """Seconds between checks for new rows without a wakeup. Only a change causes a query."""
+RESTING_POLL_S = 5.0
 MAX_PUSHED = 16
 """Maximum number of new records that are sent without an offer."""
 MAX_SENT = 4_096
@@ -83,8 +84,7 @@ class Outbox:
             with self.node.health.attempt("gossip.outbox"):
                 for peer in await self.waiting.get():
                     self.want_link(peer)
-            with trio.move_on_after(POLL_S):
-                await due.wait()
+            await self.db.activity.pause(POLL_S, RESTING_POLL_S, due)
 
 
 @dataclass(slots=True)

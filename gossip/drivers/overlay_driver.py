@@ -1,4 +1,4 @@
-"""Runs the failure detector and the choice of links, four times a second.
+"""Runs the failure detector and the choice of links, four times a second, or twice at rest.
 
 Nothing here reads the database, so a slow one does not delay pings.
 """

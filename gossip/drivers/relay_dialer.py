@@ -23,6 +23,7 @@ from gossip.drivers.channel import PeerChannel
 from gossip.drivers.relays import Relays
 from gossip.drivers.transport import Handler
 from gossip.members import Members, mono_ms
+from gossip.replica import Replica
 from storage.errors import MnemeshError
 from storage.model import NodeId
 
@@ -39,6 +40,7 @@ RELAY_DIAL_S: Final = 3.0
 class RelayDialer:
     """Decides when to ask which neighbours for a circuit."""
 
+    replica: Replica
     members: Members
     relays: Relays
     handler: Handler
@@ -71,8 +73,7 @@ class RelayDialer:
                         self._active.add(peer)
                         nursery.start_soon(self._run_link, peer)
                 known = neighbours
-                with trio.move_on_after(ROUND_S):
-                    await due.wait()
+                await self.replica.pause(ROUND_S, ROUND_S, due)
 
     async def connect(self, peer: NodeId) -> PeerChannel | None:
         """A relayed link, which the caller closes; None if no relay helps or a link has opened."""

@@ -6,13 +6,14 @@ copies neither start nor continue a walk.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from datetime import timedelta
 from functools import cache
 
 import msgspec
 
-from gossip.cores.affinity import from_q8
+from gossip.cores.affinity import from_q8, quantise_stored
 from gossip.cores.walk_events import Refusal
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.inbound import (
@@ -21,6 +22,7 @@ from gossip.drivers.inbound import (
     check_row_not_deleted,
     classify_refusal,
     lock_and_check,
+    normal_text,
     store_diff,
 )
 from gossip.drivers.walk_rows import Committed, store_new
@@ -34,7 +36,7 @@ from gossip.wire.messages import (
     Hop,
     Keep,
 )
-from storage.errors import MnemeshError, ScopeErased, Tombstoned
+from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
 from storage.model import Memory, MemoryId, NodeId, OutboxItem, Scope, ScopeKind
 from storage.postgres.pool import Tx
@@ -42,6 +44,8 @@ from storage.rows import deliveries, diffs, memories, outbox, tombstones, withdr
 from storage.rows.deliveries import PeerDelivery
 from storage.rows.diffs import SignedDiff
 from storage.rows.memories import StoredMemory
+
+log = logging.getLogger(__name__)
 
 REPAIR_HOP = Hop(0, 0, 0, 0, 0, ())
 REVISE = "revise"  # kind of a diff that updates an existing memory
@@ -107,6 +111,32 @@ async def wants(replica: Replica, inbound: Inbound) -> bool:
     )
 
 
+async def embedded(replica: Replica, copies: Sequence[Received]) -> list[Received]:
+    """The copies with vectors of this node's model, without those that it cannot embed now.
+
+    Only its agent can sign a memory for a new model, and that agent may have left.
+    """
+    ready = [each for each in copies if each.inbound.record.model == replica.model]
+    texts: dict[int, str] = {}
+    for at, each in enumerate(copies):
+        if each.inbound.record.model != replica.model and each.content is not None:
+            try:
+                texts[at] = normal_text(each.inbound.record, each.content).storage
+            except InvalidInput:
+                replica.hooks.count("refused_total", Refusal.MALFORMED.value)
+    try:
+        vectors = await replica.hooks.embed(texts) if texts else {}
+    except MnemeshError as error:
+        log.warning("copies of another model are fetched again later: %s", error)
+        return ready
+    for at, vector in vectors.items():
+        inbound = msgspec.structs.replace(
+            copies[at].inbound, vector=vector, q=quantise_stored(vector)
+        )
+        ready.append(msgspec.structs.replace(copies[at], inbound=inbound))
+    return ready
+
+
 async def store_copies(
     replica: Replica, peer: NodeId, copies: Sequence[Received]
 ) -> list[tuple[AckStatus, str]]:
@@ -115,6 +145,8 @@ async def store_copies(
     for each in copies:
         inbound = each.inbound
         if each.content is None or _is_too_old(replica, peer, inbound):
+            continue
+        if inbound.record.model != replica.model:  # a batch has one model for diffs and vectors
             continue
         if each.must_keep or await wants(replica, inbound):
             plain.setdefault(inbound.record.memory, each)
@@ -222,7 +254,7 @@ async def _record_served(
             continue
         if row.user_id is not None and KNOWS_USERS not in channel.hello.features:
             continue
-        if unasked or signed.kind == REVISE or _wanted_by(replica, peer, signed, row):
+        if unasked or signed.kind == REVISE or await _wanted_by(tx, replica, peer, signed, row):
             due.append((signed, row))
     ready = await _not_deleted(tx, replica, await _not_erased(tx, replica, due))
     served = [
@@ -234,9 +266,15 @@ async def _record_served(
     return ready
 
 
-def _wanted_by(replica: Replica, peer: NodeId, diff: SignedDiff, row: Memory) -> bool:
-    profile = replica.profiles.get(peer, diff.project_id)
-    return profile is not None and profile.wants(from_q8(diff.q8), of_user=row.user_id is not None)
+async def _wanted_by(tx: Tx, replica: Replica, peer: NodeId, diff: SignedDiff, row: Memory) -> bool:
+    profile, q = replica.profiles.get(peer, diff.project_id), from_q8(diff.q8)
+    if profile is None:
+        return False
+    if diff.model != profile.model:
+        if (vector := await memories.vector_if_any(tx, row.id, profile.model)) is None:
+            return False
+        q = quantise_stored(vector)
+    return profile.wants(q, of_user=row.user_id is not None)
 
 
 async def _not_erased(

@@ -15,12 +15,12 @@ from typing import Final
 
 import trio
 
-from gossip.cores.affinity import quantise_wire
+from gossip.cores.affinity import quantise_stored
 from gossip.cores.placement import Keeper, second_holders
 from gossip.drivers import repair
 from gossip.drivers.card_exchange import CardExchange
 from gossip.drivers.channel import LinkError
-from gossip.drivers.diff_signing import WIRE_DTYPE, sign_again
+from gossip.drivers.diff_signing import sign_again
 from gossip.drivers.walk_driver import WalkDriver
 from gossip.members import Members
 from gossip.replica import Replica
@@ -135,7 +135,7 @@ class SecondCopies:
         is_overdue = False
         if not memory.holders:  # then even an ack may have been lost
             is_overdue = mono - self._alone_ms.setdefault(memory.memory_id, mono) >= RETRY_MS
-        q = quantise_wire(memory.vector.astype(WIRE_DTYPE).tobytes(), "f16")
+        q = quantise_stored(memory.vector)
         chosen = second_holders(
             q, keepers, memory.holders | awaited, least, trust_wants=not is_overdue
         )

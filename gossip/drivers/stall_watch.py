@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-import trio
-
+from gossip.cores.moment import Moment
 from gossip.cores.quarantine import Stalled
 from gossip.replica import Replica
 from storage.local_node import Notifier
@@ -22,11 +21,13 @@ class StallWatch:
 
     def __init__(self, replica: Replica, repair_due: Notifier) -> None:
         self._replica, self._repair_due = replica, repair_due
-        self._beat = replica.now()
+        self._beat: Moment | None = replica.now()  # None without projects, when beats are rare
 
     def is_stalled(self) -> bool:
         """Whether the last beat is overdue. Thread-safe."""
         beat, now = self._beat, self._replica.now()
+        if beat is None:
+            return False
         gap_ms = max(now.mono_ms - beat.mono_ms, now.wall_ms - beat.wall_ms)
         return gap_ms > (BEAT_S + self._replica.settings.membership.suspect_s) * 1_000
 
@@ -40,7 +41,7 @@ class StallWatch:
                 if self.is_stalled():
                     quarantines.handle_all(Stalled(), now)
                     self._repair_due.notify()
-                self._beat = now
-                await trio.sleep(BEAT_S)
+                self._beat = now if self._replica.access.current.projects else None
+                await self._replica.pause(BEAT_S, BEAT_S)
         finally:
             quarantines.is_stalled = before

@@ -15,8 +15,6 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-import trio
-
 from gossip.cores.lanes import Lanes
 from gossip.cores.limits import AgentLimits
 from gossip.drivers.inbound import Inbound, trusted_diff
@@ -40,7 +38,7 @@ LIMITED_MS = 200
 """Wait of an agent that has exceeded its rate."""
 OVERLAP_MS = 2_000
 """How far searches of the newest diffs overlap, for those that commit after a later one."""
-BUSY_POLL_S, IDLE_POLL_S = 0.05, 1.0
+BUSY_POLL_S, IDLE_POLL_S, RESTING_POLL_S = 0.05, 1.0, 5.0
 FULL_SEARCH_SHARE = 0.01
 """Share of the time that searches of all diffs may take; they are 1 to 30 s apart."""
 
@@ -99,8 +97,10 @@ class WalkStarts:
             with self._replica.node.health.attempt("gossip.walks"):
                 started = await self.start_walks(issue_cards)
             if not started:
-                with trio.move_on_after(BUSY_POLL_S if self._known else IDLE_POLL_S):
-                    await due.wait()
+                pauses = (
+                    (BUSY_POLL_S, IDLE_POLL_S) if self._known else (IDLE_POLL_S, RESTING_POLL_S)
+                )
+                await self._replica.pause(*pauses, due)
 
     async def start_walks(self, issue_cards: IssueCards) -> int:
         """Start a batch of single diffs and one of bursts; returns their number.

@@ -97,6 +97,9 @@ KEEPS_COPIES = "keep"
 KEEPS_LEDGERS = "ledger-copies"
 """The feature of a node that understands the messages of `erasure.ledger_copies`."""
 
+EMBEDS_COPIES = "embeds"
+"""The feature of a node that fetches diffs of another model, and embeds their texts itself."""
+
 VERSION_PREFIX = "version:"
 """Begins the feature that names the sender's version of mnemesh, which is only shown to people."""
 
@@ -114,6 +117,7 @@ FEATURES = (
     BATCHES,
     KEEPS_COPIES,
     KEEPS_LEDGERS,
+    EMBEDS_COPIES,
 )
 """What this version advertises to every peer."""
 

@@ -1,4 +1,4 @@
-"""Batches concurrent calls from the tasks of one event loop, as LangGraph's stores do."""
+"""Batches concurrent calls from the tasks of each event loop, as LangGraph's stores do."""
 
 from __future__ import annotations
 
@@ -19,21 +19,22 @@ class JoinedCalls(Generic[O, R]):
 
     def __init__(self, run: Callable[[Sequence[O]], Awaitable[Sequence[R]]]) -> None:
         self._run = run
-        self._waiting: list[tuple[Sequence[O], asyncio.Future[Sequence[R]]]] = []
+        self._waiting: dict[
+            asyncio.AbstractEventLoop, list[tuple[Sequence[O], asyncio.Future[Sequence[R]]]]
+        ] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def submit(self, operations: Sequence[O]) -> Sequence[R]:
         """The results of these operations."""
         loop = asyncio.get_running_loop()
-        if not self._waiting:
-            loop.call_soon(self._start)
+        if loop not in self._waiting:
+            loop.call_soon(self._start, loop)
         future: asyncio.Future[Sequence[R]] = loop.create_future()
-        self._waiting.append((operations, future))
+        self._waiting.setdefault(loop, []).append((operations, future))
         return await future
 
-    def _start(self) -> None:
-        calls, self._waiting = self._waiting, []
-        task = asyncio.get_running_loop().create_task(self._answer(calls))
+    def _start(self, loop: asyncio.AbstractEventLoop) -> None:
+        task = loop.create_task(self._answer(self._waiting.pop(loop)))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

@@ -10,13 +10,11 @@ them too, including agents on other nodes.
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
-from weakref import WeakKeyDictionary
 
 import anyio
 from langgraph.store.base import (
@@ -70,15 +68,14 @@ class MnemeshStore(BaseStore):
         self._open_blocking = partial(BlockingClient, address, **connection)
         self._open_async = partial(AsyncClient, address, **connection)
         self._blocking: BlockingClient | None = None
-        self._blocking_lock = threading.Lock()
-        self._by_loop: WeakKeyDictionary[
-            asyncio.AbstractEventLoop, tuple[AsyncClient, dict[Kinds, JoinedCalls[Op, Result]]]
-        ] = WeakKeyDictionary()
+        self._opening = threading.Lock()
+        self._async: AsyncClient | None = None
+        self._joined: dict[Kinds, JoinedCalls[Op, Result]] = {}
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         """The result of each operation; reads see the state before the writes of the batch."""
         given = [*ops]
-        with self._blocking_lock:
+        with self._opening:
             if self._blocking is None:
                 self._blocking = self._open_blocking()
             blocking = self._blocking
@@ -87,27 +84,24 @@ class MnemeshStore(BaseStore):
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
         """`batch` for asyncio. Concurrent calls with the same operation types share requests."""
         given = [*ops]
-        loop = asyncio.get_running_loop()
-        if loop not in self._by_loop:
-            self._by_loop[loop] = self._open_async(), {}
-        client, joined = self._by_loop[loop]
         kinds = frozenset(map(type, given))
-        if kinds not in joined:
-            joined[kinds] = JoinedCalls(partial(self._run, client))
-        return [*await joined[kinds].submit(given)]
+        if kinds not in self._joined:
+            with self._opening:
+                self._async = self._async or self._open_async()
+            self._joined[kinds] = JoinedCalls(partial(self._run, self._async))
+        return [*await self._joined[kinds].submit(given)]
 
     def close(self) -> None:
         """Close the connection of the blocking calls. Idempotent; the next call opens another."""
-        with self._blocking_lock:
+        with self._opening:
             client, self._blocking = self._blocking, None
         if client is not None:
             client.close()
 
     async def aclose(self) -> None:
         """Close the connection of this event loop. Idempotent, as `close`."""
-        opened = self._by_loop.pop(asyncio.get_running_loop(), None)
-        if opened is not None:
-            await opened[0].aclose()
+        if self._async is not None:
+            await self._async._connections.disconnect()
 
     def __enter__(self) -> Self:
         return self

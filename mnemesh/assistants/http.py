@@ -27,7 +27,8 @@ def request(
     if not (host and port.isdigit()):
         host, port = address, "443" if scheme == "https" else "80"
     host, token = host.strip("[]"), token or os.environ.get("MNEMESH_TOKEN")
-    head = f"{'GET' if body is None else 'POST'} {slash}{prefix}{path} HTTP/1.0\r\n"
+    head = f"{'GET' if body is None else 'POST'} {slash}{prefix}{path} HTTP/1.1\r\n"
+    head += "Connection: close\r\nUser-Agent: mnemesh-hook\r\nAccept-Encoding: identity\r\n"
     head += f"Host: {address}\r\n" + (f"Authorization: Bearer {token}\r\n" if token else "")
     content = b""
     if body is not None:
@@ -41,17 +42,69 @@ def request(
         if scheme == "https":
             connection = with_tls(connection, host, certificate)
         connection.sendall(head.encode() + content)
-        response = b""
-        while part := connection.recv(1 << 16):
-            response += part
-            connection.settimeout(max(deadline - time.monotonic(), 0.001))
+        status, content = _Response(connection, deadline).read()
     finally:
         connection.close()
     try:
-        answer: dict[str, Any] = json.loads(response.partition(b"\r\n\r\n")[2])
+        answer = json.loads(content)
     except ValueError:
-        raise ConnectionError("the response was cut off") from None
+        answer = None
+    # A proxy's refusal must not pass for a success, or the spooled turn would be deleted.
+    if not isinstance(answer, dict) or not (status.startswith("2") or "error" in answer):
+        raise ConnectionError(f"the response is not from a node: HTTP {status}")
     return answer
+
+
+class _Response:
+    """Reads a response in any framing, since a proxy may choose another one than the node."""
+
+    def __init__(self, connection: socket.socket, deadline: float) -> None:
+        self._connection, self._deadline, self._data = connection, deadline, b""
+
+    def read(self) -> tuple[str, bytes]:
+        """The status with its reason, and the body. Raises OSError."""
+        while True:
+            status = self._line().partition(" ")[2][:80]
+            fields = (line.lower().partition(":") for line in iter(self._line, ""))
+            headers = {name: value for name, _, value in fields}
+            if not status.startswith("1"):  # else the real response follows
+                break
+        try:
+            return status, self._body(headers)
+        except ValueError:
+            raise ConnectionError("the response is not valid HTTP") from None
+
+    def _body(self, headers: dict[str, str]) -> bytes:
+        if "chunked" in headers.get("transfer-encoding", ""):
+            body = b""
+            while size := int(self._line().partition(";")[0], 16):
+                body += self._take(size)
+                self._line()
+            return body
+        if "content-length" in headers:
+            return self._take(int(headers["content-length"]))
+        while self._receive(may_end=True):
+            continue
+        return self._data
+
+    def _line(self) -> str:
+        while b"\n" not in self._data:
+            self._receive()
+        return self._take(self._data.index(b"\n") + 1).decode(errors="replace").strip()
+
+    def _take(self, size: int) -> bytes:
+        while len(self._data) < size:
+            self._receive()
+        taken, self._data = self._data[:size], self._data[size:]
+        return taken
+
+    def _receive(self, *, may_end: bool = False) -> bool:
+        self._connection.settimeout(max(self._deadline - time.monotonic(), 0.001))
+        part = self._connection.recv(1 << 16)
+        if not (part or may_end):
+            raise ConnectionError("the response was cut off")
+        self._data += part
+        return bool(part)
 
 
 def with_tls(connection: socket.socket, host: str, certificate: str | None) -> socket.socket:

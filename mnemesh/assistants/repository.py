@@ -1,6 +1,12 @@
 """Which repository a folder belongs to, and whether memory is turned off there.
 
 Git's files are read directly: running `git` would cost the hook more time, and it may be missing.
+
+Memories carry the name of their repository, so a name must not change. A repository that began
+without a remote keeps its name in its git folder, which moves with it. A register in the user's
+state folder passes that name on to later clones, and keeps it from the next folder at the old path.
+
+The name is stored as metadata, so it reaches peers and exports like any other key.
 """
 
 from __future__ import annotations
@@ -11,32 +17,83 @@ import zlib
 
 OFF = ".mnemesh-off"
 """A file of this name turns capture and injection off in its folder and below."""
+KEPT_NAME = "mnemesh-name"
+"""The file in a git folder with three lines: the name, a random mark, and the folder's path."""
 MAX_NAME = 200
 MAX_CLONES = 4
 """How many clones of local clones are followed to their source."""
 
 
-def repository(folder: str, project: str | None = None) -> str:
+def repository(folder: str, *, keep: bool = False) -> str:
     """The name of a folder's repository, such as `github.com/acme/shop`.
 
     It is the git remote, else the common git folder, else the folder. A folder's name is its last
     part and a checksum, since memories may be shared and a path says too much about a machine.
-    Outside git, a folder within `project`, where the session began, counts as that project.
+    With `keep`, the name is recorded, so that it outlasts a move or a first remote.
     """
     folder = os.path.realpath(folder)
     git = git_folder(folder)
     if git is None:
-        top = os.path.realpath(project) if project else folder
-        return _folder_name(top if top in _upwards(folder) else folder)
-    for _ in range(MAX_CLONES):
-        url = _remote(git)
-        if url is None:
-            break
-        if name := remote_name(url):
-            return name
+        return _registered(folder, _folder_name(folder), keep)
+    return _git_name(git, keep, MAX_CLONES)
+
+
+def _git_name(git: str, keep: bool, clones: int) -> str:
+    top, url = _top(git), _remote(git) if clones else None
+    remote = remote_name(url) if url else None
+    if url and remote is None:
         source = os.path.realpath(os.path.join(os.path.dirname(git), url.removeprefix("file://")))
-        git = _git_folder_at(source) or source  # a bare repository is its own git folder
-    return _folder_name(git.removesuffix(f"{os.sep}.git"))
+        # A bare repository is its own git folder.
+        remote = _git_name(_git_folder_at(source) or source, False, clones - 1)
+    name = _kept_name(git, keep)
+    if not name:
+        if remote is None:
+            name = _registered(top, _folder_name(top), keep)
+        elif not _read(_entry(remote)) and not _is_clone(git):
+            name = _read(_entry(top))  # it may have been a plain folder at the last event
+        if name and keep and os.path.isdir(git):
+            _write(os.path.join(git, KEPT_NAME), f"{name}\n{os.urandom(8).hex()}\n{git}")
+    of_clones = _registered(remote, name or remote, keep) if remote else ""
+    return name or of_clones
+
+
+def _kept_name(git: str, keep: bool) -> str:
+    """The name in a git folder; empty if it has none, or is a copy of one that still exists."""
+    text = _read(os.path.join(git, KEPT_NAME))
+    if text.count("\n") < 2:
+        return ""
+    name, mark, former = text.split("\n", 2)
+    if former != git:
+        if _read(os.path.join(former, KEPT_NAME)) == text and not os.path.samefile(former, git):
+            return ""
+        if keep:
+            _write(os.path.join(git, KEPT_NAME), f"{name}\n{mark}\n{git}")
+            unused = f"{os.path.basename(_top(former))}@{os.urandom(4).hex()}"
+            _write(_entry(_top(former)), _storable(unused))
+    return _storable(name)
+
+
+def _registered(place: str, default: str, keep: bool) -> str:
+    """The name that the register has for a path or a remote, which is the first one kept."""
+    name = _read(_entry(place))
+    if keep and not name:
+        _write(_entry(place), default)
+    return name or default
+
+
+def _entry(place: str) -> str:
+    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    raw = os.fsencode(place)
+    name = f"{zlib.crc32(raw):08x}{zlib.adler32(raw):08x}"  # hashlib is slow to import
+    return os.path.join(state, "mnemesh", "repositories", name)
+
+
+def _top(git: str) -> str:
+    return git.removesuffix(f"{os.sep}.git")
+
+
+def _is_clone(git: str) -> bool:
+    return "\tclone: " in _read(os.path.join(git, "logs", "HEAD")).partition("\n")[0]
 
 
 def remote_name(url: str) -> str | None:
@@ -108,6 +165,19 @@ def _read(file: str) -> str:
             return stream.read()
     except OSError:
         return ""
+
+
+def _write(file: str, text: str) -> None:
+    """Replace a file, unless its folder is read-only: the name then holds until the next move."""
+    fresh = f"{file}.{os.urandom(4).hex()}"
+    try:
+        os.makedirs(os.path.dirname(file), 0o700, exist_ok=True)
+        with open(fresh, "x", encoding="utf-8", errors="surrogateescape") as stream:
+            stream.write(text)
+        os.rename(fresh, file)
+    except OSError:
+        if os.path.exists(fresh):
+            os.unlink(fresh)
 
 
 def _folder_name(folder: str) -> str:

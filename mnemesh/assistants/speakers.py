@@ -2,7 +2,8 @@
 
 Both programs send much in the user's name that no person wrote: reminders, the results of
 subagents, the output of commands. Stored as the user's words, it would come back as their wishes.
-Tool calls and their results are never read; they are large, and often contain files and secrets.
+The same holds for the prompts of a headless session, into which anybody's text may be piped.
+Tool calls and their results are never stored; they are large, and often contain files and secrets.
 """
 
 from __future__ import annotations
@@ -15,6 +16,15 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
+SCRIPT = "script"
+"""The speaker of the prompts of a headless session."""
+_HEADLESS = ("sdk", "mcp", "claude-code-github-action")
+"""How the entry points of Claude Code begin at which a program gives the prompts."""
+_FORGET_TOOL = r"(?:.*(?:__|[./]))?forget"
+_FORGET_COMMAND = (
+    r"""(?:^|[\n;&|(/]|\b(?:run|uvx|-m) |\b(?:cmd|command)"?: ?"|", ?")\s*"""
+    r"mnemesh (?:session )?(?:forget|delete) (?!-h\b|.*--(?:help|dry-run))"
+)
 _INSERTED = (
     r"(?s)(?<!`)<(system[-_][a-z_-]+|local-command-[a-z]+|command-message|bash-(?:input|std[a-z]+)"
     r"|ide_[a-z_]+|[a-z_-]+[-_]notification|(?:teammate|agent|cross-session)-message"
@@ -98,6 +108,44 @@ def is_narration(text: str) -> bool:
     return re.fullmatch(_NARRATION, text) is not None
 
 
+def asks_to_forget(answer: str) -> bool:
+    """Whether an assistant's answer asks for consent before it forgets something."""
+    verb = r"\b(?:forg[eo]t|delet|remov|eras|lösch|vergess|supprim|oubli|borr|elimin|olvid)"
+    end = answer[-300:].lower()
+    return ("?" in end or "confirm" in end) and re.search(verb, end) is not None
+
+
+def calls_forget(line: dict[str, Any]) -> bool:
+    """Whether the assistant forgets memories in a line of a transcript, by tool or by command."""
+    content = _object(line.get("message")).get("content")
+    for call in map(_object, content if isinstance(content, list) else [line.get("payload")]):
+        if call.get("type") in ("tool_use", "function_call"):
+            command = _object(call.get("input")).get("command") or call.get("arguments")
+            is_tool = re.fullmatch(_FORGET_TOOL, str(call.get("name")))
+            if is_tool or re.search(_FORGET_COMMAND, str(command)):
+                return True
+    return False
+
+
+def claude_code_prompter(session: dict[str, Any]) -> str:
+    """Who gives the prompts of a session, by a line of its transcript.
+
+    A `claude -p` that another session runs inherits that session's entry point, such as an editor
+    or the desktop application. Only the terminal's, `cli`, is replaced by a headless one.
+    """
+    entrypoint = str(session.get("entrypoint"))
+    is_nested = session.get("entrypointInherited") and entrypoint != "cli"
+    return SCRIPT if is_nested or entrypoint.startswith(_HEADLESS) else "user"
+
+
+def codex_prompter(session: object) -> str:
+    """Who gives the prompts of a session, by the payload of its `session_meta`."""
+    source = _object(session).get("source")
+    if "subagent" in _object(source):
+        return "assistant"
+    return SCRIPT if source in ("exec", "mcp") else "user"
+
+
 def claude_code_message(line: dict[str, Any]) -> Message | None:
     """The message in a line of `~/.claude/projects/PROJECT/SESSION.jsonl`, if it has one."""
     role, body = line.get("type"), line.get("attachment") or line.get("message")
@@ -118,12 +166,12 @@ def claude_code_message(line: dict[str, Any]) -> Message | None:
         kind = origin.get("kind") if isinstance(origin, dict) else None
         if kind not in (None, "human", "user") or line.get("promptSource") == "system":
             return None
-        parts = [*map(typed, parts)]
+        role, parts = claude_code_prompter(line), [*map(typed, parts)]
     who = "assistant" if line.get("isSidechain") else str(role)
     return _message(who, parts, is_queued=is_queued)
 
 
-def codex_message(line: dict[str, Any], *, is_subagent: bool = False) -> Message | None:
+def codex_message(line: dict[str, Any], prompter: str = "user") -> Message | None:
     """The message in a line of `~/.codex/sessions/YEAR/MONTH/DAY/rollout-*.jsonl`, if it has one.
 
     Messages are `response_item` events; `event_msg` events repeat them for the display. Early
@@ -143,7 +191,7 @@ def codex_message(line: dict[str, Any], *, is_subagent: bool = False) -> Message
     if isinstance(sources, list) and len(sources) == len(parts):
         kinds = (_object(_object(each).get("provenance")).get("type") for each in sources)
         parts = [part for part, kind in zip(parts, kinds, strict=True) if kind in (None, "user")]
-    return _message("assistant" if is_subagent else "user", [*map(typed, _texts(parts))])
+    return _message(prompter, [*map(typed, _texts(parts))])
 
 
 def _message(who: str, parts: list[str], *, is_queued: bool = False) -> Message | None:

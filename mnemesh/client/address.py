@@ -3,29 +3,24 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import re
-import shlex
+import socket
 import ssl
-import tempfile
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 import anyio
 import anyio.abc
 from anyio.streams.tls import TLSAttribute, TLSStream
 
 from mnemesh.client.exceptions import InvalidArgument, Refused
-
-SOCKET: Final = "agent.sock"
-LOCATION_FILE: Final = Path(".config", "mnemesh", "location.json")
-MAX_LOCATION_BYTES: Final = 1 << 16
-MAX_PATH_BYTES: Final = 103
-"""Longest path in the address of a unix socket on macOS; Linux allows 107."""
+from mnemesh.client.folders import SOCKET as SOCKET
+from mnemesh.client.folders import ownership_fault as ownership_fault
+from mnemesh.client.folders import short_socket_path as short_socket_path
+from mnemesh.client.folders import workspace_folder as workspace_folder
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,48 +41,53 @@ class NodeAddress:
             with short_socket_path(self.path) as path:
                 return await anyio.connect_unix(path)
         tcp = await anyio.connect_tcp(self.host, self.port)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.minimum_version = ssl.TLSVersion.TLSv1_3
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
         try:
             stream = await TLSStream.wrap(
-                tcp, server_side=False, ssl_context=context, standard_compatible=False
+                tcp, server_side=False, ssl_context=_tls(), standard_compatible=False
             )
-            certificate = stream.extra_attributes[TLSAttribute.peer_certificate_binary]() or b""
-            received = hashlib.sha256(certificate).hexdigest()
-            accepted = (self.fingerprint or "").lower().replace(":", "").split(",")
-            if received not in map(str.strip, accepted):
-                raise Refused(
-                    "certificate", "the node's certificate does not match the fingerprint"
-                )
+            self._check(stream.extra_attributes[TLSAttribute.peer_certificate_binary]())
         except BaseException:
             await anyio.aclose_forcefully(tcp)
             raise
         return stream
 
+    def connect_blocking(self, timeout_s: float) -> socket.socket:
+        """`connect` for a thread without an event loop."""
+        if self.path is not None:
+            opened = socket.socket(socket.AF_UNIX)
+        else:
+            opened = socket.create_connection((self.host, self.port), timeout_s)
+        try:
+            if self.path is not None:
+                opened.settimeout(timeout_s)
+                with short_socket_path(self.path) as path:
+                    opened.connect(path)
+            else:
+                opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                opened = secured = _tls().wrap_socket(opened)
+                self._check(secured.getpeercert(binary_form=True))
+        except BaseException:
+            opened.close()
+            raise
+        return opened
+
+    def _check(self, certificate: bytes | None) -> None:
+        accepted = (self.fingerprint or "").lower().replace(":", "").split(",")
+        if hashlib.sha256(certificate or b"").hexdigest() not in map(str.strip, accepted):
+            raise Refused("certificate", "the node's certificate does not match the fingerprint")
+
+
+def _tls() -> ssl.SSLContext:
+    """It accepts any certificate, since the caller compares the fingerprint."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
 
 Addresses: TypeAlias = str | Path | NodeAddress | Sequence[str | Path | NodeAddress]
 """One address, or those of several processes of the same node."""
-
-
-@contextmanager
-def short_socket_path(path: str) -> Iterator[str]:
-    """A name for a unix socket that fits a socket address, to bind or connect within the block.
-
-    A long path is reached through a temporary link to its folder, so the socket stays in the
-    workspace, under the workspace's permissions.
-    """
-    if len(os.fsencode(path)) <= MAX_PATH_BYTES:
-        yield path
-        return
-    socket = Path(path).absolute()
-    room = MAX_PATH_BYTES - len(os.fsencode(f"/mnemesh-12345678/d/{socket.name}"))
-    root = None if len(os.fsencode(tempfile.gettempdir())) <= room else "/tmp"  # noqa: S108
-    with tempfile.TemporaryDirectory(prefix="mnemesh-", dir=root) as private:
-        link = Path(private, "d")
-        link.symlink_to(socket.parent)
-        yield str(link / socket.name)
 
 
 def resolve_addresses(given: Addresses | None, fingerprint: str | None) -> list[NodeAddress]:
@@ -141,52 +141,3 @@ def _remote(text: str, fingerprint: str | None) -> NodeAddress:
     if not fingerprint:
         raise InvalidArgument("fingerprint is required with tls; `mnemesh node show` prints it")
     return NodeAddress(host=host.strip("[]"), port=int(port), fingerprint=fingerprint)
-
-
-def workspace_folder(path: Path | None, environ: Mapping[str, str], home: Path) -> Path:
-    """The workspace folder: `--path`, MNEMESH_WORKSPACE, the location file, `~/.mnemesh`.
-
-    The location file is `~/.config/mnemesh/location.json` with `{"workspace": "<path>"}`. The
-    folder need not exist. Raises InvalidArgument naming the source of an unusable path.
-    """
-    if path is not None:
-        return _absolute(str(path), "--path", home)
-    if named := environ.get("MNEMESH_WORKSPACE", ""):
-        return _absolute(named, "MNEMESH_WORKSPACE", home)
-    location = home / LOCATION_FILE
-    if location.exists():
-        return _absolute(_read_location(location), str(location), home)
-    return home / ".mnemesh"
-
-
-def ownership_fault(path: Path, found: os.stat_result) -> str | None:
-    """Why a path is untrusted, with the command that fixes it; None if it is trusted.
-
-    A path is trusted if only this user and root can modify it.
-    """
-    place = shlex.quote(str(path))
-    if found.st_uid not in (os.geteuid(), 0):
-        return f"{path} belongs to another user; if it is yours, run `chown -R $(id -u) {place}`"
-    if found.st_mode & 0o022:
-        return f"{path} is writable by other users; run `chmod go-w {place}`"
-    return None
-
-
-def _absolute(text: str, source: str, home: Path) -> Path:
-    if "\0" in text or not text.strip():
-        raise InvalidArgument(f"{source}: not a valid path")
-    if text == "~" or text.startswith("~/"):
-        text = str(home) + text[1:]
-    path = Path(text)
-    return path if path.is_absolute() else Path.cwd() / path
-
-
-def _read_location(file: Path) -> str:
-    try:
-        with file.open("rb") as opened:
-            value = json.loads(opened.read(MAX_LOCATION_BYTES))["workspace"]
-    except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
-        raise InvalidArgument(f'{file}: expected {{"workspace": "<path>"}}') from error
-    if not isinstance(value, str):
-        raise InvalidArgument(f"{file}: workspace must be a string")
-    return value

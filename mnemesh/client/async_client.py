@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Callable
+from contextlib import suppress
 from types import TracebackType
 from typing import Self
 
-from mnemesh.client.address import Addresses, resolve_addresses
-from mnemesh.client.client import CONNECT_TIMEOUT_S, Client
-from mnemesh.client.connection import Connection
+from mnemesh.client.address import Addresses
+from mnemesh.client.client import CONNECT_TIMEOUT_S, Client, destination_of
+from mnemesh.client.connection import Connection, Destination, R
+from mnemesh.client.exceptions import Closed
 from mnemesh.client.wire import messages
+from mnemesh.client.wire.values import Users
 
 
 class AsyncClient(Client):
-    """`Client` for asyncio: the same calls, for all tasks of one event loop.
+    """`Client` for asyncio: the same calls, for any number of tasks.
 
     It connects at the first call and stays open until `aclose` or the end of an `async with`
-    block. Takes the arguments of `open_client`.
+    block. Each event loop has its own connection, so the client also works in a second
+    `asyncio.run` and after a fork. Takes the arguments of `open_client`.
     """
 
     def __init__(
@@ -29,11 +34,10 @@ class AsyncClient(Client):
         fingerprint: str | None = None,
         connect_timeout_s: float = CONNECT_TIMEOUT_S,
     ) -> None:
-        hello = messages.Hello(messages.VERSION, agent, token or os.environ.get("MNEMESH_TOKEN"))
-        self._background = _Background(
-            resolve_addresses(address, fingerprint), hello, connect_timeout_s
+        self._connections = LoopConnections(
+            destination_of(address, agent, token, fingerprint, connect_timeout_s)
         )
-        super().__init__(self._background)
+        super().__init__(self._connections)
 
     async def __aenter__(self) -> Self:
         return self
@@ -48,19 +52,69 @@ class AsyncClient(Client):
 
     async def aclose(self) -> None:
         """Close the connection; pending calls raise Closed. Idempotent."""
-        self._background.close()
-        task = self._background.task
-        if task is not None:
+        await self._connections.aclose()
+
+
+class LoopConnections:
+    """A connection for each event loop, in a task that starts at its first call and ends with it.
+
+    A forked process leaves those of its parent alone, since it shares their sockets.
+    """
+
+    def __init__(self, destination: Destination) -> None:
+        self.destination = destination
+        self._is_closed = False
+        self._open: dict[
+            tuple[int, asyncio.AbstractEventLoop], tuple[Connection, asyncio.Task[None]]
+        ] = {}
+
+    def current(self) -> Connection:
+        """See `Route.current`. Raises Closed."""
+        if self._is_closed:
+            raise Closed
+        key = os.getpid(), asyncio.get_running_loop()
+        found = self._open.get(key)
+        if found is not None:
+            return found[0]
+        for other in self._open.copy():
+            if other[1].is_closed():  # without cancelling its tasks
+                self._open.pop(other, None)
+        connection = Connection(self.destination)
+        task = key[1].create_task(connection.run(), name="mnemesh-client")
+        self._open[key] = connection, task
+
+        def ended(_: object) -> None:
+            connection.close()  # the task may not have begun
+            if self._open.get(key) == (connection, task):
+                del self._open[key]
+
+        task.add_done_callback(ended)
+        return connection
+
+    async def request(
+        self,
+        make: Callable[[int], messages.NumberedRequest],
+        kind: type[R],
+        *,
+        is_repeatable: bool = True,
+        users: Users | None = None,
+    ) -> R:
+        """See `Connection.request`."""
+        return await self.current().request(make, kind, is_repeatable=is_repeatable, users=users)
+
+    async def disconnect(self) -> None:
+        """Close the connection of this event loop; its next call opens another."""
+        if found := self._open.pop((os.getpid(), asyncio.get_running_loop()), None):
+            connection, task = found
+            connection.close()
             task.cancel()
             await asyncio.wait([task])
 
-
-class _Background(Connection):
-    """A connection that runs in its own asyncio task, started by the first request."""
-
-    task: asyncio.Task[None] | None = None
-
-    def _wake(self) -> None:
-        if self.task is None:
-            self.task = asyncio.get_running_loop().create_task(self.run(), name="mnemesh-client")
-        super()._wake()
+    async def aclose(self) -> None:
+        """Close the connections of all event loops, for good."""
+        self._is_closed = True
+        await self.disconnect()
+        for (pid, loop), (_, task) in self._open.copy().items():
+            if pid == os.getpid():
+                with suppress(RuntimeError):  # the loop is closed
+                    loop.call_soon_threadsafe(task.cancel)

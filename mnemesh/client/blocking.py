@@ -3,23 +3,29 @@
 from __future__ import annotations
 
 import math
-import threading
+import os
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Never, Self, TypeVar
+from typing import Any, Never, Self, TypeVar, cast
 
 import trio
 
 from mnemesh.client.address import Addresses
-from mnemesh.client.client import CONNECT_TIMEOUT_S, Client, Subscription, open_client
+from mnemesh.client.blocking_route import BlockingRoute
+from mnemesh.client.client import (
+    CONNECT_TIMEOUT_S,
+    Client,
+    Subscription,
+    destination_of,
+)
 from mnemesh.client.exceptions import Closed
 from mnemesh.client.invocation import invoke
 from mnemesh.client.results import (
     Delivery,
 )
 from mnemesh.client.wire import messages
+from mnemesh.client.wire.values import Users
 from mnemesh.generated.blocking_calls import BlockingCalls
 from mnemesh.generated.blocking_operations import BlockingApi
 
@@ -29,8 +35,8 @@ T = TypeVar("T")
 class BlockingClient(BlockingCalls):
     """`Client` for synchronous programs: calls block, and several threads can share it.
 
-    The connection runs in its own thread until `close` or the end of the `with` block. Takes the
-    arguments of `open_client`.
+    It connects at the first call, also the first after a fork, and stays open until `close` or the
+    end of the `with` block. Takes the arguments of `open_client`.
     """
 
     def __init__(
@@ -45,26 +51,15 @@ class BlockingClient(BlockingCalls):
         patience_s: float | None = None,
         **unknown: Never,
     ) -> None:
-        self._connecting = open_client(
-            address,
-            agent=agent,
-            token=token,
-            fingerprint=fingerprint,
-            connect_timeout_s=connect_timeout_s,
-            place=place,
-            patience_s=patience_s,
-            **unknown,
+        for name in unknown:
+            raise TypeError(f"BlockingClient() got an unexpected keyword argument {name!r}")
+        self._destination = destination_of(
+            address, agent, token, fingerprint, connect_timeout_s, place, patience_s
         )
-        self._ready = threading.Event()
-        self._client: Client | None = None
-        self._token: trio.lowlevel.TrioToken | None = None
-        self._stop: trio.Event | None = None
-        self._failure: BaseException | None = None
-        self._thread = threading.Thread(target=self._run, name="mnemesh-client", daemon=True)
-        self._thread.start()
-        self._ready.wait()
-        if self._failure is not None:
-            raise self._failure
+        self._users: Users | None = None
+        self._routes: dict[int, BlockingRoute] = {}
+        """By process id. A forked process leaves that of its parent alone."""
+        self._is_closed = False
 
     def __enter__(self) -> Self:
         return self
@@ -89,22 +84,23 @@ class BlockingClient(BlockingCalls):
     @property
     def node(self) -> messages.Welcome | None:
         """See `Client.node`."""
-        client = self._client
-        return None if client is None else client.node
+        return self._destination.welcome
 
     def for_user(self, user_id: str, *, include_general: bool = True) -> BlockingClient:
         """See `Client.for_user`."""
-        return _ForUser(self, self._open()[0].for_user(user_id, include_general=include_general))
+        client = Client(self._route(), self._users)
+        return _ForUser(self, client.for_user(user_id, include_general=include_general)._users)
 
     def close(self) -> None:
         """Close the connection. Idempotent."""
-        if self._stop is not None:
-            self._soon(self._stop.set)
-            self._thread.join()
+        self._is_closed = True
+        if route := self._routes.get(os.getpid()):
+            route.close()
 
     def run(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Run `work` with the `Client` of this connection, in its thread, for several calls."""
-        return self._call(work)
+        loop = self._route().loop
+        return loop.run(lambda: work(Client(loop.connection, self._users)))
 
     def watch(
         self, after: int | None = None, *, credit: int = 64, idle_s: float | None = None
@@ -127,75 +123,38 @@ class BlockingClient(BlockingCalls):
                 raise
             return subscription
 
-        return Deliveries(self, self._call(subscribe), idle_s)
+        return Deliveries(self, self.run(subscribe), idle_s)
 
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:
-        client, token = self._open()
+        """Run a method of `Client` in this thread; it awaits only requests, which block here."""
+        try:
+            next(work(Client(self._route(), self._users)).__await__())
+        except StopIteration as done:
+            return cast("T", done.value)
+        raise RuntimeError("a blocking call must not wait for an event loop")
 
-        scope = trio.CancelScope()
-
-        async def run() -> T:
-            with scope:
-                return await work(client)
+    def _route(self) -> BlockingRoute:
+        pid = os.getpid()
+        if pid not in self._routes:
+            self._routes.setdefault(pid, BlockingRoute(self._destination))  # atomic
+        if self._is_closed:
             raise Closed
-
-        try:
-            return trio.from_thread.run(run, trio_token=token)
-        except (trio.RunFinishedError, trio.Cancelled):
-            raise Closed from self._failure  # another thread closed the client
-        except KeyboardInterrupt:
-            self._soon(scope.cancel)
-            raise
-
-    def _soon(self, work: Callable[[], object]) -> None:
-        """Run `work` in the connection's thread, unless it has ended."""
-        if self._token is not None:
-            with suppress(trio.RunFinishedError):
-                self._token.run_sync_soon(work)
-
-    def _open(self) -> tuple[Client, trio.lowlevel.TrioToken]:
-        client, token = self._client, self._token
-        if client is None or token is None or not self._thread.is_alive():
-            raise Closed from self._failure
-        return client, token
-
-    def _run(self) -> None:
-        try:
-            trio.run(self._serve)
-        except BaseException as error:  # noqa: BLE001 - raised by `__init__` or by the next call
-            self._failure = error
-        finally:
-            self._client = None
-            self._ready.set()
-
-    async def _serve(self) -> None:
-        self._token = trio.lowlevel.current_trio_token()
-        self._stop = trio.Event()
-        async with self._connecting as client:
-            self._client = client
-            self._ready.set()
-            await self._stop.wait()
+        return self._routes[pid]
 
 
 class _ForUser(BlockingClient):
-    """Runs the calls of a user's `Client` in the thread of the client that made it."""
+    """Makes a user's calls over the connection of the client that made it."""
 
-    def __init__(self, parent: BlockingClient, client: Client) -> None:
+    def __init__(self, parent: BlockingClient, users: Users | None) -> None:
         self._parent = parent
-        self._client = client
-        self._for_user = client
+        self._destination = parent._destination
+        self._users = users
 
     def close(self) -> None:
         """Does nothing: the connection belongs to the client that made this one."""
 
-    def _soon(self, work: Callable[[], object]) -> None:
-        self._parent._soon(work)
-
-    def _open(self) -> tuple[Client, trio.lowlevel.TrioToken]:
-        return self._for_user, self._parent._open()[1]
-
-    def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:
-        return self._parent._call(lambda _: work(self._for_user))
+    def _route(self) -> BlockingRoute:
+        return self._parent._route()
 
 
 class Deliveries:
@@ -208,7 +167,8 @@ class Deliveries:
     def __init__(
         self, client: BlockingClient, subscription: Subscription, idle_s: float | None
     ) -> None:
-        self._client = client
+        self._loop = client._route().loop
+        self._pid = os.getpid()
         self._subscription = subscription
         self._idle_s = math.inf if idle_s is None else idle_s
 
@@ -227,12 +187,14 @@ class Deliveries:
         return self
 
     def __next__(self) -> Delivery:
-        async def take(client: Client) -> Delivery | None:
+        async def take() -> Delivery | None:
             with trio.move_on_after(self._idle_s):
                 return await self._subscription.__anext__()
             return None
 
-        delivery = self._client._call(take)
+        if os.getpid() != self._pid:
+            raise Closed("a subscription does not pass through a fork; call `watch` again")
+        delivery = self._loop.run(take)
         if delivery is None:
             raise StopIteration
         return delivery
@@ -242,4 +204,5 @@ class Deliveries:
 
     def close(self) -> None:
         """Unsubscribe. Idempotent, also after the client was closed."""
-        self._client._soon(self._subscription.end)
+        if os.getpid() == self._pid:
+            self._loop.soon(self._subscription.end)

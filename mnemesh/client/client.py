@@ -34,6 +34,7 @@ from contextlib import asynccontextmanager
 from datetime import datetime, time
 from functools import partial
 from pathlib import Path
+from time import perf_counter
 from typing import Any, Final, Literal, Self
 
 import anyio
@@ -54,7 +55,13 @@ from mnemesh.client.arguments import (
     user_text,
     vector_bytes,
 )
-from mnemesh.client.connection import Connection, SubscriptionState, UserConnection
+from mnemesh.client.connection import (
+    Connection,
+    Destination,
+    Route,
+    SubscriptionState,
+    UserConnection,
+)
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.invocation import invoke
 from mnemesh.client.item_calls import ItemCalls
@@ -110,16 +117,9 @@ async def open_client(
 
     Raises InvalidArgument for a wrong address.
     """
-    if place is not None:
-        if address is not None:
-            raise InvalidArgument("address and place cannot be combined")
-        address = place
-    if patience_s is not None:
-        if connect_timeout_s != CONNECT_TIMEOUT_S:
-            raise InvalidArgument("connect_timeout_s and patience_s cannot be combined")
-        connect_timeout_s = patience_s
-    hello = messages.Hello(messages.VERSION, agent, token or os.environ.get("MNEMESH_TOKEN"))
-    connection = Connection(resolve_addresses(address, fingerprint), hello, connect_timeout_s)
+    connection = Connection(
+        destination_of(address, agent, token, fingerprint, connect_timeout_s, place, patience_s)
+    )
     single: BaseException | None = None
     try:
         async with anyio.create_task_group() as tasks:
@@ -134,10 +134,32 @@ async def open_client(
         raise single
 
 
+def destination_of(
+    address: Addresses | None,
+    agent: str | None,
+    token: str | None,
+    fingerprint: str | None,
+    connect_timeout_s: float,
+    place: str | Path | None = None,
+    patience_s: float | None = None,
+) -> Destination:
+    """Check the arguments of `open_client`. Raises InvalidArgument."""
+    if place is not None:
+        if address is not None:
+            raise InvalidArgument("address and place cannot be combined")
+        address = place
+    if patience_s is not None:
+        if connect_timeout_s != CONNECT_TIMEOUT_S:
+            raise InvalidArgument("connect_timeout_s and patience_s cannot be combined")
+        connect_timeout_s = patience_s
+    hello = messages.Hello(messages.VERSION, agent, token or os.environ.get("MNEMESH_TOKEN"))
+    return Destination(resolve_addresses(address, fingerprint), hello, connect_timeout_s)
+
+
 class Client(ItemCalls, SessionCalls):
     """The API of a node for one agent. Many tasks of one trio run or event loop can share it."""
 
-    def __init__(self, connection: Connection, users: values.Users | None = None) -> None:
+    def __init__(self, connection: Route, users: values.Users | None = None) -> None:
         self._shared = connection
         self._users = users
         self._connection = connection if users is None else UserConnection(connection, users)
@@ -160,7 +182,7 @@ class Client(ItemCalls, SessionCalls):
 
     def _for(
         self, user_id: str | None, general: bool = True, all_users: bool = False
-    ) -> Connection | UserConnection:
+    ) -> Route | UserConnection:
         if user_id is None and general and not all_users:
             return self._connection
         return UserConnection(self._shared, self._chosen(user_id, general, all_users))
@@ -173,7 +195,7 @@ class Client(ItemCalls, SessionCalls):
     @property
     def node(self) -> messages.Welcome | None:
         """The node's embedding model and dimension, and the agent; None before the first call."""
-        return self._shared.welcome
+        return self._shared.destination.welcome
 
     async def remember(
         self,
@@ -470,9 +492,9 @@ class Client(ItemCalls, SessionCalls):
 
     async def ping(self) -> float:
         """The round-trip time in seconds."""
-        started = anyio.current_time()
+        started = perf_counter()
         await self._shared.request(messages.Ping, messages.Pong)
-        return anyio.current_time() - started
+        return perf_counter() - started
 
     @asynccontextmanager
     async def watch(
@@ -497,7 +519,8 @@ class Client(ItemCalls, SessionCalls):
     def _subscribe(self, after: int | None, credit: int) -> Subscription:
         if not 0 < credit <= messages.MAX_CREDIT:
             raise InvalidArgument(f"credit: expected 1 to {messages.MAX_CREDIT}")
-        return Subscription(self._shared, self._shared.subscribe(after, credit, self._users))
+        connection = self._shared.current()
+        return Subscription(connection, connection.subscribe(after, credit, self._users))
 
 
 class Subscription:

@@ -13,11 +13,12 @@ import random
 from collections import deque
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, Protocol, TypeVar
 
 import anyio
 import anyio.abc
 import msgspec
+from anyio import Event  # here, since anyio would import it during the first call
 
 from mnemesh.client.address import NodeAddress
 from mnemesh.client.dialing import BROKEN, READ_BYTES, Link, NotPermitted, dial, open_ready
@@ -78,7 +79,7 @@ class SubscriptionState:
         self.after = after
         self.credit = credit
         self.arrived: deque[messages.Delivery] = deque()
-        self.changed = anyio.Event()
+        self.changed = Event()
         self.error: ClientError | None = None
         self.is_active = False
         self._consumed = 0
@@ -89,7 +90,7 @@ class SubscriptionState:
         """The frame for a new connection: after the last delivery, with the unused credit."""
         self._consumed = 0
         free = max(1, self.credit - len(self.arrived))
-        return _frame(messages.Watch(self.number, self.after, free), self.users)
+        return request_frame(messages.Watch(self.number, self.after, free), self.users)
 
     def activate(self, after: int) -> None:
         """Mark the subscription as confirmed by the node."""
@@ -129,31 +130,78 @@ class SubscriptionState:
     def wake(self) -> None:
         """Notify the task that waits for a change."""
         self.changed.set()
-        self.changed = anyio.Event()
+        self.changed = Event()
+
+
+class Destination:
+    """The node that a client calls, and what its connections have learnt about it."""
+
+    def __init__(
+        self, addresses: Sequence[NodeAddress], hello: messages.Hello, connect_timeout_s: float
+    ) -> None:
+        self.addresses = addresses
+        self.hello = hello
+        self.timeout_s = connect_timeout_s
+        self.welcome: messages.Welcome | None = None
+        self._notice: str | None = None
+        """Set while the local node has another version than this client."""
+
+    def greeted(self, address: NodeAddress, welcome: messages.Welcome) -> None:
+        """Record the welcome of a new connection."""
+        self.welcome = welcome
+        notice = None if address.path is None else restart_notice(str(Path(address.path).parent))
+        if notice is not None and notice != self._notice:
+            log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts
+        self._notice = notice
+
+    def refusal(self, reply: messages.Failed) -> Refused:
+        """The error for a reply, with a hint if the node may be too old for the request."""
+        if reply.id == 0 and reply.code == Malformed.code:  # requests are validated before sending
+            text = self._notice or "the node runs an older protocol and must be upgraded"
+            return Refused("node_outdated", text)
+        text = reply.text
+        if text.startswith(("unknown field", "unknown operation")):
+            if self._notice is not None:
+                text += f" ({self._notice})"
+            elif any(each.path is None for each in self.addresses):
+                text += f" (if the node is older than {VERSION}, upgrade and restart it)"
+        return Refused(reply.code, text, reply.retryable)
+
+
+class Route(Protocol):
+    """How the calls of a `Client` get to its node."""
+
+    destination: Destination
+
+    def current(self) -> Connection:
+        """The connection of the caller's event loop."""
+
+    async def request(
+        self,
+        make: Callable[[int], messages.NumberedRequest],
+        kind: type[R],
+        *,
+        is_repeatable: bool = True,
+        users: Users | None = None,
+    ) -> R:
+        """See `Connection.request`."""
 
 
 class Connection:
     """A connection that reconnects; calls wait up to `connect_timeout_s` for the node."""
 
-    def __init__(
-        self,
-        addresses: NodeAddress | Sequence[NodeAddress],
-        hello: messages.Hello,
-        connect_timeout_s: float,
-    ) -> None:
-        self.welcome: messages.Welcome | None = None
-        self._addresses = [addresses] if isinstance(addresses, NodeAddress) else [*addresses]
-        self._hello = hello
-        self._timeout = connect_timeout_s
-        self._notice: str | None = None
-        """Set while the local node has another version than this client."""
+    def __init__(self, destination: Destination) -> None:
+        self.destination = destination
+        self._addresses = destination.addresses
+        self._hello = destination.hello
+        self._timeout = destination.timeout_s
         self._number = 0
         self._pending: dict[int, PendingRequest] = {}
         self._subscriptions: dict[int, SubscriptionState] = {}
         self._out: list[bytes] = []
         self._unsent = 0
-        self._work = anyio.Event()
-        self._room = anyio.Event()
+        self._work = Event()
+        self._room = Event()
         self._is_full = False
         self._connected = False
         self._closed = False
@@ -166,13 +214,17 @@ class Connection:
         """Whether the node has called itself unavailable since the last check."""
         self._tasks: anyio.abc.TaskGroup | None = None
 
+    def current(self) -> Connection:
+        """See `Route.current`."""
+        return self
+
     async def run(self) -> None:
         """Stay connected while requests or subscriptions exist. Cancelling it fails all calls."""
         try:
             while True:
                 while not (self._pending or self._subscriptions):
                     await self._work.wait()
-                    self._work = anyio.Event()
+                    self._work = Event()
                 await self._keep_connected()
         finally:
             self.close()
@@ -219,22 +271,10 @@ class Connection:
             if not isinstance(reply, messages.Failed):
                 raise ProtocolError("the reply does not match the request")
             give_up_at = deadline
-            may_repeat = reply.code == NOT_ACTIVE or (is_repeatable and _is_unavailable(reply))
-            if not may_repeat or anyio.current_time() + pause > deadline:
-                raise Refused(reply.code, reply.text + self._version_hint(reply), reply.retryable)
+            if not may_repeat(reply, is_repeatable) or anyio.current_time() + pause > deadline:
+                raise self.destination.refusal(reply)
             await anyio.sleep(random.uniform(pause / 2, pause))
             pause = min(MAX_PAUSE_S, pause * 2)
-
-    def _version_hint(self, reply: messages.Failed) -> str:
-        """What to add to a refusal if the node may not know the request."""
-        if not reply.text.startswith(("unknown field", "unknown operation")):
-            return ""
-        if self._notice is not None:
-            return f" ({self._notice})"
-        is_remote = any(each.path is None for each in self._addresses)
-        return (
-            f" (if the node is older than {VERSION}, upgrade and restart it)" if is_remote else ""
-        )
 
     async def _once(
         self,
@@ -245,7 +285,7 @@ class Connection:
     ) -> messages.Reply | None:
         self._check_open()
         number = self._next_id()
-        pending = pending_request(_frame(make(number), users))
+        pending = pending_request(request_frame(make(number), users))
         pending.is_repeatable = is_repeatable
         pending.give_up_at = give_up_at
         while self._unsent > MAX_UNSENT:
@@ -323,16 +363,10 @@ class Connection:
             pending.parts.clear()
             if not pending.is_repeatable:
                 del self._pending[number]
-                text = f"the connection to {address} was lost; the call may have taken effect"
-                pending.settle(None, NodeUnavailable(text))
+                pending.settle(None, interrupted(address))
 
     def _open(self, link: Link) -> None:
-        self.welcome = link.welcome
-        path = link.address.path
-        notice = restart_notice(str(Path(path).parent)) if path is not None else None
-        if notice is not None and notice != self._notice:
-            log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts
-        self._notice = notice
+        self.destination.greeted(link.address, link.welcome)
         self._welcomed = anyio.current_time()
         self._out = [pending.frame for pending in self._pending.values()]
         self._out += [state.request() for state in self._subscriptions.values()]
@@ -352,7 +386,7 @@ class Connection:
         while True:
             while not self._out:
                 await self._work.wait()
-                self._work = anyio.Event()
+                self._work = Event()
             frames, self._out = self._out, []
             self._release_senders()
             await stream.send(b"".join(frames))
@@ -396,10 +430,7 @@ class Connection:
         if isinstance(reply, messages.Welcome):
             raise ProtocolError("a second welcome")
         if isinstance(reply, messages.Failed) and reply.id == 0:
-            if reply.code == Malformed.code:  # requests are validated before they are sent
-                text = self._notice or "the node runs an older protocol and must be upgraded"
-                raise Refused("node_outdated", text)
-            raise Refused(reply.code, reply.text, reply.retryable)
+            raise self.destination.refusal(reply)
         if isinstance(reply, messages.Failed) and _is_unavailable(reply):
             self._was_refused = True
         self._answered = True
@@ -463,7 +494,7 @@ class Connection:
         if self._is_full:
             self._is_full = False
             self._room.set()
-            self._room = anyio.Event()
+            self._room = Event()
 
     def _check_open(self) -> None:
         if self._closed:
@@ -487,7 +518,7 @@ class Connection:
 class UserConnection:
     """Makes the requests of a connection for an end user."""
 
-    def __init__(self, connection: Connection, users: Users) -> None:
+    def __init__(self, connection: Route, users: Users) -> None:
         self.connection = connection
         self.users = users
 
@@ -504,7 +535,18 @@ class UserConnection:
         )
 
 
-def _frame(request: messages.NumberedRequest, users: Users | None) -> bytes:
+def may_repeat(reply: messages.Failed, is_repeatable: bool) -> bool:
+    """Whether a refused request is sent again."""
+    return reply.code == NOT_ACTIVE or (is_repeatable and _is_unavailable(reply))
+
+
+def interrupted(address: NodeAddress) -> NodeUnavailable:
+    """The error of a request that must not be sent again after its connection has ended."""
+    return NodeUnavailable(f"the connection to {address} was lost; the call may have taken effect")
+
+
+def request_frame(request: messages.NumberedRequest, users: Users | None) -> bytes:
+    """The frame of a request for these users. Raises InvalidArgument."""
     frame = _checked(request)
     return frame if users is None else _checked(messages.ForUsers(users, frame[HEADER:]))
 

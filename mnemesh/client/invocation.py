@@ -10,7 +10,7 @@ from uuid import UUID
 
 import msgspec
 
-from mnemesh.client.connection import Connection, UserConnection
+from mnemesh.client.connection import Route, UserConnection
 from mnemesh.client.exceptions import InvalidArgument, ProtocolError
 from mnemesh.client.records import Record, convert
 from mnemesh.client.repeatable import is_repeatable
@@ -20,7 +20,7 @@ NDJSON: Final = "application/x-ndjson"
 
 
 async def invoke(
-    connection: Connection | UserConnection,
+    connection: Route | UserConnection,
     operation: str,
     kind: Any,
     fields: Mapping[str, Any],

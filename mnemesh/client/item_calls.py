@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final, TypeAlias
 
 from mnemesh.client.arguments import as_tuple, json_text, lifetime_ms
-from mnemesh.client.connection import Connection, UserConnection
+from mnemesh.client.connection import Route, UserConnection
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import ItemDraft, ItemKey, ItemRecord
@@ -50,7 +50,7 @@ def item_draft(
 class ItemCalls:
     """The item methods of `Client`."""
 
-    _connection: Connection | UserConnection
+    _connection: Route | UserConnection
 
     async def put_item(
         self,

@@ -3,6 +3,9 @@
 Each either changes nothing, or leaves the same data when it runs twice and succeeds both times. An
 operation is sent at most once unless it declares `reads_only` or `idempotent`, so a new one is safe
 by default. Every GET may be repeated, too.
+
+A log of request ids would make all operations repeatable, but it would cost every write a row, and
+its stored responses would be one more copy to erase.
 """
 
 from __future__ import annotations

@@ -551,9 +551,10 @@ class BlockingCalls(ABC):
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
-        `messages`: new ones or the whole history, in the forms of `remember_messages`. With
-        `position`, that of the first one, they are not compared with the stored turns. `scrub`
-        removes credentials and `<private>` text, as the hooks do.
+        `messages`: new ones or the whole history, in the forms of `remember_messages`. If one was
+        edited or regenerated, the stored turns from there on are superseded. `position`: that of
+        the first one; without it, the node compares the texts. `scrub` removes credentials and
+        `<private>` text, as the hooks do.
         """
         messages = _drained(messages)
         return self._call(

@@ -236,10 +236,11 @@ class Api:
 
         New messages, or a history that ends with them; system messages are left out.
 
-        With `position`, that of the first message, they are not compared with the stored ones.
-        `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
-        hooks do. The other fields apply to each stored turn. Messages dated before an erasure of
-        their user are left out, unless they are `imported`.
+        If a message differs from the turn at its place, as after an edit, the turns from there on
+        are superseded. `position` is that of the first message; without it, the node compares the
+        texts. `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text,
+        as the hooks do. The other fields apply to each stored turn. Messages dated before an
+        erasure of their user are left out, unless they are `imported`.
 
         HTTP: `POST /api/sessions/append`. Access: remember.
         """

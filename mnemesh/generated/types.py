@@ -354,6 +354,7 @@ class CheckedImport(Record, frozen=True, kw_only=True):
 
     results: list[CheckedLine | ErrorBody]
     usage: list[QuotaUsage]
+    model_tokens: int | None = None
 
 
 class CheckedLine(Record, frozen=True, kw_only=True):
@@ -1276,7 +1277,7 @@ class ImportLine(TypedDict, total=False):
     It belongs to `agent_id` and `project`, unless `to_agent` and `to_project` name others. An
     exported memory whose agent is not `to_agent` is refused without `adopt`; an adopted one belongs
     to the project of its new agent. With `to_user`, a line without a `user_id` belongs to that
-    user, and a line of another user is refused.
+    user, and so does a line of `from_user`. A line of any other user is refused.
     """
 
     content: Required[str]
@@ -1315,6 +1316,7 @@ class ImportLine(TypedDict, total=False):
     to_agent: str
     to_project: str
     to_user: str
+    from_user: str
     adopt: bool
     previous_source_ids: Sequence[str]
     file_tags: Sequence[str]
@@ -2068,10 +2070,11 @@ class ProblemInfo(Record, frozen=True, kw_only=True):
 
 
 class ProfileEntry(Record, frozen=True, kw_only=True):
-    """An entry of a profile. To correct or remove it, change or forget the memory `memory_id`.
+    """An entry of a profile. To remove it, forget the memories of its `exchange`.
 
-    A `statement` quotes that memory. `source_id` differs from `memory_id` only for a `claim` that
-    was extracted from another memory.
+    A `statement` quotes the memory `memory_id`, after its question if it is a short answer.
+    `source_id` differs from `memory_id` only for a `claim` that was extracted from another memory.
+    `exchange` has that source and the assistant's reply to it, which often repeats the fact.
     """
 
     kind: str
@@ -2080,6 +2083,7 @@ class ProfileEntry(Record, frozen=True, kw_only=True):
     memory_id: str
     source_id: str
     created_at: datetime
+    exchange: list[Said] | None = None
 
 
 class ProjectInfo(Record, frozen=True, kw_only=True):
@@ -2470,6 +2474,14 @@ class RouteUsage(Record, frozen=True, kw_only=True):
     count: int
     errors: int
     total_latency_ms: float = field(name="totalLatencyMs")
+
+
+class Said(Record, frozen=True, kw_only=True):
+    """A message or a note, with its whole text."""
+
+    id: str
+    who: str | None
+    content: str
 
 
 class ScopeInfo(Record, frozen=True, kw_only=True):

@@ -22,6 +22,7 @@ from typing import IO, Final, NamedTuple
 import msgspec
 import trio
 
+from mnemesh import disk
 from node.admin import keyring_start
 from node.admin.encrypted_backup import SEALED_FILES, SEALED_TABLES, write_files
 from node.config.load import Config
@@ -31,7 +32,7 @@ from storage.backups import binding
 from storage.backups.keyring import Begun, Keyring, KeyringRefused, open_keyring
 from storage.backups.sealed_file import BackupRefused as BackupRefused
 from storage.backups.sealed_file import SealedReader, SealedWriter
-from storage.backups.tables import write_tables
+from storage.backups.tables import own_part, write_tables
 from storage.durable_files import sync_folder
 from storage.errors import Conflict, InvalidInput
 from storage.identity.keyring import KeyStore
@@ -116,11 +117,13 @@ async def write_backup(
     say: ProgressCallback,
     *,
     plain: bool = False,
+    left_out: list[str] | None = None,
 ) -> Manifest:
     """Write a backup into `folder`, which appears when it is complete. The node may run meanwhile.
 
-    It is encrypted if the node has a keyring, unless `plain` is set. Raises Conflict when the
-    folder has files, InvalidInput when it is in the workspace, KeyringRefused and DumpFailed.
+    It is encrypted if the node has a keyring, unless `plain` is set. The tables that are not
+    mnemesh's are added to `left_out`. Raises Conflict when the folder has files, InvalidInput when
+    it is in the workspace, KeyringRefused and DumpFailed.
     """
     building = _staging_path(folder, workspace)
     window = config.erasure.settings().backup_window_ms
@@ -138,7 +141,8 @@ async def write_backup(
         stack.enter_context(_staging(building))
         workspace.backed_up.touch(0o600)  # first, so that a restored workspace has it too
         sync_folder(workspace.backed_up.parent)
-        facts, head, position = await db.read(_dump, workspace, target, building, keys, say)
+        others = [] if left_out is None else left_out
+        facts, head, position = await db.read(_dump, workspace, target, building, keys, say, others)
         manifest = Manifest(
             created_at=now,
             delete_by=None if window is None else now + timedelta(milliseconds=window),
@@ -306,6 +310,7 @@ async def _dump(
     building: Path,
     keys: _Keys | None,
     say: ProgressCallback,
+    left_out: list[str],
 ) -> tuple[DatabaseFacts, HeadRow | None, int]:
     """Dump the snapshot of this transaction, and copy the workspace's files while it is open.
 
@@ -313,6 +318,9 @@ async def _dump(
     """
     facts, head = await node_state.describe(tx), await ledger.head(tx)
     position = await deletion_log.position(tx, keys.keyring.key) if keys else None
+    is_newer = facts.schema > migrate.schema_version()
+    source = await own_part(tx, target, facts.snapshot, is_newer=is_newer)
+    left_out.extend(source.other_tables)
     is_sealed = keys is not None and keys.is_encrypted
     file = building / (SEALED_TABLES if is_sealed else DUMP)
 
@@ -324,7 +332,7 @@ async def _dump(
 
     if keys is None or not is_sealed:
         await asyncio.to_thread(_copy_files, workspace, building / FILES)
-        await asyncio.to_thread(dump.dump, target, facts.snapshot, file, tick)
+        await asyncio.to_thread(dump.dump, source, file, tick)
         return facts, head, position or 0
     known = await binding.bound(tx)
     assert known is not None
@@ -332,7 +340,7 @@ async def _dump(
     with _sealed_file(building / SEALED_FILES, keys, known.tag_key) as writer:
         write_files(workspace, _files(workspace), agents, writer)
     with _sealed_file(file, keys, known.tag_key) as writer:
-        await write_tables(target, facts.snapshot, writer, tick)
+        await write_tables(source, writer, tick)
     return facts, head, position or 0
 
 
@@ -396,4 +404,4 @@ def _new_file(path: Path) -> Iterator[IO[bytes]]:
     with os.fdopen(handle, "wb") as file:
         yield file
         file.flush()
-        os.fsync(file.fileno())
+        disk.sync(file.fileno())

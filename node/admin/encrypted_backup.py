@@ -15,9 +15,11 @@ from typing import Final
 
 import msgspec
 
+from mnemesh import disk
 from node.agents.directory import DEFAULT_AGENT
 from node.agents.identity_files import TEMPLATES
 from node.process.workspace import Workspace
+from node.workers.memory_summary import SummaryFile
 from storage.backups.owners import NOBODY
 from storage.backups.sealed_file import RECORD_BYTES, SealedReader, SealedWriter
 from storage.model import AgentId
@@ -32,8 +34,8 @@ def write_files(
 ) -> None:
     """Write files of the workspace, with the agents' ids by name. Blocking."""
     for file in files:
-        if file == workspace.memory_summary:  # it quotes memories, and is written again
-            continue
+        if file == workspace.memory_summary and SummaryFile(file).is_ours:
+            continue  # it quotes memories, and is written again
         name = file.relative_to(workspace.root)
         agent = _agent_of(name, agents)
         label = NOBODY if agent is None else f"{agent.hex()}::".encode()
@@ -64,7 +66,7 @@ def restore_files(reader: SealedReader, root: Path) -> None:
         with os.fdopen(os.open(root / name, flags, 0o600), "ab") as file:
             file.write(data)
             file.flush()
-            os.fsync(file.fileno())
+            disk.sync(file.fileno())
 
 
 def _agent_of(name: Path, agents: Mapping[str, AgentId]) -> AgentId | None:

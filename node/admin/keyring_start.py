@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 UPKEEP_S: Final = 60.0
+UNMARKED_SCHEMA: Final = 62
+"""The schema of 0.3, the last release whose backups left no trace in the workspace."""
 _GIVE_UP: Final = "if it is lost or no longer wanted, set backup.keyring to none"
 _TAG_LABEL: Final = b"mnemesh/backup/user-tags/v1"
 
@@ -83,6 +85,8 @@ async def adopt(workspace: Workspace, db: Database, keys: KeyStore, path: Path) 
     with open_keyring(path) as keyring:
         if (await db.read(binding.position, keyring) or 0) < keyring.pruned_to():
             await db.transact(node_state.put, node_state.UNKNOWN_DELETIONS, b"")
+        if upgraded_at := await db.read(node_state.migrated_from, UNMARKED_SCHEMA):
+            await trio.to_thread.run_sync(keyring.note_unrecorded_backup, upgraded_at)
         tag_key = hmac.digest(keys.ledger_key().private_bytes_raw(), _TAG_LABEL, "sha256")
         await db.transact(binding.bind, keyring, tag_key)
     return is_new
@@ -94,6 +98,7 @@ async def open_for_node(
 ) -> AsyncIterator[Keyring | None]:
     """The keyring of the active node, with the ledger brought up to it. Raises KeyringRefused."""
     path = await check_setting(workspace, config, db)
+    await _mark_unrecorded_backups(workspace, db)
     if path is None:
         if config.backup.keyring is not None:
             await db.transact(binding.give_up)
@@ -112,10 +117,11 @@ async def open_for_node(
 
 
 async def upkeep(services: Services) -> None:
-    """Destroy released keys, note a new token secret, and drop entries older than all backups."""
+    """Check the file, destroy released keys, note a new token secret, and drop old entries."""
     keyring, config = services.erasure.keyring, services.reloader.current
     if keyring is None:
         return
+    await trio.to_thread.run_sync(keyring.check_writable)
     await backup_keys.destroy_released(services.erasure)
     await trio.to_thread.run_sync(note_token_secret, services.workspace, keyring)
     if config.erasure.settings().backup_window_ms is not None:
@@ -133,6 +139,15 @@ def note_token_secret(workspace: Workspace, keyring: Keyring) -> None:
     """Let a restore know which secret signs tokens now. Blocking."""
     if (mark := token_mark(workspace)) is not None:
         keyring.set_token_mark(mark)
+
+
+async def _mark_unrecorded_backups(workspace: Workspace, db: Database) -> None:
+    """Assume that an earlier release made a backup just before the upgrade."""
+    if not workspace.backed_up.exists() and (
+        upgraded_at := await db.read(node_state.migrated_from, UNMARKED_SCHEMA)
+    ):
+        workspace.backed_up.touch(0o600)
+        os.utime(workspace.backed_up, (upgraded_at.timestamp(),) * 2)
 
 
 def _exists(path: Path) -> bool:

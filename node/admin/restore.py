@@ -16,6 +16,7 @@ import shutil
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Final, Literal
 
@@ -47,17 +48,18 @@ from node.config.edit import with_keys
 from node.config.load import Config, load_config
 from node.process.workspace import Workspace
 from node.services import Services
+from node.workers import retention
 from node.workers.settings import retention_settings
 from storage.backups import binding
 from storage.backups.keyring import Keyring, open_keyring
 from storage.backups.sealed_file import SealedReader
-from storage.backups.tables import LeftOut, load_tables
+from storage.backups.tables import LeftOut, load_dump, load_tables
 from storage.durable_files import write_file
 from storage.errors import Conflict
 from storage.identity.keyring import KeyStore
 from storage.local_node import LocalNode
-from storage.model import NodeId
-from storage.postgres import dump, migrate
+from storage.model import NodeId, id_text
+from storage.postgres import migrate
 from storage.postgres.asyncio_thread import AsyncioThread, open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.embedded import open_embedded
@@ -69,6 +71,7 @@ from storage.rows import (
     issued_tokens,
     ledger,
     node_state,
+    revisions,
     scopes,
 )
 
@@ -112,10 +115,14 @@ class RestoreState(msgspec.Struct, frozen=True):
     """Whether the next start has to repeat the journal of the keyring."""
     unknown: Literal["all", "private"] | None = None
     """Which deletions since the backup nothing has recorded; peers return the shared ones."""
+    known_until: datetime | None = None
+    """The last change of the keyring at the restore; it may have been an outdated copy."""
+    outdated: tuple[str, ...] = ()
+    """Memories that have text again which an edit had removed."""
 
     @property
     def exit_code(self) -> int:
-        """0 when caught up, 2 while deletions are pending, 3 if nothing tells what they were.
+        """0 when caught up, 2 while deletions are pending, 3 if the operator must repeat some.
 
         5 if the ledger's file and the database differ.
         """
@@ -124,7 +131,7 @@ class RestoreState(msgspec.Struct, frozen=True):
         running = any(not reached(each.state, State.CERTIFIED) for each in self.repeated)
         if self.waits or self.lost or self.replays or running:
             return 2
-        return 3 if self.unknown == "all" else 0
+        return 3 if self.unknown == "all" or self.outdated else 0
 
 
 class Restored(msgspec.Struct, frozen=True, kw_only=True):
@@ -139,6 +146,8 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
     erased_keys: int = 0
     """Destroyed keys whose data was left out."""
     erased_memories: int = 0
+    other_objects: tuple[str, ...] = ()
+    """Objects of the backup that are not mnemesh's, and were left out."""
 
 
 async def check_restore(db: Database, folder: Path) -> RestoreState:
@@ -150,6 +159,7 @@ async def check_restore(db: Database, folder: Path) -> RestoreState:
 async def _restore_state(tx: Tx, copied: int, leaf: bytes) -> RestoreState:
     head, last = await ledger.head(tx), await ledger.entry(tx, copied)
     unknown = await node_state.get(tx, node_state.UNKNOWN_DELETIONS)
+    until = await node_state.get(tx, node_state.KNOWN_UNTIL)
     return RestoreState(
         entries=head.size if head else 0,
         copied=copied,
@@ -159,11 +169,14 @@ async def _restore_state(tx: Tx, copied: int, leaf: bytes) -> RestoreState:
         lost=tuple(erasure_id for erasure_id, *_ in await erasures.lost(tx)),
         replays=await node_state.get(tx, node_state.UNREPLAYED) is not None,
         unknown=None if unknown is None else "private" if unknown else "all",
+        known_until=None if until is None else datetime.fromisoformat(until.decode()),
+        outdated=tuple(map(id_text, await revisions.outdated(tx))),
     )
 
 
 async def accept_unknown(db: Database) -> None:
-    """Take the operator's word that the deletions which nothing has recorded were repeated."""
+    """Take the operator's word that the deletions and edits which were lost are repeated."""
+    await db.transact(revisions.accept_outdated)
     await db.transact(node_state.drop, node_state.UNKNOWN_DELETIONS)
 
 
@@ -217,7 +230,7 @@ async def restore_backup(
             async with open_database(asyncio_thread, target) as db:
                 done = await _mark(workspace, db, keyring, now, catch_up, keep_tokens)
     erased = {"erased_keys": len(left_out.keys), "erased_memories": left_out.memories}
-    return manifest, msgspec.structs.replace(done, **erased)
+    return manifest, msgspec.structs.replace(done, other_objects=tuple(left_out.objects), **erased)
 
 
 def keeps_tokens_unasked(manifest: Manifest, *, catch_up: bool) -> bool:
@@ -411,13 +424,11 @@ async def _fill(
     say: ProgressCallback,
 ) -> LeftOut:
     say("restoring the database")
+    is_newer = manifest.schema > migrate.schema_version()
     if keyring and isinstance(manifest, KeyringManifest) and manifest.encrypted:
         reader = SealedReader(folder / SEALED_TABLES, keyring, manifest.backup_id)
-        return await asyncio_thread.call(load_tables, target, reader)
-    await trio.to_thread.run_sync(
-        dump.restore, target, folder / DUMP, trio.from_thread.check_cancelled
-    )
-    return LeftOut()
+        return await asyncio_thread.call(partial(load_tables, target, reader, is_newer=is_newer))
+    return await asyncio_thread.call(partial(load_dump, target, folder / DUMP, is_newer=is_newer))
 
 
 async def _mark(
@@ -442,7 +453,13 @@ async def _mark(
     if ends_tokens:
         _replace_token_secret(workspace)
 
+    changed_at = keyring.changed_at() if keyring else None
+
     async def mark(tx: Tx) -> None:
+        if changed_at is None or is_logged:
+            await node_state.drop(tx, node_state.KNOWN_UNTIL)
+        else:
+            await node_state.put(tx, node_state.KNOWN_UNTIL, changed_at.isoformat().encode())
         await _mark_restored(tx, catch_up=catch_up, revoked_at=now if ends_tokens else None)
         if keyring is None:
             await binding.give_up(tx)
@@ -450,12 +467,13 @@ async def _mark(
             await node_state.put(tx, node_state.UNREPLAYED, b"1")
         if not knows:
             await node_state.put(tx, node_state.UNKNOWN_DELETIONS, b"")
+            await node_state.set_last_run(tx, retention.TASK, now)  # time to place lost holds
 
     await db.transact(mark)
     return Restored(
         ended_tokens=ends_tokens,
         knows_deletions=knows,
-        keyring_changed_at=keyring.changed_at() if keyring else None,
+        keyring_changed_at=changed_at,
         to_repeat=to_repeat,
     )
 

@@ -23,7 +23,6 @@ from gossip.drivers.tls import open_context
 from gossip.settings import parse_address
 from mnemesh.client.address import SOCKET, short_socket_path
 from node.access.authority import Credential
-from node.agentport.fast_recall import AnswerEncoder
 from node.agentport.session import AgentSession
 from node.agentport.settings import PortSettings
 from node.services import Services
@@ -89,7 +88,6 @@ class Connections:
         self._services = services
         self._authority, self._session = services.authority, session
         self._settings = settings
-        self._answers = AnswerEncoder(services)
         self._open: dict[trio.CancelScope, AgentSession | None] = {}
         """The session for each connection's cancel scope, oldest first; None during TLS setup."""
         self._tls = open_context(services.local.identity)
@@ -144,7 +142,6 @@ class Connections:
                     self._services,
                     self._authority,
                     self._settings,
-                    self._answers,
                     stream,
                     may_connect=self._may_connect,
                     local=local,

@@ -11,12 +11,13 @@ from datetime import UTC, datetime
 from typing import Any, Final, Generic, TypeVar
 
 import msgspec
+import numpy as np
+from numpy.typing import NDArray
 from pydantic_core import PydanticCustomError
 
 from mnemesh.client.wire import messages, values
 from node.admin.operations.status import HEALTH
 from node.agentport import views
-from node.agentport.fast_recall import read_vector
 from node.api.inputs import (
     MAX_ELEMENTS,
     Nothing,
@@ -89,6 +90,15 @@ class MessageRow(msgspec.Struct, Generic[M, I, R], frozen=True):
     """Converts the message to the input. Raises InvalidInput."""
     write: Callable[[Services, M, R], messages.Reply]
     """Converts the result to the reply; runs in trio."""
+
+
+def read_vector(raw: bytes | None) -> NDArray[np.float32] | None:
+    """A vector from its float32 bytes in a message. Raises InvalidInput."""
+    if raw is None:
+        return None
+    if len(raw) % 4:
+        raise InvalidInput("vector length is not a multiple of 4 bytes (float32)")
+    return np.frombuffer(raw, dtype="<f4")
 
 
 def _time(milliseconds: int | None) -> datetime | None:

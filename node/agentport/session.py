@@ -1,7 +1,9 @@
 """Serves one connection of the agent port, the binary protocol for agents.
 
-Requests run concurrently, each with a deadline, and replies are sent in any order. Of the requests
-in one read of the socket, fast recalls share a search and a write, and remembers share a commit.
+Requests run concurrently, each with a deadline, and replies are sent in any order. The remembers
+in one read of the socket share a commit. A single read runs in the task that has received it; if it
+has to wait, a new task goes on receiving. Writes start a turn later, so that those of a client that
+has hung up meanwhile are dropped.
 The node stops reading while more than `backlog_bytes` of replies are unsent. It closes the
 connection when a write takes longer than `send_s` or a message violates the protocol.
 """
@@ -9,9 +11,7 @@ connection when a write takes longer than `send_s` or a message violates the pro
 from __future__ import annotations
 
 import logging
-import time
-from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -24,27 +24,23 @@ from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import FrameBuffer, FrameTooLarge, encode, read_request
 from node.access.authority import NO_CREDENTIAL, TRUSTED_LOCAL, Authority, Credential
 from node.access.refusals import TooManyConnections, TooManyWatches
-from node.agentport import views
-from node.agentport.fast_recall import AnswerEncoder, recall_query
+from node.agentport import no_wait, views
 from node.agentport.invoke import invoke, operation_named
 from node.agentport.message_table import MESSAGES
 from node.agentport.remember_group import GroupedRemember, GroupReply, RememberGroup
 from node.agentport.settings import PortSettings
 from node.agentport.subscription import DeliveryWindow, deliver, send_detached
 from node.agents.operations.agents import CONNECT, ConnectInput
-from node.api.operation import Call, Operation, count_calls, observe
+from node.api.operation import Call, Operation
+from node.api.table import OPERATIONS
 from node.memory.delivery.feed import Feed
 from node.memory.operations.writes import REMEMBER
 from node.search.operations.recall import RECALL
-from node.search.plan import has_shortcut, supports
-from node.search.prepared_query import PreparedQuery
-from node.search.query import RecallQuery, degraded_searches, now_ms, prepare_queries
-from node.search.recall import RecallResult, recall_fast, recall_many
+from node.search.query import now_ms
 from node.services import Services
 from storage.errors import MnemeshError
-from storage.foreground import RECALL_S
 from storage.model import AgentProfile
-from storage.users import GENERAL, UserView
+from storage.users import GENERAL
 
 log = logging.getLogger(__name__)
 
@@ -52,12 +48,10 @@ READ_BYTES: Final = 64 * 1024
 """Maximum bytes per socket read."""
 WRITE_BYTES: Final = 256 * 1024
 """Approximate maximum bytes per socket write, which may take `send_s`."""
-HYBRID_RECALLS: Final = 4
-"""Hybrid (vector and full-text) recalls that one task answers as a batch, blocking the loop."""
 CLOSE_S: Final = 1.0
 """Seconds allowed for sending the reason before the connection is closed."""
 
-_Recalls: TypeAlias = defaultdict[UserView, list[messages.Recall]]
+Work: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
 
 
 class DeadlineExceeded(MnemeshError):
@@ -79,7 +73,6 @@ class AgentSession:
         services: Services,
         authority: Authority,
         settings: PortSettings,
-        answers: AnswerEncoder,
         stream: trio.abc.Stream,
         *,
         may_connect: Callable[[Credential], bool],
@@ -90,7 +83,6 @@ class AgentSession:
         self._services = services
         self._authority = authority
         self._settings = settings
-        self._answers = answers
         self._stream = stream
         self._local = local
         self._peer = peer
@@ -100,7 +92,7 @@ class AgentSession:
         self._buffer = FrameBuffer(messages.MAX_HELLO)
         self._sending = trio.Lock()
         self._unsent_bytes = 0
-        self._drained = trio.Event()
+        self._drained = trio.lowlevel.ParkingLot()
         self._free_slots = trio.Semaphore(settings.in_flight)
         self._running: dict[int, trio.CancelScope | GroupedRemember] = {}
         self._windows: dict[int, DeliveryWindow] = {}
@@ -114,16 +106,20 @@ class AgentSession:
         """Serve until the client disconnects or violates the protocol. Raises only Cancelled."""
         try:
             async with trio.open_nursery() as nursery:
-                try:
-                    frames = await self._handshake()
-                    if frames is not None:
-                        await self._serve(nursery, frames)
-                except (MnemeshError, ProtocolError) as error:
-                    with trio.move_on_after(CLOSE_S):  # cancelling first could truncate a reply
-                        await self._send(encode(views.failed(0, error)))
-                nursery.cancel_scope.cancel()
+                await self._read(nursery)
         except* (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             log.debug("an agent disconnected or stalled")
+
+    async def _read(self, nursery: trio.Nursery) -> None:
+        """Read requests until another task does, or else end the connection."""
+        try:
+            frames = [] if self.has_agent else await self._handshake()
+            if frames is not None and await self._serve(nursery, frames):
+                return
+        except (MnemeshError, ProtocolError) as error:
+            with trio.move_on_after(CLOSE_S):  # cancelling first could truncate a reply
+                await self._send(encode(views.failed(0, error)))
+        nursery.cancel_scope.cancel()
 
     # --- handshake -------------------------------------------------------------------------
 
@@ -208,15 +204,19 @@ class AgentSession:
 
     # --- requests ----------------------------------------------------------------------------
 
-    async def _serve(self, nursery: trio.Nursery, frames: list[bytes]) -> None:
+    async def _serve(self, nursery: trio.Nursery, frames: list[bytes]) -> bool:
+        """Returns whether another task has taken over the reading."""
         frame_began = trio.current_time()
+        hand_over = partial(nursery.start_soon, self._read, nursery)
         while True:
             if frames:
-                await self._dispatch(nursery, frames)
+                work = await self._dispatch(nursery, frames)
+                if work and await no_wait.run(work(), hand_over):
+                    return True
                 frame_began = trio.current_time()
             while self._unsent_bytes > self._settings.backlog_bytes:
                 paused = trio.current_time()
-                await self._drained.wait()
+                await self._drained.park()
                 frame_began += trio.current_time() - paused
             deadline = (
                 frame_began + self._settings.frame_s
@@ -224,31 +224,26 @@ class AgentSession:
                 else trio.current_time() + self._settings.idle_s
             )
             with trio.move_on_at(deadline) as waiting:
-                data = await self._stream.receive_some(READ_BYTES)
+                if self._running:  # whose client may have hung up already
+                    data = await self._stream.receive_some(READ_BYTES)
+                else:
+                    data = await no_wait.receive(self._stream, READ_BYTES)
             if waiting.cancelled_caught:
                 if self._buffer.unfinished:
                     raise ProtocolError("the message did not arrive in time")
                 if not self._running:
-                    return  # without an error, since the next request may be in transit
+                    return False  # without an error, since the next request may be in transit
                 frames = []
                 continue
             if not data:
-                return
+                return False
             if not self._buffer.unfinished:
                 frame_began = trio.current_time()
             frames = self._buffer.feed(data)
 
-    async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> None:
-        """Start the requests received in one socket read.
-
-        Fast recalls with a vector are answered inline. Other in-memory recalls run in a task, since
-        they may have to embed the query or to read cold memories.
-        """
+    async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> Work | None:
+        """Start the requests received in one socket read, or return the work of a lone read."""
         own = self._agent()
-        agents = {own.users: own}
-        by_vector: _Recalls = defaultdict(list)
-        by_text: _Recalls = defaultdict(list)
-        hybrid: _Recalls = defaultdict(list)
         group: RememberGroup | None = None
         for body in frames:
             agent, request = own, read_request(body)
@@ -257,7 +252,7 @@ class AgentSession:
                 if isinstance(found, MnemeshError):
                     await self._send(encode(views.failed(request.id, found)))
                     continue
-                agent = agents.setdefault(found.users, found)
+                agent = own if found.users == own.users else found
             if isinstance(request, messages.Hello):
                 raise ProtocolError("only the first message may be a hello")
             if isinstance(request, messages.Cancel):
@@ -265,47 +260,44 @@ class AgentSession:
             elif isinstance(request, messages.Credit):
                 if request.id in self._windows:
                     self._windows[request.id].add(request.more)
-            elif isinstance(request, messages.Recall) and self._is_in_memory(agent, request):
-                may_wait = request.vector is None or self._services.memory.residency.has_cold
-                fast = by_text if may_wait else by_vector
-                (fast if request.fast else hybrid)[agent.users].append(request)
             elif isinstance(request, messages.Remember) and request.facts is None and agent is own:
                 # `facts`: entities, claims and links for the knowledge graph
                 group = await self._add_to_group(nursery, group, agent, request, len(body))
             else:
                 self._start_group(nursery, group)
                 group = None
-                await self._start_request(nursery, agent, request, len(body))
+                if (work := await self._admit(nursery, agent, request, len(body))) is None:
+                    continue
+                if len(frames) == 1 and _only_reads(request):
+                    return work
+                nursery.start_soon(work)
         self._start_group(nursery, group)
-        size = self._settings.recalls_per_search
-        for recalls, count in ((by_text, size), (hybrid, HYBRID_RECALLS)):
-            for users, requests in _in_groups(recalls, count):
-                await self._free_slots.acquire()
-                nursery.start_soon(self._answer_group, agents[users], requests)
-        for users, requests in _in_groups(by_vector, size):
-            await self._answer_recalls(agents[users], requests)
+        return None
 
-    async def _start_request(
+    async def _admit(
         self,
         nursery: trio.Nursery,
         agent: AgentProfile,
         request: messages.NumberedRequest,
         size: int,
-    ) -> None:
+    ) -> Work | None:
+        """The work of a request, once it has a slot; None if it is refused."""
         self._check_unused(request.id)
         if isinstance(request, messages.Watch) and len(self._windows) >= self._settings.watches:
             error = TooManyWatches(
                 f"a connection can have at most {self._settings.watches} watches"
             )
             await self._send(encode(views.failed(request.id, error)))
-            return
+            return None
         scope = self._running[request.id] = trio.CancelScope()
         if isinstance(request, messages.Watch):
             self._windows[request.id] = DeliveryWindow(request.credit)
-            nursery.start_soon(self._watch, nursery, agent, request, scope)
-            return
-        await self._free_slots.acquire()
-        nursery.start_soon(self._run_request, nursery, agent, request, size, scope)
+            return partial(self._watch, nursery, agent, request, scope)
+        try:
+            self._free_slots.acquire_nowait()
+        except trio.WouldBlock:
+            await self._free_slots.acquire()
+        return partial(self._run_request, nursery, agent, request, size, scope)
 
     async def _add_to_group(
         self,
@@ -352,9 +344,11 @@ class AgentSession:
         size: int,
         scope: trio.CancelScope,
     ) -> None:
-        """Authorize and run one request, and send its reply. Runs in its own task."""
+        """Authorize and run one request, and send its reply."""
         reply: messages.Reply | None = None
         with scope:
+            if not _only_reads(request):
+                await trio.lowlevel.checkpoint()
             if isinstance(request, messages.Invoke):
                 reply = await self._invoke(nursery, agent, request, size)
             else:
@@ -368,6 +362,7 @@ class AgentSession:
         """Authorize and store a group, and send its replies. Runs in its own task."""
         replies: Sequence[GroupReply] = ()
         with group.scope:
+            await trio.lowlevel.checkpoint()
             replies = await self._replies(group)
         for request in group.requests:
             del self._running[request.id]
@@ -392,7 +387,7 @@ class AgentSession:
         request: messages.Watch,
         scope: trio.CancelScope,
     ) -> None:
-        """Run a subscription until it fails or is cancelled. Runs in its own task."""
+        """Run a subscription until it fails or is cancelled."""
         reply: messages.Reply | None = None
         row = MESSAGES[messages.Watch]
         call = self._call(row.operation, agent)
@@ -418,9 +413,10 @@ class AgentSession:
             row = MESSAGES[type(request)]
             call = self._call(row.operation, agent)
             call.admit(size=size)
-            with trio.fail_after(self._settings.request_s):
+            with trio.move_on_after(self._settings.request_s):
                 result = await call.run(row.read(self._services, request))
                 return row.write(self._services, request, result)
+            raise DeadlineExceeded
         except trio.TooSlowError:
             return views.failed(request.id, DeadlineExceeded())
         except Exception as error:  # noqa: BLE001 - sent, and logged when unexpected
@@ -436,94 +432,6 @@ class AgentSession:
             return await invoke(call, request, partial(send_detached, nursery, self._send))
         except Exception as error:  # noqa: BLE001 - sent, and logged when unexpected
             return views.failed(request.id, error)
-
-    # --- in-memory recalls -------------------------------------------------------------------
-
-    def _is_in_memory(self, agent: AgentProfile, request: messages.Recall) -> bool:
-        """Whether a recall may join a batch; a hybrid one that is logged may not."""
-        services = self._services
-        return (
-            supports(request)
-            and has_shortcut(services.memory, agent, request.reach, fast=request.fast)
-            and (request.fast or not services.recall_log.is_on())
-        )
-
-    async def _answer_group(self, agent: AgentProfile, requests: Sequence[messages.Recall]) -> None:
-        try:
-            await self._answer_recalls(agent, requests)
-        finally:
-            self._free_slots.release()
-
-    async def _answer_recalls(
-        self, agent: AgentProfile, requests: Sequence[messages.Recall]
-    ) -> None:
-        """Answer a batch of recalls, with one authorization for all.
-
-        The requests are either all fast (vector-only) or all hybrid.
-        """
-        started = time.perf_counter()
-        self._services.local.foreground.until = started + RECALL_S  # pauses background work
-        context, call = self._services.memory, self._call(RECALL, agent)
-        call.set_database_caller()
-        frames: list[bytes] = []
-        hits: list[int] = []
-        results: Sequence[RecallResult | MnemeshError]
-        try:
-            call.admit(len(requests), sum(len(each.query) for each in requests))
-            queries = [recall_query(agent, each) for each in requests]
-            if requests[0].fast:
-                frames, hits, left = await self._from_cache(requests, queries)
-                requests = [request for request, _ in left]
-                results = await recall_fast(context, [query for _, query in left]) if left else ()
-            else:
-                results = await recall_many(context, queries)
-            if results:
-                call.check_lease()  # the process may have been paused meanwhile
-        except MnemeshError as error:
-            results = [error] * len(requests)
-        errors: list[MnemeshError | None] = []
-        answered: list[tuple[int, RecallResult]] = []
-        for request, result in zip(requests, results, strict=True):
-            if isinstance(result, RecallResult):
-                answered.append((request.id, result))
-                hits.append(len(result.hits))
-            else:
-                errors.append(result)
-                frames.append(encode(views.failed(request.id, result)))
-        if answered:
-            frames += self._answers.result_frames(answered, self._version)
-        seconds = time.perf_counter() - started
-        try:
-            await self._send(b"".join(frames))
-        finally:
-            self._answers.count_accesses()
-            count_calls(self._services, RECALL.name, errors + [None] * len(hits), seconds)
-            for found, number in Counter(hits).items():
-                observe(self._services.metrics.memory.recall_hits, found, number)
-
-    async def _from_cache(
-        self, requests: Sequence[messages.Recall], queries: Sequence[RecallQuery]
-    ) -> tuple[list[bytes], list[int], list[tuple[messages.Recall, RecallQuery]]]:
-        """The frames and hit counts of the fast recalls that RAM can answer, and the others."""
-        context = self._services.memory
-        searches = await prepare_queries(context, queries)
-        valid = {at: each for at, each in enumerate(searches) if isinstance(each, PreparedQuery)}
-        frames, hits = self._answers.frames(
-            [(requests[at].id, search) for at, search in valid.items()],
-            degraded_searches(context),
-            self._version,
-        )
-        if len(hits) == len(requests):
-            return frames, [*hits.values()], []
-        left = dict(enumerate(zip(requests, queries, strict=True)))
-        for position, (at, search) in enumerate(valid.items()):
-            request, query = left.pop(at)
-            if position not in hits:
-                left[at] = request, msgspec.structs.replace(query, vector=search.vector)
-        if frames and context.residency.has_cold:  # a hit may be deleted while the others wait
-            await self._send(b"".join(frames))
-            frames = []
-        return frames, [*hits.values()], [*left.values()]
 
     # --- replies -----------------------------------------------------------------------------
 
@@ -543,6 +451,8 @@ class AgentSession:
 
         May be cancelled only together with the connection, since that can truncate a frame.
         """
+        if not (self._unsent_bytes or (data := no_wait.send(self._stream, data))):
+            return
         self._unsent_bytes += len(data)
         try:
             self._sending.acquire_nowait()  # `acquire` would let other tasks run first
@@ -554,16 +464,16 @@ class AgentSession:
             self._unsent_bytes -= len(data)
         finally:
             self._sending.release()
-        if self._unsent_bytes <= self._settings.backlog_bytes:
-            self._drained.set()
-            self._drained = trio.Event()
+        if self._drained and self._unsent_bytes <= self._settings.backlog_bytes:
+            self._drained.unpark_all()
 
 
-def _in_groups(recalls: _Recalls, size: int) -> Iterator[tuple[UserView, list[messages.Recall]]]:
-    """Up to `size` recalls at a time that are for the same users."""
-    for users, requests in recalls.items():
-        for first in range(0, len(requests), size):
-            yield users, requests[first : first + size]
+def _only_reads(request: messages.NumberedRequest) -> bool:
+    if isinstance(request, messages.Invoke):
+        operation = OPERATIONS.get(request.operation)
+        return operation is not None and operation.reads_only
+    row = MESSAGES.get(type(request))
+    return row is not None and row.operation.reads_only
 
 
 def _joined(frames: Sequence[bytes]) -> Iterator[bytes]:

@@ -27,8 +27,5 @@ class PortSettings:
     """Requests without a sent reply, except fast recalls by vector; at this many reading stops."""
     backlog_bytes: int = 1 << 20
     """Bytes of unsent replies above which reading stops."""
-    recalls_per_search: int = 8
-    """Fast recalls (of the in-memory index only) that share one search. The client reads their
-    answers during the next search."""
     watches: int = 4
     """Concurrent subscriptions."""

@@ -3,6 +3,9 @@
 The old home refuses writes from the start of the move and keeps all data until it sees a newer card
 from the new home. Each step can be retried after a crash. What is erased meanwhile is still in the
 file, so the old home sends tombstones for unshared memories too, and the new home skips such lines.
+
+The agent travels in a file that both operators handle, since a transfer over the network would let
+any member push agents onto another.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ from storage.rows import (
     memory_lists,
     new_memories,
     registry,
+    revisions,
     scopes,
     sessions,
     tombstones,
@@ -221,6 +225,7 @@ async def _store(
                     tx, memory.id, peer, memory.project_id, agent_id, state="possible"
                 )
         stored.append(StoredMemory(memory, vector))
+    revisions.log_arrived(tx, [each.memory for each in stored])
     return stored
 
 

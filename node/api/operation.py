@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from bisect import bisect_left
-from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -234,6 +233,8 @@ class Call(msgspec.Struct, frozen=True):
         `size` is the size of the requests in bytes, if known. Raises Unavailable while the node is
         not ready, AccessDenied, TooManyRequests.
         """
+        if self.operation.need != OPEN:  # a probe of its health lets the node rest
+            self.services.db.activity.stir()
         # An OPEN operation needs no credential.
         if self.operation.need != OPEN and self.services.lifecycle.not_ready is not None:
             if self.services.lifecycle.role is not Role.STANDBY:
@@ -444,10 +445,10 @@ def count_calls(
         services.local.foreground.until = time.perf_counter()
     metrics = services.metrics.memory
     services.call_clock.add(operation, seconds)
-    timing = metrics.seconds.labels(operation=operation)
-    for result, number in Counter(map(_result, errors)).items():
-        metrics.operations_total.labels(operation=operation, result=result).inc(number)
-        observe(timing, seconds, number)
+    results = [*map(_result, errors)]
+    for result in {*results}:
+        metrics.operations_total.labels(operation, result).inc(results.count(result))
+    observe(metrics.seconds.labels(operation), seconds, len(results))
 
 
 def observe(histogram: Histogram, amount: float, count: int) -> None:

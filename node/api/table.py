@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pkgutil
 from collections.abc import Iterator, Mapping
+from functools import cache
 from importlib import import_module
-from types import MappingProxyType
 from typing import Any, Final
 
 from node.api.operation import Operation
@@ -21,14 +21,31 @@ def _declared(subject: str) -> Iterator[Operation[Any, Any]]:
         yield from (each for each in values if isinstance(each, Operation))
 
 
-def _by_name() -> Mapping[str, Operation[Any, Any]]:
-    table: dict[str, Operation[Any, Any]] = {}
-    for subject in SUBJECTS:
-        for operation in _declared(subject):
-            if table.setdefault(operation.name, operation) is not operation:
-                raise TypeError(f"two operations are named {operation.name}")
-    return MappingProxyType(table)
+@cache
+def _by_name(count: int) -> Mapping[str, Operation[Any, Any]]:
+    """The operations of the first `count` subjects."""
+    table = {**_by_name(count - 1)} if count > 1 else {}
+    for operation in _declared(SUBJECTS[count - 1]):
+        if table.setdefault(operation.name, operation) is not operation:
+            raise TypeError(f"two operations are named {operation.name}")
+    return table
 
 
-OPERATIONS: Final = _by_name()
+class _Operations(Mapping[str, Operation[Any, Any]]):
+    """Imports the subjects in their order, and only as far as a name requires."""
+
+    def __getitem__(self, name: str) -> Operation[Any, Any]:
+        for count in range(1, len(SUBJECTS)):
+            if name in (table := _by_name(count)):
+                return table[name]
+        return _by_name(len(SUBJECTS))[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_by_name(len(SUBJECTS)))
+
+    def __len__(self) -> int:
+        return len(_by_name(len(SUBJECTS)))
+
+
+OPERATIONS: Final[Mapping[str, Operation[Any, Any]]] = _Operations()
 """Every `Operation` constant in the `operations` of SUBJECTS."""

@@ -356,7 +356,7 @@ def _minute(time: str | None) -> str:
 def retention_run(node: Node, as_json: bool) -> None:
     """Delete expired data now instead of waiting for the next scheduled run.
 
-    Each run deletes at most retention.batch_limit rows of each kind and reports what is still due.
+    It deletes retention.batch_limit rows at a time until nothing is due, and reports what is left.
     Exits with status 1 if a step fails.
 
     \b
@@ -372,9 +372,7 @@ def retention_run(node: Node, as_json: bool) -> None:
         raise Failure(f"steps failed: {', '.join(answer['failedSteps'])}; see the node's log")
     rows = node.call(Api.show_retention)["retention"]
     if due := sum(one["due"] - one["held"] for one in rows if one["due"]):
-        click.echo(
-            f"{due} rows are still due; run it again, or raise retention.batch_limit", err=True
-        )
+        click.echo(f"{due} rows are still due; see `mnemesh retention show`", err=True)
 
 
 COMMANDS = (token, reload, audit, retention)

@@ -23,6 +23,7 @@ from node.cli.terminal import allow_all_characters, safe
 from node.cli.user_options import user_option
 from node.process.workspace import Workspace, resolve_workspace
 from storage.errors import MnemeshError
+from storage.paths import exists
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -54,6 +55,22 @@ class NumberRange(click.FloatRange):
         return number
 
 
+def flush_output() -> None:
+    """Write what stdout has buffered, or drop it. Raises OSError, unless the reader has left.
+
+    Python would try again at its exit, print a second error and exit with status 120.
+    """
+    if sys.stdout is None or sys.stdout.closed:
+        return
+    try:
+        sys.stdout.flush()
+    except OSError as error:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        if error.errno == errno.EPIPE:
+            sys.exit(ERROR)  # as click does
+        raise
+
+
 class CommandGroup(click.Group):
     """A click group that exits with this program's codes instead of click's."""
 
@@ -63,7 +80,10 @@ class CommandGroup(click.Group):
         extra["standalone_mode"] = False
         allow_all_characters()
         try:
-            code = super().main(*args, **extra)
+            try:
+                code = super().main(*args, **extra)
+            finally:
+                flush_output()
         except click.UsageError as error:
             error.show()
             code = ERASURE_USAGE if is_erasure_command(error.ctx) else ERROR
@@ -144,7 +164,7 @@ def find_workspace(path: str | None) -> Workspace:
 def existing_workspace(path: str | None) -> Workspace:
     """As `find_workspace`. Raises Failure when the folder does not exist."""
     workspace = find_workspace(path)
-    if not workspace.root.exists():
+    if not exists(workspace.root):
         raise Failure(no_workspace(workspace))
     return workspace
 

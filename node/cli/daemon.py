@@ -18,7 +18,7 @@ from typing import Final
 import click
 
 from mnemesh.assistants import autostart
-from mnemesh.lease import PROGRAM, stop_when_unused
+from mnemesh.lease import PROGRAM, explain_first_start, stop_when_unused
 from node.cli.command_group import (
     ERROR,
     Failure,
@@ -286,6 +286,8 @@ def up(
         os.environ["MNEMESH_READERS"] = str(readers)
     if replica is not None:
         os.environ["MNEMESH_REPLICA_DSN"] = replica
+    if not (standby or reader or beside):
+        explain_first_start(workspace.root)
     if detach:
         options = ["--standby"] * standby + ["--reader"] * reader
         click.get_current_context().exit(start_detached(workspace, options=options))
@@ -295,14 +297,10 @@ def up(
             create_workspace(workspace, PORT)
     # A node's matrix products are small, and idle OpenBLAS threads busy-wait after each one.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
-    gc.disable()  # saves a tenth of the import time
+    gc.disable()  # until `run_node` has imported the node, which saves a tenth of that time
     from node.process.roles import Role
-    from node.readers.reader import Parent
     from node.readers.workspace import BesideWorkspace, ReaderWorkspace
-    from node.runtime.run import run_node
-
-    gc.freeze()  # modules are never garbage
-    gc.enable()
+    from node.runtime.start import run_node
 
     root, again = workspace.root, None if standby or reader else _options_for_hooks()
 
@@ -320,10 +318,16 @@ def up(
     if reader:
         role, workspace = Role.READER, ReaderWorkspace(workspace.root)
     if beside is not None:
+        from node.readers.reader import Parent
+
         os.environ.pop("NOTIFY_SOCKET", None)  # the service manager knows only the node
         role, workspace = Role.READER, BesideWorkspace(workspace.root, beside)
         parent = Parent.on_standard_input()
-    run_node(workspace, announce, None if background or parent else sys.stderr, role, parent)
+    console = None if background or parent else sys.stderr
+    try:
+        run_node(workspace, announce, console, role, parent, on_demand=background == "on-demand")
+    finally:
+        gc.enable()
 
 
 def _options_for_hooks() -> list[str] | None:

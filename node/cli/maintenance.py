@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, nullcontext
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -23,7 +23,8 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
-from node.cli.terminal import print_json, print_pairs
+from node.cli.model_choice import warn_of_members
+from node.cli.terminal import print_json, print_pairs, safe
 from node.process.workspace import Workspace
 from storage.errors import MnemeshError
 
@@ -57,8 +58,12 @@ UNKNOWN: Final = (
     "own records, then run `mnemesh restore-check --accept`. With backup.keyring, a restore does "
     "all of this by itself."
 )
+NAME_DATABASE: Final = (
+    "If the node uses an external one, set MNEMESH_DSN for this command as for the node, or "
+    "database.dsn in agent.yaml."
+)
+MOST_LISTED: Final = 20
 UNKNOWN_TEXTS: Final = {
-    None: "none",
     "private": "those of private data, and restrictions and holds; repeat them, then pass --accept",
     "all": "ALL SINCE THE BACKUP: erased data may be served; repeat them, then pass --accept",
 }
@@ -119,11 +124,14 @@ async def _database(
     """The configured database, or the embedded one with its data folder."""
     from storage.postgres.asyncio_thread import open_asyncio_thread
     from storage.postgres.embedded import open_embedded
+    from storage.rows.node_state import reserve_in_file
 
     async with open_asyncio_thread() as asyncio_thread:
         if config.database.dsn is not None:
             yield asyncio_thread, config.database.dsn, None
             return
+        if reserve_in_file(workspace.ledger) and not workspace.pg.exists():
+            raise Failure(f"{workspace.root} has no embedded database. {NAME_DATABASE}")
         async with open_embedded(workspace.pg, workspace.logs / "postgresql.log") as server:
             yield asyncio_thread, server.connect_kwargs, workspace.pg
 
@@ -224,9 +232,19 @@ async def _backup(
     plain: bool,
 ) -> Manifest:
     from node.admin.backup import write_backup
+    from storage.rows import node_state
 
+    reserve = node_state.reserve_in_file(workspace.ledger)  # first, as the node writes it last
     async with _any_database(workspace, config) as (db, target):
-        return await write_backup(workspace, config, db, target, folder, now, say, plain=plain)
+        if config.database.dsn is None and await db.read(node_state.stored_reserve) < reserve:
+            raise Failure(f"the embedded database is older than the workspace. {NAME_DATABASE}")
+        others: list[str] = []
+        manifest = await write_backup(
+            workspace, config, db, target, folder, now, say, plain=plain, left_out=others
+        )
+    if names := safe(", ".join(others)):
+        click.echo(f"warning: not backed up, since they are not mnemesh's: {names}", err=True)
+    return manifest
 
 
 @asynccontextmanager
@@ -249,6 +267,8 @@ async def _any_database(
             )
         else:
             asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
+            if config.database.dsn is None and not workspace.pg.exists():
+                raise Failure(f"{workspace.root} has no embedded database. {NAME_DATABASE}")
             target = config.database.dsn or find_running(workspace.pg)
         db = await stack.enter_async_context(open_database(asyncio_thread, target, settings))
         yield db, target
@@ -353,6 +373,9 @@ def restore(
 def _warn_of(done: Restored) -> None:
     if not done.knows_deletions:
         click.echo(UNKNOWN, err=True)
+    if done.other_objects:
+        others = safe(", ".join(done.other_objects))
+        click.echo(f"warning: not restored, since they are not mnemesh's: {others}", err=True)
     if done.ended_tokens:
         click.echo(TOKENS_ENDED, err=True)
 
@@ -428,7 +451,7 @@ async def _finish_restore(
 @click.option(
     "--accept",
     is_flag=True,
-    help="Confirm that you have repeated the deletions that nothing has recorded.",
+    help="Confirm that you have repeated the deletions and edits that the node cannot repeat.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def restore_check(path: str | None, accept: bool, as_json: bool) -> None:
@@ -446,7 +469,7 @@ def restore_check(path: str | None, accept: bool, as_json: bool) -> None:
     Exit codes:
       0  nothing is missing
       2  the node is still waiting for other nodes, or has deletions to repeat
-      3  neither a keyring nor another node knows what was deleted since the backup
+      3  nothing knows what was deleted since the backup, or an edit that removed text is lost
       5  the ledger and its copy in the workspace disagree
     """
     import msgspec
@@ -467,10 +490,34 @@ def restore_check(path: str | None, accept: bool, as_json: bool) -> None:
                 ("erased again", "\n".join(repeated) or "nothing"),
                 ("to erase again", "\n".join(found.lost) or "nothing"),
                 *([("keyring", "its deletions wait for the first start")] if found.replays else []),
-                ("unknown deletions", UNKNOWN_TEXTS[found.unknown]),
+                ("unknown deletions", _unknown_deletions(found)),
+                *([("lost edits", _lost_edits(found.outdated))] if found.outdated else []),
             ]
         )
     click.get_current_context().exit(found.exit_code)
+
+
+def _unknown_deletions(found: RestoreState) -> str:
+    if found.unknown is not None:
+        return UNKNOWN_TEXTS[found.unknown]
+    if found.known_until is None:
+        return "none"
+    return (
+        f"none until {found.known_until:%Y-%m-%d %H:%M:%S} UTC, the last change of the keyring\n"
+        "If that file was a copy, repeat the later deletions, edits and registered requests."
+    )
+
+
+def _lost_edits(ids: Sequence[str]) -> str:
+    more = len(ids) - MOST_LISTED
+    return "\n".join(
+        [
+            "These memories have text again that was removed since the backup:",
+            *ids[:MOST_LISTED],
+            *([f"and {more:,} more, which --json lists"] if more > 0 else []),
+            "Edit or forget them, or pass --accept to keep them as they are.",
+        ]
+    )
 
 
 async def _check_restore(workspace: Workspace, accept: bool) -> RestoreState:
@@ -557,7 +604,9 @@ async def _reembed(
     from node.embed.choose import open_embedder
     from node.runtime.app import wall
     from node.workers import embedding_migration
+    from storage.identity.access_list import AccessList
     from storage.identity.keyring import KeyStore
+    from storage.rows import registry
     from storage.rows.maintenance import reembed_rows
 
     config = load_config(workspace.root, os.environ).config
@@ -586,6 +635,8 @@ async def _reembed(
             result = {"model": embedder.model_id, "embedded": 0, "needed": 0}
         else:
             say(_estimate_text(plan))
+            access = await db.read(registry.read_access, AccessList())
+            warn_of_members(max(len({*access.nodes()}) - 1, 0))
             if dry_run:
                 return {**_estimate_json(plan), "embedded": 0}
             embedded = await embedding_migration.reembed(

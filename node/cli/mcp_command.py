@@ -101,8 +101,8 @@ class NodeLink:
         is_tool = request.get("method") == "tools/call"
         may_repeat = not is_tool or request.get("params", {}).get("name") in REPEATABLE_TOOLS
         headers = dict(HEADERS)
-        if self._is_limited:  # read each time, as the hook does: the repository may get a remote
-            headers[REPOSITORY_HEADER] = quote(repository(str(self._folder)))
+        if self._is_limited:
+            headers[REPOSITORY_HEADER] = quote(repository(str(self._folder), keep=True))
         return node.request(
             "POST",
             self._endpoint,

@@ -117,6 +117,17 @@ def create_for_project(workspace: Workspace, model_id: str, create: Callable[[],
         ) from error
 
 
+def warn_of_members(others: int) -> None:
+    """Say what a switch of models means for other members that may keep the old one."""
+    if others:
+        click.echo(
+            f"warning: other members of this node's projects may have another model: {others}. "
+            "Members with different models exchange no memories and cannot ask each other, so "
+            "this cuts the node off until you run the same command on them.",
+            err=True,
+        )
+
+
 def has_run(workspace: Workspace) -> bool:
     """Whether a node has been started in the workspace, so that it may have vectors."""
     return workspace.pg.exists() or any(workspace.logs.glob("*"))

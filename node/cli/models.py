@@ -23,7 +23,13 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
-from node.cli.model_choice import ChosenModel, choose_model, download_repository, has_run
+from node.cli.model_choice import (
+    ChosenModel,
+    choose_model,
+    download_repository,
+    has_run,
+    warn_of_members,
+)
 from node.cli.node_api import START_S, Api, Node, NodeBusy
 from node.cli.status import await_ready
 from node.cli.terminal import print_json
@@ -96,6 +102,9 @@ def use_model(
     state = node.call_long(
         Api.use_model, model=name, query_prefix=query_prefix, document_prefix=document_prefix
     )
+    if state["switch"]:
+        wanted, members = state["switch"]["model"], node.call(Api.members)["members"]
+        warn_of_members(sum(each.get("model") not in (wanted, wanted[:64]) for each in members))
     if wait and state["switch"]:
         state = _follow(partial(await_ready, path, url, token, RESTART_S), state["switch"])
     if as_json:

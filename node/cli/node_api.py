@@ -40,6 +40,7 @@ from node.cli.failover import FailoverTransport, NoneServed
 from node.cli.user_options import user_fields
 from node.process.workspace import Workspace
 from node.version import VERSION
+from storage.paths import exists, is_folder
 
 TIMEOUT_S: Final = 60.0
 LONG_TIMEOUT_S: Final = 3_600.0
@@ -317,7 +318,7 @@ def open_node(
     token = token or os.environ.get("MNEMESH_TOKEN") or None
     workspace = find_workspace(path)
     published = _address_of(workspace, 0 if address else timeout_s)
-    is_named = path or os.environ.get("MNEMESH_WORKSPACE") or workspace.root.exists()
+    is_named = path or os.environ.get("MNEMESH_WORKSPACE") or exists(workspace.root)
     if not address and published is None and is_named:
         raise Failure(_not_running_text(workspace), unreachable)
     address = base_urls(address or published or DEFAULT_URL)
@@ -408,7 +409,7 @@ def _not_running_text(workspace: Workspace) -> str:
         )
     except OSError as error:
         return f"{workspace.root} cannot be read: {error.strerror}"
-    if not workspace.root.is_dir():
+    if not is_folder(workspace.root):
         return no_workspace(workspace)
     command = with_path("mnemesh up", workspace)
     return f"the node of {workspace.root} is not running; start it with `{command}`"

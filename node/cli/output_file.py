@@ -13,6 +13,7 @@ from typing import IO, Any, TypeVar
 
 import click
 
+from mnemesh import disk
 from node.cli.command_group import Failure
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -74,7 +75,7 @@ def new_file(path: Path, *, force: bool) -> Iterator[IO[bytes]]:
             with os.fdopen(descriptor, "wb") as file:
                 yield file
                 file.flush()
-                os.fsync(file.fileno())  # else a power cut could leave an empty file at `path`
+                disk.sync(file.fileno())  # else a power cut could leave an empty file at `path`
             _publish(fresh, path, force=force)
         finally:
             fresh.unlink(missing_ok=True)

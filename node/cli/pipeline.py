@@ -30,7 +30,7 @@ def pipeline() -> None:
 @json_option
 @with_node
 def status(node: Node, as_json: bool) -> None:
-    """Show whether the pipeline is enabled, and any failures.
+    """Show the state of the pipeline and of the language model.
 
     \b
     Example:
@@ -42,7 +42,7 @@ def status(node: Node, as_json: bool) -> None:
         return
     print_pairs(
         [
-            ("enabled", answer["enabled"]),
+            ("compares new memories", answer["enabled"]),
             ("replaces automatically", answer["destructive"]),
             *answer["jobs"].items(),
         ]
@@ -52,7 +52,7 @@ def status(node: Node, as_json: bool) -> None:
         print_pairs([("language model", f"{model['model']}: {model['waiting']} waiting, {spent}")])
     for one in answer["dead"]:
         click.echo(f"failed: memory {one['id']}, {one['error']}", err=True)
-    if not answer["enabled"]:
+    if not (answer["enabled"] or model):
         click.echo("set pipeline.enabled: true in agent.yaml, then run `mnemesh reload`", err=True)
 
 

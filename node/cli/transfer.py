@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -93,6 +94,9 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
     metavar="AGENT",
     help="Store everything for AGENT, including memories exported from other agents.",
 )
+@click.option(
+    "--from-user", metavar="ID", help="Give this user's exported memories to the one of --user."
+)
 @click.option("--type", "kind", metavar="TYPE", help="Type for items that have none.")
 @click.option(
     "--tag",
@@ -145,6 +149,7 @@ def import_files(
     agent: str | None,
     project: str | None,
     adopter: str | None,
+    from_user: str | None,
     kind: str | None,
     tags: tuple[str, ...],
     format_: str | None,
@@ -197,6 +202,8 @@ def import_files(
     """
     if agent and adopter:
         raise click.UsageError("--agent and --as cannot be combined")
+    if from_user is not None and "user_id" not in user_fields():
+        raise click.UsageError("--from-user requires --user")
     if yes and not sync:
         raise click.UsageError("--yes requires --sync")
     missing = [each for each in sources if each != PIPE and not os.access(each, os.F_OK)]
@@ -210,7 +217,9 @@ def import_files(
     if node and (adopter or agent):  # an unknown agent fails the command, not each line
         node.call(Api.get_agent, adopter or agent or "")
     extras = {"project": project, "type": kind, "tags": list(tags)}
-    options = ReadOptions(format_, encoding, date_order, header_row, _projects(node), share)
+    options = ReadOptions(
+        format_, encoding, date_order, header_row, _projects(node), share, _model_tokens(node)
+    )
     findings, confirmed = Findings(), Confirmed() if sync else None
 
     def items() -> Iterator[Entry]:
@@ -227,6 +236,7 @@ def import_files(
     target: dict[str, Any] = {"to_agent": adopter or agent} | ({"adopt": True} if adopter else {})
     user = {"user_id": user_fields()["user_id"]} if "user_id" in user_fields() else {}
     target |= {"to_user": user["user_id"]} if user else {}
+    target |= {} if from_user is None else {"from_user": from_user}
     target |= {"restore": True} if restore else {}
     if dry_run or node is None:
         summary = check_import(items, target, node, confirmed)
@@ -245,6 +255,7 @@ def import_files(
                 encoding,
                 places,
                 *user.values(),
+                *filter(None, [from_user]),
                 *[True] * share,
                 *["restore"] * restore,
             ]
@@ -309,6 +320,18 @@ def _projects(node: Node | None) -> frozenset[str]:
             raise
         projects = []
     return frozenset(each[key].casefold() for each in projects for key in ("name", "id"))
+
+
+def _model_tokens(node: Node | None) -> int | None:
+    """How much of a text the node's model reads; None if all of it, or if the node does not say."""
+    body = json.dumps({"lines": [], **user_fields()})
+    try:
+        answer = node.post_with_retry("/api/memory/import/check", body) if node else {}
+    except Failure as failure:
+        if failure.code != ERROR:
+            raise
+        answer = {}
+    return answer.get("model_tokens")
 
 
 def _may_delete(stale: Sequence[dict[str, Any]], *, dry_run: bool, yes: bool) -> bool:

@@ -9,7 +9,7 @@ import ipaddress
 import math
 from contextlib import suppress
 from functools import lru_cache
-from typing import Annotated, TypeAlias
+from typing import Annotated, Final, TypeAlias, TypeVar
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo
@@ -23,6 +23,11 @@ MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
 DAY_MS = 24 * HOUR_MS
 YEAR_MS = 365 * DAY_MS
+
+T = TypeVar("T")
+HOT: Final = "hot"
+Hot: TypeAlias = Annotated[T, HOT]
+"""Marks a key, or a whole section, that a reload applies. All others need a restart."""
 
 
 class Section(BaseModel):
@@ -76,33 +81,40 @@ def _count_or_size(value: object) -> int | str:
 Ceiling: TypeAlias = Annotated[int | str, BeforeValidator(_count_or_size)]
 
 
-def clamp(
-    section: str, default: int, low: int, high: int, *, duration: bool = True
-) -> BeforeValidator:
-    """A validator that clamps a value to `low`..`high` with a warning; fractions are truncated.
+def clamp(section: str, default: int, low: int, high: int) -> BeforeValidator:
+    """A validator that clamps a number to `low`..`high` with a warning; fractions are truncated.
 
     A number that is not finite becomes `default`.
     """
-    show = format_duration if duration else str
 
     def convert(value: object, info: ValidationInfo) -> int:
-        key = f"{section}.{info.field_name}"
-        warnings = warnings_of(info)
-        if duration:
-            number = parse_duration(value)
-        elif not isinstance(value, int | float) or isinstance(value, bool):
+        if not isinstance(value, int | float) or isinstance(value, bool):
             raise ValueError("expected a whole number")
-        elif not math.isfinite(value):
-            warnings.append(f"{key}: not a finite number; using {show(default)}")
+        if not math.isfinite(value):
+            _warn(section, info, f"not a finite number; using {default}")
             return default
-        else:
-            number = int(value)
-        nearest = min(max(number, low), high)
-        if nearest != number:
-            warnings.append(f"{key}: out of range; using {show(nearest)}")
+        nearest = min(max(int(value), low), high)
+        if nearest != int(value):
+            _warn(section, info, f"out of range; using {nearest}")
         return nearest
 
     return BeforeValidator(convert)
+
+
+def clamp_duration(section: str, low: int, high: int) -> AfterValidator:
+    """A validator that clamps a `Duration` to `low`..`high` with a warning."""
+
+    def convert(ms: int, info: ValidationInfo) -> int:
+        nearest = min(max(ms, low), high)
+        if nearest != ms:
+            _warn(section, info, f"out of range; using {format_duration(nearest)}")
+        return nearest
+
+    return AfterValidator(convert)
+
+
+def _warn(section: str, info: ValidationInfo, text: str) -> None:
+    warnings_of(info).append(f"{section}.{info.field_name}: {text}")
 
 
 def warnings_of(info: ValidationInfo) -> list[str]:

@@ -17,7 +17,7 @@ from pydantic import BeforeValidator, Field, InstanceOf, ValidationError, model_
 from pydantic_core import ErrorDetails, PydanticCustomError
 
 from gossip.settings import GossipSettings, membership_preset
-from node.config.field_types import Section, is_loopback, keyed
+from node.config.field_types import Hot, Section, is_loopback, keyed
 from node.config.first_release import modernise
 from node.config.sections import (
     A2aSection,
@@ -44,7 +44,8 @@ from node.config.sections import (
     SearchSection,
     TelemetrySection,
 )
-from node.config.yaml_file import YamlProblem, line_of, read_yaml_map
+from node.config.yaml_file import YamlProblem, line_of, read_yaml_map, stray_character
+from node.text_files import decode
 from storage.errors import InvalidInput, StartRefused
 
 FILE_NAMES: Final = ("agent.yaml", "AGENT.yaml", "config.yaml")
@@ -124,32 +125,42 @@ def _gossip(raw: object) -> GossipSettings:
 class Config(Section):
     """The whole configuration."""
 
-    version: Literal[1] = 1
+    version: Literal[1] = 1  # version of this file format; other values are rejected
+    # name of this format
     schema_: Literal["mnemesh/v1"] = Field(default="mnemesh/v1", alias="schema")
     agent: AgentSection = AgentSection()
     network: NetworkSection = NetworkSection()
-    agent_port: AgentPortSection = AgentPortSection()  # the binary API for agents
+    # the unix socket .daemon/agent.sock always exists
+    agent_port: AgentPortSection = AgentPortSection()
     database: DatabaseSection = DatabaseSection()
+    # processes that answer reads and pass writes to the active node
     readers: ReadersSection = ReadersSection()
-    eviction: EvictionSection = EvictionSection()
+    eviction: Hot[EvictionSection] = EvictionSection()
+    # a new memory is sent from peer to peer (a walk); each copy costs energy, which limits the
+    # number of copies
     gossip: Annotated[InstanceOf[GossipSettings], BeforeValidator(_gossip)] = GossipSettings()
-    erasure: ErasureSection = ErasureSection()
-    backup: BackupSection = BackupSection()
+    erasure: ErasureSection = ErasureSection()  # a running erasure keeps the values it started with
+    backup: BackupSection = BackupSection()  # see docs/backup.md
     auth: AuthSection = AuthSection()
     agents: AgentsSection = AgentsSection()
     content: ContentSection = ContentSection()
-    quotas: QuotasSection = QuotasSection()
+    # writes over a quota are rejected; deleted memories count
+    quotas: Hot[QuotasSection] = QuotasSection()
+    # change the model with `mnemesh model use` or `mnemesh reembed`
     embedding: EmbeddingSection = EmbeddingSection()
-    search: SearchSection = SearchSection()
+    search: Hot[SearchSection] = SearchSection()
+    # a cross-encoder that rescores the best hits; needs onnxruntime
     reranker: RerankerSection = RerankerSection()
-    knowledge: KnowledgeSection = KnowledgeSection()
-    language_model: LanguageModelSection = LanguageModelSection()
-    pipeline: PipelineSection = PipelineSection()  # compares new memories with earlier ones
-    ask: AskSection = AskSection()  # queries to other nodes
-    retention: RetentionSection = RetentionSection()
-    log: LogSection = LogSection()
-    telemetry: TelemetrySection = TelemetrySection()
-    a2a: A2aSection = A2aSection()  # the Agent2Agent protocol
+    knowledge: Hot[KnowledgeSection] = KnowledgeSection()
+    # extracts facts and writes summaries; see docs/knowledge.md
+    language_model: Hot[LanguageModelSection] = LanguageModelSection()
+    pipeline: Hot[PipelineSection] = PipelineSection()  # compares new memories with earlier ones
+    ask: Hot[AskSection] = AskSection()  # queries to other nodes in a project; see docs/security.md
+    # values out of range are clamped, with a warning
+    retention: Hot[RetentionSection] = RetentionSection()
+    log: LogSection = LogSection()  # JSON lines in the workspace's .daemon/logs, one file per day
+    telemetry: Hot[TelemetrySection] = TelemetrySection()  # stays on this node
+    a2a: A2aSection = A2aSection()
 
     @model_validator(mode="before")
     @classmethod
@@ -207,9 +218,10 @@ def load_config(folder: Path, environ: Mapping[str, str]) -> LoadedConfig:
     except ConfigError as error:
         if source is None or error.source != source.name:
             raise
-        raise ConfigError(
-            source.name, tuple(_with_line(source, each) for each in error.problems)
-        ) from error
+        problems = [_with_line(source, each) for each in error.problems]
+        if stray := stray_character(decode(source.read_bytes())):
+            problems.insert(0, stray)
+        raise ConfigError(source.name, tuple(problems)) from error
 
 
 def _with_line(source: Path, problem: str) -> str:

@@ -1,7 +1,7 @@
 """Reload of the configuration while the node runs, on SIGHUP and `mnemesh reload`.
 
 A reload is atomic: if one component rejects the new values, the others are rolled back to the old
-ones. Keys that are not in HOT_KEYS (cold keys) keep their values until a restart; each reload lists
+ones. Keys that are not marked as hot keep their values until a restart; each reload lists
 those that differ.
 """
 
@@ -16,57 +16,11 @@ import msgspec
 import trio
 from pydantic import BaseModel
 
+from node.config.field_types import HOT
 from node.config.load import Config, ConfigError, LoadedConfig
 from storage.errors import MnemeshError
 
-HOT_KEYS: Final = frozenset(
-    {
-        "a2a.task_retention_days",
-        "agents.roster",
-        "ask",  # recalls that query other nodes
-        "auth.rate_limits",
-        "erasure.audit_until",
-        "erasure.backup_window",
-        "erasure.batch_rows",
-        "erasure.content_suppression",
-        "erasure.due",
-        "erasure.graph",
-        "erasure.k_min",  # fewest memories in a summary of similar ones
-        "erasure.keep_names",
-        "erasure.max_offline",
-        "erasure.physical",
-        "erasure.officer_nodes",  # nodes that may search and erase a person's data here
-        "eviction",
-        "gossip.ack",
-        "gossip.eps",  # share of a diff's forwarding budget for exploring other peers
-        "gossip.fanout",
-        "gossip.fanout_cap",
-        "gossip.hop_max",
-        "gossip.kappa",  # forwarding budget of a new memory per interested peer
-        "gossip.keep_all",
-        "gossip.limits",
-        "gossip.min_copies",
-        "gossip.outbox",
-        "gossip.patience",  # hops allowed that get no nearer to interested peers
-        "gossip.quarantine",  # a node that may have missed deletions sends no content
-        "gossip.relay_cache_mib",
-        "gossip.relay_cache_s",
-        "gossip.repair",
-        "gossip.skip",  # most peers that a diff's header lists as having it already
-        "gossip.tau",  # lowest cosine between a memory and a peer's interests to count as wanted
-        "gossip.tau_floor",
-        "gossip.ttl_s",
-        "knowledge",
-        "language_model",
-        "log.level",
-        "pipeline",  # compares new memories with earlier ones
-        "quotas",
-        "retention",
-        "search",
-        "telemetry",
-    }
-)
-"""Keys and sections that change without a restart."""
+_DEFAULTS: Final = Config()
 
 Setter: TypeAlias = Callable[[Config], None]
 Check: TypeAlias = Callable[[Config, Config], Awaitable[list[str]]]
@@ -123,9 +77,23 @@ class ReloadResult:
 
 
 def is_hot(key: str) -> bool:
-    """Whether `key` or a section above it is in HOT_KEYS."""
-    parts = key.split(".")
-    return any(".".join(parts[:end]) in HOT_KEYS for end in range(1, len(parts) + 1))
+    """Whether `key` or a section above it is marked as hot."""
+    section: Any = _DEFAULTS
+    for name in key.split("."):
+        parts = _parts(section)
+        if parts is None or name not in parts:
+            return False
+        if name in _marked_hot(section):
+            return True
+        section = parts[name]
+    return False
+
+
+def _marked_hot(section: Any) -> set[str]:
+    if isinstance(section, BaseModel):
+        fields = type(section).model_fields
+        return {spec.alias or name for name, spec in fields.items() if HOT in spec.metadata}
+    return {each.name for each in dataclasses.fields(section) if each.metadata["hot"]}
 
 
 def flatten(config: Config) -> dict[str, object]:

@@ -4,15 +4,15 @@ Unknown keys, wrong types and values out of range are errors that name the key. 
 milliseconds, sizes in bytes. `settings()` converts a section to the settings class of its layer;
 the section `gossip` is GossipSettings itself.
 
-A deleted memory can be recovered; a forgotten one is gone for good, at peers too. An erasure also
-issues a certificate.
+The comment above or beside a field is written for users: `ops/dev reference` copies it into
+the example file and the manual.
 """
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, TypeAlias
 
 from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
@@ -28,6 +28,7 @@ from node.config.field_types import (
     Dsn,
     Duration,
     Host,
+    Hot,
     LocalName,
     Name,
     NodeIdText,
@@ -39,6 +40,7 @@ from node.config.field_types import (
     Text,
     as_tuple,
     clamp,
+    clamp_duration,
     is_loopback,
     keyed,
     warnings_of,
@@ -46,7 +48,7 @@ from node.config.field_types import (
 from node.config.units import parse_duration, parse_size
 from node.embed.settings import EmbeddingSettings, Provider, RerankerSettings
 from node.memory.settings import Quota
-from node.search.ranking.scoring import SIGNALS
+from node.search.ranking.signals import SIGNALS
 from node.telemetry.logs import KEEP_DAYS, LogSettings
 from storage.content import MAX_BYTES
 from storage.errors import InvalidInput, StartRefused
@@ -59,14 +61,14 @@ from storage.rows.knowledge.graph_walk import TraversalConfig
 class AgentSection(Section):
     """The node's own agent."""
 
-    name: LocalName = "default"  # the agent of local requests that specify none
+    name: LocalName = "default"  # agent used for local requests that name none
 
 
 class TlsSection(Section):
     """The certificate of the HTTP API; both keys or none."""
 
-    certificate: Text | None = None  # PEM file with its chain; relative to the node's folder
-    key: Text | None = None  # PEM file of its private key, without a password
+    certificate: Text | None = None  # PEM certificate chain, relative to the workspace
+    key: Text | None = None  # PEM private key, without a password
 
     @model_validator(mode="after")
     def _both(self) -> TlsSection:
@@ -78,13 +80,15 @@ class TlsSection(Section):
 class NetworkSection(Section):
     """Addresses of the HTTP API, and its transport security."""
 
-    mode: Literal["localhost", "tailscale"] = "localhost"  # binds 127.0.0.1 or 0.0.0.0
-    host: Host = "127.0.0.1"  # where clients on this machine connect
-    bind: Host | None = None  # address to bind instead of that of `mode`
-    port: Annotated[int, Field(ge=0, le=65_535)] = 3850  # TCP; 0: any free port
-    tls: TlsSection = TlsSection()  # with a certificate the API is HTTPS
-    behind_proxy: bool = False  # a reverse proxy terminates TLS; allows binding without TLS
-    origins: Annotated[tuple[Origin, ...], BeforeValidator(as_tuple)] = ()  # allowed for CORS
+    # localhost: bind 127.0.0.1; tailscale: bind 0.0.0.0
+    mode: Literal["localhost", "tailscale"] = "localhost"
+    host: Host = "127.0.0.1"  # address for clients on this machine
+    bind: Host | None = None  # address to bind, overriding `mode`
+    port: Annotated[int, Field(ge=0, le=65_535)] = 3850  # TCP port for HTTP; 0: any free port
+    tls: TlsSection = TlsSection()  # serves HTTPS; required for non-loopback addresses
+    behind_proxy: bool = False  # true: a reverse proxy terminates TLS, so none is needed here
+    # other web origins allowed to call the API: https://host:port
+    origins: Annotated[tuple[Origin, ...], BeforeValidator(as_tuple)] = ()
 
     @property
     def address(self) -> str:
@@ -111,8 +115,8 @@ def _host_and_port(value: str | None) -> str | None:
 class AgentPortSection(Section):
     """The agent port, the binary API for agents; its unix socket in the workspace always exists."""
 
-    listen: Text | None = None  # `host:port` for agents on other machines, over TLS
-    connections: Annotated[int, Field(ge=1, le=4096)] = 256  # maximum open connections
+    listen: Text | None = None  # host:port for agents on other machines, over TLS
+    connections: Annotated[int, Field(ge=1, le=4096)] = 256  # concurrent connections, 1 to 4096
 
     @field_validator("listen")
     @classmethod
@@ -132,24 +136,29 @@ class AgentPortSection(Section):
 class DatabaseSection(Section):
     """The PostgreSQL server."""
 
-    dsn: Dsn | None = None  # `postgresql://...`; None: the embedded server
-    # With a cluster key: how long the active node serves without reaching the database, and so how
-    # long a standby waits before it takes over. Raise it if commits can stall for that long.
+    # null: embedded PostgreSQL; else postgresql://user@host/name. host1,host2: uses the writable
+    # one; poolers must run in session mode
+    dsn: Dsn | None = None
+    # with a cluster key: how long a standby waits for a silent node; 1s to 10m. Raise it if commits
+    # or the node can stall for that long
     lease: Annotated[Duration, Field(ge=1_000, le=600_000)] = 3_000
 
 
 class ReadersSection(Section):
     """Processes that answer recalls and reads, and pass writes to the active node."""
 
-    count: Annotated[int, Field(ge=0, le=64)] = 0  # readers that the node starts beside itself
-    # How long a reader answers without reaching the primary database, and so the longest that a
-    # deletion waits for a reader that is paused or was killed. Each reader or standby has its own.
+    # readers that the node starts beside itself, 0 to 64; each has its own indexes and 7 database
+    # connections (MNEMESH_READERS)
+    count: Annotated[int, Field(ge=0, le=64)] = 0
+    # how long a reader answers without the primary database, and so the longest that a deletion
+    # waits for a paused or killed one; 1s to 10m
     lease: Annotated[Duration, Field(ge=1_000, le=600_000)] = 10_000
-    replica: Dsn | None = None  # the one server that a reader queries; None: the primary
-    # `host:port` at which the active node accepts the requests of readers, over TLS, once there is
-    # a reader; None: the address of the HTTP API, with any free port
+    # DSN of the one server that a reader queries; null: the primary (MNEMESH_REPLICA_DSN)
+    replica: Dsn | None = None
+    # host:port for the requests of readers, over TLS; opened once there is a reader. null: the
+    # address of the HTTP API, with any free port
     listen: Text | None = None
-    advertise: Text | None = None  # `host:port` at which readers reach it, if that is another
+    advertise: Text | None = None  # host:port at which readers reach it, if that is another
 
     @field_validator("listen", "advertise")
     @classmethod
@@ -160,8 +169,10 @@ class ReadersSection(Section):
 class EvictionSection(Section):
     """Limits of the hot graph (the in-memory vector index); evicted memories stay in PostgreSQL."""
 
-    ceiling: Ceiling = 1_000_000  # a number of memories, or a size of RAM such as `4GiB`
-    idle: PositiveDuration | None = None  # a memory unread for this long is evicted
+    # memories in RAM, 1 to 100000000, or a size such as 4GiB; 2.5 KB each at 256 dimensions
+    ceiling: Ceiling = 1_000_000
+    # evict memories not recalled for this long; null: off. `mnemesh init` writes 7d
+    idle: PositiveDuration | None = None
 
     def settings(self, index: IndexChoice = "auto") -> HotSettings:
         """The settings of the hot graph; `index` is that of the section `search`."""
@@ -175,9 +186,10 @@ class EvictionSection(Section):
 class BackupSection(Section):
     """Encrypted backups."""
 
-    # The file with their keys and the deletions that a restore repeats; `none` gives one up.
+    # file with the keys of encrypted backups, outside the workspace; none gives it up
     keyring: Text | None = None
-    keyring_copies: Duration | None = None  # how long copies of that file last; None: not stated
+    # how long your copies and snapshots of the keyring are kept, 0d to 10y
+    keyring_copies: Duration | None = None
 
     @field_validator("keyring")
     @classmethod
@@ -203,24 +215,31 @@ def _backup_window(value: object) -> object:
     return value if value == "auto" else parse_duration(value)
 
 
+_BackupWindow: TypeAlias = Annotated[int | Literal["auto"], BeforeValidator(_backup_window)]
+
+
 class ErasureSection(Section):
     """Erasures; ErasureSettings checks the ranges."""
 
-    batch_rows: int = 500  # rows per transaction
-    graph: Literal["rebuild", "overwrite"] = "overwrite"  # how vectors leave the hot graph
-    k_min: int = 5  # minimum size of a cluster of similar memories that gets a summary
-    # How long your backups are kept; None: not stated; auto: none exist until the node makes one.
-    backup_window: Annotated[int | Literal["auto"], BeforeValidator(_backup_window)] | None = None
-    physical: str = "manual"  # when database files are rewritten: manual, auto or 02:00-04:00
-    max_offline: Duration = 30 * DAY_MS  # a peer that is silent for longer is reported absent
-    due: Duration = 30 * DAY_MS  # deadline of an erasure, counted from its request
-    keep_names: Duration = YEAR_MS  # how long the list of erasures has names; 0: never
-    content_suppression: Duration = 0  # how long erased texts are refused; 0: never
-    audit_until: Duration = 6 * YEAR_MS  # retention of erased ids' keyed hashes and their key
-    # nodes whose data protection officers may find and erase what this node has about a person
-    officer_nodes: Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)] = ()
-    two_keys: bool = False  # whether a second credential must approve the erasure of a project
-    mode: Literal["clear"] = "clear"  # contents are stored unencrypted, as certificates state
+    batch_rows: Hot[int] = 500  # rows per transaction, 1 to 10000
+    # overwrite only erased vectors, or rebuild the hot graph
+    graph: Hot[Literal["rebuild", "overwrite"]] = "overwrite"
+    k_min: Hot[int] = 5  # minimum memories in a cluster summary, 2 to 100
+    # how long your backups are kept, 0d to 10y; null: not stated; auto: none until `mnemesh backup`
+    backup_window: Hot[_BackupWindow | None] = None
+    # rewrite of database files: manual, auto, or a window in UTC such as 02:00-04:00
+    physical: Hot[str] = "manual"
+    max_offline: Hot[Duration] = 30 * DAY_MS  # a peer silent for longer is reported absent
+    due: Hot[Duration] = 30 * DAY_MS  # deadline for completing an erasure, 1d to 90d
+    # retention of names in the node's list of erasures, 0d to 10y
+    keep_names: Hot[Duration] = YEAR_MS
+    content_suppression: Hot[Duration] = 0  # how long erased texts are refused, 0d to 10y
+    # retention of erased ids' keyed hashes and their key, 1y to 100y
+    audit_until: Hot[Duration] = 6 * YEAR_MS
+    # ids of nodes whose officers may search and erase here
+    officer_nodes: Hot[Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)]] = ()
+    two_keys: bool = False  # a second credential approves erasures of projects
+    mode: Literal["clear"] = "clear"  # contents are stored unencrypted
 
     def settings(self) -> ErasureSettings:
         """The settings of the erasure layer."""
@@ -270,13 +289,14 @@ class RateLimits(Section):
     needs: 2,000 memories a second in batches of 250 are 480 calls a minute.
     """
 
-    remember: VolumeLimit = VolumeLimit(max=600_000, bytes=2 << 30)  # memories, batches, imports
-    recall: VolumeLimit = VolumeLimit(max=6_000_000, bytes=8 << 30)  # recalls and other reads
+    # memories, batches and imports stored
+    remember: VolumeLimit = VolumeLimit(max=600_000, bytes=2 << 30)
+    # recalls and other reads of memories
+    recall: VolumeLimit = VolumeLimit(max=6_000_000, bytes=8 << 30)
     forget: RateLimit = RateLimit(max=30)  # one memory forgotten
     modify: RateLimit = RateLimit(max=60)  # a memory changed or recovered
     batchForget: RateLimit = RateLimit(max=5)  # several memories forgotten or deleted
-    # an agent erases itself or is removed with its memories forgotten, or the database files are
-    # rewritten after an erasure
+    # self-erasure, `erase physical`, or an agent removed with its memories
     forceDelete: RateLimit = RateLimit(max=3)
     erase: RateLimit = RateLimit(max=120)  # erasures by an officer, and data subject requests
     admin: RateLimit = RateLimit(max=10)  # agents, projects, tokens, reload, audits
@@ -304,10 +324,14 @@ class AuthSection(Section):
     token; `local` binds only loopback addresses. `team` needs a token for every HTTP request.
     """
 
+    # local, team or hybrid; see docs/security.md
     mode: Literal["local", "team", "hybrid"] = "local"
-    open_metrics: bool = False  # serve /metrics to every client without a token
-    default_token_ttl: Annotated[PositiveDuration, Field(le=YEAR_MS)] = 7 * DAY_MS  # if not given
-    rate_limits: RateLimits = RateLimits()
+    open_metrics: bool = False  # true: /metrics needs no token
+    # for tokens issued without a lifetime, at most 365d
+    default_token_ttl: Annotated[PositiveDuration, Field(le=YEAR_MS)] = 7 * DAY_MS
+    # calls per token or local agent in each window; in local mode, only the first two apply to the
+    # node's user
+    rate_limits: Hot[RateLimits] = RateLimits()
 
 
 class RosterEntry(Section):
@@ -348,7 +372,9 @@ class RosterEntry(Section):
 class AgentsSection(Section):
     """Agents that are created or changed at start and on reload."""
 
-    roster: Annotated[tuple[RosterEntry, ...], BeforeValidator(as_tuple)] = ()
+    # list of {name, description, read_policy, policy_group}; read_policy: isolated (default),
+    # shared or group
+    roster: Hot[Annotated[tuple[RosterEntry, ...], BeforeValidator(as_tuple)]] = ()
 
     @field_validator("roster")
     @classmethod
@@ -361,15 +387,17 @@ class AgentsSection(Section):
 class ContentSection(Section):
     """Contents of memories; neither key changes their hashes."""
 
-    collapse_storage_whitespace: bool = True  # for indexing only; texts come back as given
-    max_bytes: Annotated[Size, Field(ge=1, le=MAX_BYTES)] = MAX_BYTES  # larger ones are refused
+    collapse_storage_whitespace: bool = True  # for indexing only; text is returned unchanged
+    # larger content is rejected; at most 1MiB
+    max_bytes: Annotated[Size, Field(ge=1, le=MAX_BYTES)] = MAX_BYTES
 
 
 class QuotaSection(Section):
     """The quota of one agent, project or user on this node, deleted memories included."""
 
-    memories: Annotated[int, Field(ge=1)] | None = None  # null: any number
-    bytes: Annotated[Size, Field(ge=1)] | None = None  # of texts; null: any size
+    memories: Annotated[int, Field(ge=1)] | None = None  # memories; null: unlimited
+    # total text size, such as 1GiB; null: unlimited
+    bytes: Annotated[Size, Field(ge=1)] | None = None
 
     def settings(self) -> Quota:
         """The settings of the memory use cases."""
@@ -379,9 +407,9 @@ class QuotaSection(Section):
 class QuotasSection(Section):
     """Quotas; a write beyond one is refused."""
 
-    agent: QuotaSection = QuotaSection()  # each agent
-    project: QuotaSection = QuotaSection()  # all agents of this node in a project together
-    user: QuotaSection = QuotaSection()  # each user of an agent
+    agent: QuotaSection = QuotaSection()  # limits for each agent on this node
+    project: QuotaSection = QuotaSection()  # combined limits for this node's agents in a project
+    user: QuotaSection = QuotaSection()  # limits for each user of an agent
 
 
 def _path(root: Path, value: str | None, key: str) -> Path | None:
@@ -401,19 +429,23 @@ def _absolute(value: str | None) -> str | None:
 class EmbeddingSection(Section):
     """The embedding model; `open_embedder` checks what the provider needs."""
 
-    provider: Provider = "bundled"
-    # `onnx`: `minilm`, `multilingual` or a folder; `remote`, `precomputed`: name
+    provider: Provider = "bundled"  # bundled, onnx, remote or precomputed
+    # onnx: minilm, multilingual or a folder; remote, precomputed: name
     model: Annotated[Text, Field(min_length=1)] | None = None
-    dimensions: Annotated[int, Field(ge=1, le=4000)] | None = None  # `remote`, `precomputed`
-    base_url: Text | None = None  # `remote`: `http://host:port/v1`
-    api_key_env: Name | None = None  # `remote`: environment variable with the key
-    batch_size: Annotated[int, Field(ge=1, le=1024)] = 64  # texts
-    timeout: Annotated[PositiveDuration, Field(le=10 * MINUTE_MS)] = 30_000  # of one request
-    query_prefix: Text = ""  # prepended to each query
-    document_prefix: Text = ""  # prepended to the text of each memory
-    threads: Annotated[int, Field(ge=1, le=256)] | None = None  # `onnx`; None: one per core
-    ca_file: Text | None = None  # `remote`: absolute path of a private authority's PEM certificate
-    proxy: Annotated[Text | None, Field(repr=False)] = None  # `remote`: `http://host:port`
+    # required for remote and precomputed; also sent to a remote server
+    dimensions: Annotated[int, Field(ge=1, le=4000)] | None = None
+    # remote: http://host:port/v1; a query such as ?api-version= is kept
+    base_url: Text | None = None
+    api_key_env: Name | None = None  # remote: environment variable that holds the API key
+    batch_size: Annotated[int, Field(ge=1, le=1024)] = 64  # texts per call, 1 to 1024
+    # remote: per attempt, at most 10m
+    timeout: Annotated[PositiveDuration, Field(le=10 * MINUTE_MS)] = 30_000
+    query_prefix: Text = ""  # prepended to each query; e5 models: "query: "
+    document_prefix: Text = ""  # prepended to each memory; e5 models: "passage: "
+    threads: Annotated[int, Field(ge=1, le=256)] | None = None  # onnx: 1 to 256; null: one per core
+    ca_file: Text | None = None  # remote: absolute path of a private CA's PEM certificate
+    # remote: http://[user:password@]host:port; HTTPS_PROXY is not read
+    proxy: Annotated[Text | None, Field(repr=False)] = None
 
     _ca_file = field_validator("ca_file")(_absolute)
 
@@ -439,12 +471,12 @@ class EmbeddingSection(Section):
 class RerankerSection(Section):
     """An optional cross-encoder that rescores the best hits of a recall; needs onnxruntime."""
 
-    # folder of its ONNX files, relative to the node's folder; None: no reranker
+    # its folder, from `mnemesh model get`; null: no reranker
     model: Annotated[Text, Field(min_length=1)] | None = None
-    candidates: Annotated[int, Field(ge=1, le=200)] = 20  # hits rescored; time grows with each
-    # a recall waits this long, then answers without the reranker and is marked `degraded`
+    candidates: Annotated[int, Field(ge=1, le=200)] = 20  # number of hits to rescore, 1 to 200
+    # at most 1m; after that, a recall returns without reranking
     deadline: Annotated[PositiveDuration, Field(le=MINUTE_MS)] = 1_000
-    threads: Annotated[int, Field(ge=1, le=256)] | None = None  # None: one per core
+    threads: Annotated[int, Field(ge=1, le=256)] | None = None  # 1 to 256; null: one per core
 
     def settings(self, root: Path) -> RerankerSettings:
         """The settings of `load_reranker`, for the workspace in `root`."""
@@ -459,18 +491,20 @@ class RerankerSection(Section):
 class SearchSection(Section):
     """Ranking of a recall."""
 
-    alpha: Annotated[float, Field(ge=0, le=1)] | None = (
-        None  # weight of the cosine; keyword score: 1 - alpha
-    )
-    top_k: Annotated[int, Field(ge=1, le=1000)] = 20  # minimum hits requested per search
-    min_score: Annotated[float, Field(ge=0, le=1)] = 0.1  # hits below it are dropped
-    # weight of the importance of a claim (a statement in the knowledge graph); 0: none
+    # weight of vector search versus keywords, 0 to 1; null: measured for the model
+    alpha: Annotated[float, Field(ge=0, le=1)] | None = None
+    # minimum hits fetched by each internal search, 1 to 1000
+    top_k: Annotated[int, Field(ge=1, le=1000)] = 20
+    # minimum score of a hit; 0.3 if only alpha is set
+    min_score: Annotated[float, Field(ge=0, le=1)] = 0.1
+    # weight of importance in the score of claims from the graph, 0 to 1; 0: off
     graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3
-    # whether a recall that does not say asks other nodes
+    # default for recalls; mesh also asks other nodes, auto only if local results are weak, project
+    # only if this node does not keep everything. `mnemesh init` writes project
     reach: Literal["local", "auto", "mesh", "project"] = "local"
-    # whether the vectors in RAM are linked (graph) or not (scan); auto: whichever is faster
+    # how vectors in RAM are searched: graph (HNSW), scan, or auto, which scans from 4,000
     index: IndexChoice = "auto"
-    # overrides of the weights of the ranking's signals, such as {recency: 0}
+    # overrides of the ranking signals' weights, such as {recency: 0}
     weights: dict[str, Annotated[float, Field(ge=0, le=100)]] = Field(default_factory=dict)
 
     @field_validator("weights")
@@ -492,13 +526,19 @@ class SearchSection(Section):
 class TraversalSection(Section):
     """How much of the knowledge graph a recall reads. Constraints count toward no limit."""
 
-    max_aspects_per_entity: Annotated[int, Field(ge=1, le=100)] = 20  # by weight
-    max_attributes_per_aspect: Annotated[int, Field(ge=1, le=200)] = 50  # by importance
-    max_branching: Annotated[int, Field(ge=0, le=50)] = 4  # links followed per start entity
-    max_traversal_paths: Annotated[int, Field(ge=1, le=500)] = 50  # claims and memories in all
-    min_dependency_strength: Share = 0.3  # of a followed link: strength times confidence
-    min_confidence: Share = 0.5  # of a followed link
-    timeout: Annotated[PositiveDuration, Field(le=5_000)] = 2_000  # then the partial result is used
+    # aspects, the heaviest first, 1 to 100
+    max_aspects_per_entity: Annotated[int, Field(ge=1, le=100)] = 20
+    # the most important claims, 1 to 200
+    max_attributes_per_aspect: Annotated[int, Field(ge=1, le=200)] = 50
+    # links followed from each start entity, 0 to 50
+    max_branching: Annotated[int, Field(ge=0, le=50)] = 4
+    # claims and memories in all, 1 to 500
+    max_traversal_paths: Annotated[int, Field(ge=1, le=500)] = 50
+    # least score (strength times confidence) of a followed link
+    min_dependency_strength: Share = 0.3
+    min_confidence: Share = 0.5  # least confidence of a followed link, as a share
+    # at most 5s; after that, a recall uses what was read so far
+    timeout: Annotated[PositiveDuration, Field(le=5_000)] = 2_000
 
     def settings(self) -> TraversalConfig:
         """The settings of a walk."""
@@ -516,13 +556,16 @@ class TraversalSection(Section):
 class FeedbackSection(Section):
     """How the outcomes of sessions change the weights of aspects."""
 
-    enabled: bool = True
-    fts_weight_delta: Share = 0.02  # added for each prompt that matches a memory of a context
-    min_aspect_weight: Share = 0.1  # decay stops here
-    max_aspect_weight: Share = 1.0  # feedback stops here
-    decay_rate: Share = 0.005  # subtracted from a stale aspect; 0: no decay
-    stale_days: Annotated[int, Field(ge=1, le=365)] = 14  # without a change, feedback or decay
-    decay_interval_sessions: Annotated[int, Field(ge=1, le=1000)] = 10  # ended between decays
+    enabled: bool = True  # false: weights never change
+    # weight added for each prompt that matches a memory of a context
+    fts_weight_delta: Share = 0.02
+    min_aspect_weight: Share = 0.1  # weight at which decay stops
+    max_aspect_weight: Share = 1.0  # weight at which feedback stops
+    decay_rate: Share = 0.005  # weight taken from a stale aspect; 0: no decay
+    # days without a change, feedback or decay, 1 to 365
+    stale_days: Annotated[int, Field(ge=1, le=365)] = 14
+    # ended sessions between decays, 1 to 1000
+    decay_interval_sessions: Annotated[int, Field(ge=1, le=1000)] = 10
 
     @model_validator(mode="after")
     def _ordered(self) -> FeedbackSection:
@@ -539,26 +582,38 @@ class FeedbackSection(Section):
 class LanguageModelSection(Section):
     """An optional language model with the OpenAI chat interface, for facts and summaries."""
 
-    base_url: Text | None = None  # `http://host:port/v1`; None: no model
-    model: Name | None = None
-    api_key_env: Name | None = None  # environment variable or secret with the key
-    ca_file: Text | None = None  # absolute path of a private authority's PEM certificate
-    proxy: Annotated[Text | None, Field(repr=False)] = None  # `http://host:port`
-    timeout: Annotated[PositiveDuration, Field(le=HOUR_MS)] = 2 * MINUTE_MS  # of one request
-    max_output_tokens: Annotated[int, Field(ge=64, le=100_000)] = 2_048  # of one answer
-    daily_tokens: Annotated[int, Field(ge=1)] = 500_000  # input and output, per day in UTC
-    private: bool = False  # also send private memories, which those of users are by default
-    agents: Annotated[tuple[LocalName, ...], BeforeValidator(as_tuple)] = ()  # empty: all
-    background: bool = True  # false: only for `ontology extract` and `consolidate` with `--model`
-    apply: bool = False  # apply extracted facts without review; never the corrections of a dream
-    profiles: bool | None = None  # send users' memories and apply their facts; None: not decided
-    instructions: Annotated[str, Field(max_length=4_000)] | None = None  # added to the extraction's
+    # an OpenAI-compatible server, such as http://localhost:8080/v1; null: no model
+    base_url: Text | None = None
+    model: Name | None = None  # its name there
+    api_key_env: Name | None = None  # environment variable or stored secret with the key
+    ca_file: Text | None = None  # absolute path of a private CA's PEM certificate
+    # http://[user:password@]host:port; HTTPS_PROXY is not read
+    proxy: Annotated[Text | None, Field(repr=False)] = None
+    # per request, at most 1h
+    timeout: Annotated[PositiveDuration, Field(le=HOUR_MS)] = 2 * MINUTE_MS
+    # tokens per answer; reasoning models need more
+    max_output_tokens: Annotated[int, Field(ge=64, le=100_000)] = 2_048
+    # tokens in and out per day in UTC; after that, work waits
+    daily_tokens: Annotated[int, Field(ge=1)] = 500_000
+    private: bool = False  # true: also send private memories, which those of users are by default
+    # only these agents' memories are sent; empty: all
+    agents: Annotated[tuple[LocalName, ...], BeforeValidator(as_tuple)] = ()
+    # false: only `ontology extract --model` and `consolidate --model` use it
+    background: bool = True
+    # true: apply extracted facts without review; never the corrections of a dreaming pass
+    apply: bool = False
+    # true: send users' memories, and keep their profiles current without review; false: do not
+    profiles: bool | None = None
+    # your own text for the extraction, such as which facts matter to you
+    instructions: Annotated[str, Field(max_length=4_000)] | None = None
+    # your own types of entities, such as [product, store]
     entity_types: Annotated[
         tuple[Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,39}$")], ...],
         BeforeValidator(as_tuple),
         Field(max_length=50),
-    ] = ()  # besides the built-in ones
-    dream_interval: PositiveDuration | None = 6 * HOUR_MS  # between passes over a graph; None: none
+    ] = ()
+    # minimum time between passes over a changed graph; null: none
+    dream_interval: PositiveDuration | None = 6 * HOUR_MS
 
     _ca_file = field_validator("ca_file")(_absolute)
 
@@ -591,25 +646,28 @@ class LanguageModelSection(Section):
 class KnowledgeSection(Section):
     """The knowledge graph."""
 
-    supersede: bool = True  # an added value replaces one of the same claim that it corrects
+    supersede: bool = True  # a new value replaces the value of the same claim that it corrects
+    # how much of the graph a recall reads; constraints count toward no limit
     traversal: TraversalSection = TraversalSection()
-    feedback: FeedbackSection = FeedbackSection()
+    feedback: FeedbackSection = FeedbackSection()  # how sessions change the weights of aspects
 
 
 class PipelineSection(Section):
     """The comparison of new memories with earlier ones."""
 
-    enabled: bool = False  # compare each new memory
-    destructive: bool = False  # supersede a replaced memory at once, without review
+    enabled: bool = False  # compare each new memory; `mnemesh pipeline list` shows the results
+    destructive: bool = False  # true: supersede replaced memories without review
 
 
 class AskSection(Section):
     """Recall queries sent to the members of a project."""
 
-    serve: bool = True  # answer members' queries, and send digests (content summaries)
-    members: Annotated[int, Field(ge=1, le=8)] = 3  # members queried at once
-    deadline_ms: Annotated[int, Field(ge=50, le=60_000)] = 1_000  # timeout for their answers
-    digest_kib: Annotated[int, Field(ge=1, le=48)] = 16  # maximum digest size per project
+    serve: bool = True  # answer members; false: send no answers and no digest
+    members: Annotated[int, Field(ge=1, le=8)] = 3  # peers queried in parallel, 1 to 8
+    # maximum wait for their answers, 50 to 60000
+    deadline_ms: Annotated[int, Field(ge=50, le=60_000)] = 1_000
+    # maximum digest size per project, 1 to 48; matters above 700 memories
+    digest_kib: Annotated[int, Field(ge=1, le=48)] = 16
 
     def settings(self) -> AskSettings:
         """The settings of the gossip layer."""
@@ -621,40 +679,39 @@ class AskSection(Section):
         )
 
 
-def _interval(default: int) -> BeforeValidator:
-    return clamp("retention", default, MINUTE_MS, 7 * DAY_MS)
-
-
-def _ttl(default: int) -> BeforeValidator:
-    return clamp("retention", default, 0, 3650 * DAY_MS)
+_Interval: TypeAlias = Annotated[Duration, clamp_duration("retention", MINUTE_MS, 7 * DAY_MS)]
+_Ttl: TypeAlias = Annotated[Duration, clamp_duration("retention", 0, 3650 * DAY_MS)]
 
 
 class RetentionSection(Section):
     """The retention worker: its schedule, and how long rows are kept."""
 
-    interval: Annotated[int, _interval(HOUR_MS)] = HOUR_MS  # between runs
-    # between the less frequent steps, which purge expired and deleted memories, history and jobs
-    lifecycle_interval: Annotated[int, _interval(6 * HOUR_MS)] = 6 * HOUR_MS
-    soft_deleted_ttl: Annotated[int, _ttl(30 * DAY_MS)] = 30 * DAY_MS  # deleted memories
-    history_ttl: Annotated[int, _ttl(180 * DAY_MS)] = 180 * DAY_MS  # events of memories
-    completed_job_ttl: Annotated[int, _ttl(14 * DAY_MS)] = 14 * DAY_MS
-    dead_job_ttl: Annotated[int, _ttl(30 * DAY_MS)] = 30 * DAY_MS  # failed jobs
-    register_ttl: Annotated[int, _ttl(1095 * DAY_MS)] = (
-        1095 * DAY_MS
-    )  # answered data subject requests, released legal holds
-    batch_limit: Annotated[int, clamp("retention", 500, 1, 10_000, duration=False)] = 500  # rows
-    # hours to keep expired diffs (signed versions of memories, as gossiped)
+    interval: _Interval = HOUR_MS  # time between runs, 60s to 7d
+    lifecycle_interval: _Interval = 6 * HOUR_MS  # time between runs of the slower steps, 60s to 7d
+    soft_deleted_ttl: _Ttl = 30 * DAY_MS  # how long deleted memories can be recovered, 0 to 3650d
+    history_ttl: _Ttl = 180 * DAY_MS  # memory history, 0 to 3650d
+    completed_job_ttl: _Ttl = 14 * DAY_MS  # finished jobs, 0 to 3650d
+    dead_job_ttl: _Ttl = 30 * DAY_MS  # failed jobs, 0 to 3650d
+    # answered data subject requests and released holds, 0 to 3650d
+    register_ttl: _Ttl = 1095 * DAY_MS
+    # rows per transaction, 1 to 10000
+    batch_limit: Annotated[int, clamp("retention", 500, 1, 10_000)] = 500
+    # announcements, counted from their expiry, at least 1
     diff_grace_h: Annotated[int, Field(ge=1, le=87_600)] = 24
-    delivery_retention_d: Annotated[int, Field(ge=1, le=3_650)] = 30  # days
-    tomb_min_retention_d: Annotated[int, Field(ge=7, le=3_650)] = 90  # days, tombstones
+    delivery_retention_d: Annotated[int, Field(ge=1, le=3_650)] = 30  # delivery records, at least 1
+    # deletion records (tombstones), at least 7
+    tomb_min_retention_d: Annotated[int, Field(ge=7, le=3_650)] = 90
 
 
 class LogSection(Section):
     """Logs: JSON lines in `.daemon/logs` of the workspace, and the log on standard error."""
 
-    level: Literal["debug", "info", "warning", "error"] = "info"  # minimum level logged
-    format: Literal["auto", "text", "json"] = "auto"  # on standard error; auto: text on a terminal
-    keep_days: Annotated[int, Field(ge=1, le=3_650)] = KEEP_DAYS  # age at which a file is deleted
+    # debug, info, warning or error
+    level: Hot[Literal["debug", "info", "warning", "error"]] = "info"
+    # on standard error: text, json; auto: text on a terminal
+    format: Literal["auto", "text", "json"] = "auto"
+    # days to keep each file, 1 to 3650
+    keep_days: Annotated[int, Field(ge=1, le=3_650)] = KEEP_DAYS
 
     def settings(self) -> LogSettings:
         """The settings of `open_logs`."""
@@ -664,11 +721,12 @@ class LogSection(Section):
 class TelemetrySection(Section):
     """Usage data that the node records locally."""
 
-    recall_qa_enabled: bool = False  # log recall queries with the ids of their hits
-    retention_days: Annotated[int, Field(ge=1, le=365)] = 90  # retention of that log
+    recall_qa_enabled: bool = False  # log recall queries and the ids of their hits
+    retention_days: Annotated[int, Field(ge=1, le=365)] = 90  # days to keep them, 1 to 365
 
 
 class A2aSection(Section):
     """Tasks of the Agent2Agent (A2A) protocol."""
 
-    task_retention_days: Annotated[int, clamp("a2a", 30, 1, 3650, duration=False)] = 30  # finished
+    # finished A2A tasks, 1 to 3650
+    task_retention_days: Hot[Annotated[int, clamp("a2a", 30, 1, 3650)]] = 30

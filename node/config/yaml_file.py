@@ -12,6 +12,8 @@ from __future__ import annotations
 import os
 import re
 import stat
+import unicodedata
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,7 +21,7 @@ import yaml
 from yaml.events import AliasEvent, Event
 from yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
-from mnemesh.client.address import ownership_fault
+from mnemesh.client.folders import ownership_fault
 from node.text_files import TextError, decode
 
 MAX_FILE_BYTES: Final = 1 << 18
@@ -27,6 +29,10 @@ MAX_DEPTH: Final = 20  # nested lists and mappings
 REPEATABLE: Final = ("gossip", "search", "erasure")
 """Sections that may appear twice with different keys. Scripts append them to a new agent.yaml,
 which had none of them before 0.4. An appended key also replaces one that is `auto`."""
+_INVISIBLE: Final = re.compile(
+    "[\t\xa0\xad\u1680\u2000-\u200f\u202a-\u202f\u205f\u2060\u3000\ufeff]"
+    "|(?P<control>[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f])"
+)
 
 
 class YamlProblem(Exception):
@@ -72,14 +78,42 @@ def parse_yaml_text(text: str, *, as_typed: bool = False) -> dict[str, Any]:
     try:
         value = yaml.load(text, Loader=_AsTypedLoader if as_typed else _Loader)
     except yaml.MarkedYAMLError as error:
-        raise YamlProblem(_where(error)) from error
+        raise YamlProblem(stray_character(text, error) or _where(error)) from error
     except (yaml.YAMLError, ValueError, RecursionError) as error:
-        raise YamlProblem("is not valid YAML") from error
+        raise YamlProblem(stray_character(text) or "is not valid YAML") from error
     if value is None:
         return {}
     if not isinstance(value, dict):
-        raise YamlProblem("must be a map at the top level")
+        raise YamlProblem(stray_character(text) or "must be a map at the top level")
     return value
+
+
+def stray_character(text: str, error: yaml.MarkedYAMLError | None = None) -> str | None:
+    """Where a refused text has a tab, a no-break space or the like in place of a space, if it has.
+
+    Such characters are harmless within a value or a comment, unless the `error` is at one.
+    """
+    plain, values = _INVISIBLE.sub(" ", text), set[int]()
+    if plain == text:
+        return None
+    with suppress(yaml.YAMLError):  # the values before another fault still count
+        for token in yaml.scan(plain):
+            if isinstance(token, yaml.ScalarToken) and not plain.startswith(
+                ":", token.end_mark.index
+            ):
+                values.update(range(token.start_mark.index, token.end_mark.index))
+    for comment in re.finditer(r"(?<!\S)#.*", plain):
+        values.update(range(*comment.span()))
+    mark = error and error.problem_mark
+    for found in _INVISIBLE.finditer(text):
+        at, code = found.start(), f"U+{ord(found[0]):04X}"
+        if found["control"] or at not in values or (mark and mark.index == at):
+            line, column = text.count("\n", 0, at) + 1, at - text.rfind("\n", 0, at)
+            name = unicodedata.name(found[0], "tab" if found[0] == "\t" else "control character")
+            return (
+                f"line {line}, column {column}: remove the {name.lower()} ({code}), or use spaces"
+            )
+    return None
 
 
 def line_of(path: Path, key: str) -> int | None:

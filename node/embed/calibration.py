@@ -33,7 +33,7 @@ SUBJECTS: Final = (
 )
 """The subjects of the paragraphs, as the description of an agent would name them."""
 WORD_WEIGHT: Final = 47.0
-"""Weight of the full-text score on the scale of `cosine_weight`; from `ops/dev bench text`."""
+"""Weight of the full-text score on the scale of `cosine_weight`, fitted on docstring searches."""
 PLAIN_STRENGTH: Final = 4.5
 """The `strength` of the bundled model, for which WORD_WEIGHT holds. A stronger model also finds
 answers without the question's words, so its weight grows with the square of its lead."""

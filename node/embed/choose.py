@@ -13,6 +13,7 @@ import trio
 
 from node.embed.catalog import MODELS
 from node.embed.embedder import Embedder, Vectors, load_bundled, make_model_id
+from node.embed.embedder_health import MonitoredEmbedder
 from node.embed.onnx import OnnxEmbedder, load_onnx
 from node.embed.prefixes import PrefixedEmbedder, with_prefixes
 from node.embed.settings import EmbeddingSettings
@@ -97,6 +98,16 @@ def for_stored(embedder: Embedder, stored_model: str | None) -> Embedder:
     if isinstance(embedder, PrefixedEmbedder):
         former = embedder.around(former)
     return former if former.model_id == stored_model else embedder
+
+
+def tokens_read(embedder: Embedder) -> int | None:
+    """How many tokens of a text the model reads; None if it reads all, or if that is unknown."""
+    if isinstance(embedder, MonitoredEmbedder):
+        return tokens_read(embedder.inner)
+    if isinstance(embedder, PrefixedEmbedder):
+        return tokens_read(embedder.model)
+    # Two tokens mark the start and the end.
+    return embedder.recipe.max_tokens - 2 if isinstance(embedder, OnnxEmbedder) else None
 
 
 def _needed(value: T | None, key: str, settings: EmbeddingSettings) -> T:

@@ -2,12 +2,14 @@
 
 The default uses static vectors of WordLlama. They are read from the installed package's files; the
 package is never imported, since its code downloads missing files and reconfigures logging.
+
+WordLlama is the default because it needs no download, key or GPU, and is so fast that the database
+limits ingestion. It is pinned to 0.3.9, since 0.4.0 fetches its tokenizer at run time.
 """
 
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from hashlib import blake2b
@@ -23,7 +25,9 @@ from safetensors.numpy import load_file
 from tokenizers import Tokenizer
 
 from storage.errors import InvalidInput, MnemeshError, StartRefused, Unavailable
+from storage.kernels.vectors import mean_of_rows
 from storage.vectors import linked_index
+from storage.words.terms import text_cache
 
 Vectors: TypeAlias = npt.NDArray[np.float32]
 Key = TypeVar("Key")
@@ -46,6 +50,11 @@ with other such calls."""
 PARTS: Final = 32
 """Evenly spaced samples of a long text, LONG_CHARACTERS in total. Their mean vector has a cosine
 of 0.99 with that of the whole text, and takes a fifteenth of the time for 1 MB."""
+WORD_CACHE_SIZE: Final = 1 << 14
+"""Words whose tokens are kept, in about 5 MB. An erasure clears them."""
+_SPACE: Final = "\u2581"
+_NOT_BY_WORDS: Final = re.compile(f"^ |  | $|[<{_SPACE}]")
+"""No token spans a single space. A text with a run of them or a special token is read whole."""
 _WEIGHTS = Path("weights", "l2_supercat_256.safetensors")
 _TOKENIZER = Path("tokenizers", "l2_supercat_tokenizer_config.json")
 _TENSOR = "embedding.weight"
@@ -236,10 +245,10 @@ class BundledEmbedder:
         self.model_id = make_model_id(BUNDLED, self.dimension, digest)
 
     async def embed(self, texts: Sequence[str]) -> Vectors:
-        """See `Embedder`. Takes about 50 microseconds for a short text."""
+        """See `Embedder`. Short texts take a few microseconds for each word, and never wait."""
         characters = sum(map(len, texts))
         if texts and characters <= INLINE_CHARACTERS:
-            await trio.lowlevel.checkpoint()
+            await trio.lowlevel.checkpoint_if_cancelled()
             return self.embed_now(texts)
         return await embed_in_threads(
             self._encode,
@@ -251,20 +260,27 @@ class BundledEmbedder:
 
     def embed_now(self, texts: Sequence[str]) -> Vectors:
         """`embed` for any thread, for up to INLINE_CHARACTERS in at least one text."""
-        return unit_rows(self._encode(check_texts(texts)), (len(texts), self.dimension))
+        vectors = [mean_of_rows(self._table, self._tokens(x)) for x in check_texts(texts)]
+        if not all(map(np.count_nonzero, vectors)):
+            raise EmbeddingFailed("the model returned an unusable vector")
+        return np.array(vectors)
+
+    def _tokens(self, text: str) -> list[int]:
+        if _NOT_BY_WORDS.search(text):
+            return self._tokenizer.encode(text, add_special_tokens=False).ids
+        tokenizer = self._tokenizer
+        return [token for word in text.split(" ") for token in _word_tokens(tokenizer, word)]
 
     def _encode(self, texts: list[str]) -> npt.NDArray[np.floating]:
         shortened = [sample(text) for text in texts]
         # A batch, because the tokenizer's `encode` holds the GIL; `fast` computes no offsets.
         encodings = self._tokenizer.encode_batch_fast(shortened, add_special_tokens=False)
-        return np.array([self._mean(each.ids) for each in encodings])
+        return np.array([mean_of_rows(self._table, each.ids) for each in encodings])
 
-    def _mean(self, tokens: Sequence[int]) -> npt.NDArray[np.floating]:
-        counts = Counter(tokens)
-        unique = sorted(counts)
-        weights = np.array([counts[each] for each in unique], np.float32)
-        mean: npt.NDArray[np.floating] = weights @ self._table.take(np.array(unique, np.intp), 0)
-        return mean / max(len(tokens), 1)
+
+@partial(text_cache, size=WORD_CACHE_SIZE)
+def _word_tokens(tokenizer: Tokenizer, word: str) -> list[int]:
+    return [each.id for each in tokenizer.model.tokenize(f"{_SPACE}{word}")]
 
 
 def sample(text: str, characters: int = LONG_CHARACTERS) -> str:

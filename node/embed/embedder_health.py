@@ -10,8 +10,6 @@ from typing import Final
 import trio
 
 from node.embed.embedder import (
-    INLINE_CHARACTERS,
-    BundledEmbedder,
     Embedder,
     EmbeddingUnavailable,
     Vectors,
@@ -56,16 +54,6 @@ class MonitoredEmbedder:
             if self.on_call is not None:
                 self.on_call(time.perf_counter() - begun, len(texts))
         return vectors
-
-    def embed_now(self, text: str) -> Vectors | None:
-        """The vector of a text, if it takes less time than a switch of threads; for any thread."""
-        if not isinstance(self.inner, BundledEmbedder) or len(text) > INLINE_CHARACTERS:
-            return None
-        begun = time.perf_counter()
-        vector: Vectors = self.inner.embed_now([text])[0]
-        if self.on_call is not None:
-            self.on_call(time.perf_counter() - begun, 1)
-        return vector
 
     async def probe(self) -> None:
         """Embed a fixed text if the last call failed or was abandoned.

@@ -18,7 +18,7 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from huggingface_hub import constants, hf_hub_download
+from huggingface_hub import constants, get_token, hf_hub_download
 from huggingface_hub.errors import (
     EntryNotFoundError,
     HfHubHTTPError,
@@ -28,6 +28,7 @@ from huggingface_hub.errors import (
     RepositoryNotFoundError,
 )
 
+from mnemesh import disk
 from node.embed.catalog import NamedModel, PinnedFile
 from node.embed.onnx import POOLING_CONFIG, SENTENCE_CONFIG
 from node.embed.onnx_model import MODEL, TOKENIZER, external_data
@@ -160,7 +161,7 @@ def _publish(
     for kept, file in files.items():
         (ready / kept).parent.mkdir(parents=True, exist_ok=True)
         with file.replace(ready / kept).open("rb") as moved:
-            os.fsync(moved.fileno())
+            disk.sync(moved.fileno())
     for parent in {(ready / kept).parent for kept in files}:
         sync_folder(parent)
     if check is not None:
@@ -262,6 +263,16 @@ def _download(hub: str | None, folder: Path, repository: str, path: str) -> Path
 def _download_at(
     hub: str | None, folder: Path, repository: str, path: str, revision: str | None
 ) -> Path:
-    return Path(
-        hf_hub_download(repository, path, revision=revision, local_dir=folder, endpoint=hub)
+    # Otherwise the library names the assistant that runs this, and hf_xet reports each transfer.
+    os.environ["HF_HUB_DISABLE_TELEMETRY"] = "1"
+    constants.HF_HUB_DISABLE_TELEMETRY = True  # it has read the variable at its import
+    get = partial(
+        hf_hub_download, repository, path, revision=revision, local_dir=folder, endpoint=hub
     )
+    if revision is not None:  # pinned files are public, but an expired token would be refused
+        try:
+            return Path(get(token=False))
+        except (HfHubHTTPError, EntryNotFoundError):
+            if get_token() is None:  # otherwise the hub may be a mirror that needs it
+                raise
+    return Path(get())

@@ -158,6 +158,7 @@ class OnnxModel:
 
 def import_runtime(needed_by: str) -> ModuleType:
     """Import onnxruntime. Raises StartRefused if it is not installed."""
+    os.environ["ORT_DISABLE_TELEMETRY"] = "1"  # since 1.29 it reports to its maker on import
     try:
         return import_module("onnxruntime")
     except ImportError as error:

@@ -33,11 +33,9 @@ from node.config.sections import NetworkSection
 from node.http.browser_page import PREFIX, serve_page
 from node.http.connections import most_connections
 from node.http.endpoint import InFlightRequests, endpoint, json_response, refusal
-from node.http.fast_recall import FastRecalls
 from node.http.openapi import ALL_ROUTES
 from node.http.routes import ServedRoute
 from node.mcp.http_endpoint import PATH, mcp_endpoint
-from node.search.operations.recall import RECALL
 from node.services import Services
 from storage.errors import Unavailable
 
@@ -84,12 +82,10 @@ class Application:
         self._port = port
         self._static: dict[tuple[str, str], tuple[ServedRoute, Endpoint]] = {}
         """Routes without parameters by method and path, which need no router."""
-        fast = FastRecalls(services).answer  # plain recalls, in batches
         self._in_flight = InFlightRequests(most_connections)
         routes: list[routing.BaseRoute] = []
         for route in ALL_ROUTES:
-            immediate = fast if route.operation is RECALL and route.has_body else None
-            answer = endpoint(route, services, authority, self._in_flight, immediate)
+            answer = endpoint(route, services, authority, self._in_flight)
             routes.append(_single_method_route(route.method, route.path, answer))
             if "{" not in route.path:
                 self._static[route.method, route.path] = route, answer

@@ -110,16 +110,11 @@ class InFlightRequests:
                 self._changed.notify_all()
 
 
-Immediate = Callable[[Call, bytes], Awaitable[Reply[Any] | None]]
-"""Answers a call from its raw body on the asyncio loop; None: run the operation."""
-
-
 def endpoint(
     route: ServedRoute,
     services: Services,
     authority: Authority,
     in_flight: InFlightRequests,
-    immediate: Immediate | None = None,
 ) -> Callable[[Request], Awaitable[Response]]:
     """The request handler of a route."""
 
@@ -132,7 +127,7 @@ def endpoint(
             call.admit()  # checks access and rate limit
             size = announced_size(request, route.max_body) if route.has_body else 0
             async with in_flight.room(call.credential, size):
-                return await _answer(route, call, request, immediate)
+                return await _answer(route, call, request)
         except ClientGone:
             return Response(status_code=CLIENT_GONE)
         except Exception as error:  # noqa: BLE001 - becomes the answer, logged when unexpected
@@ -152,9 +147,7 @@ def _content_length(request: Request, default: int) -> int:
     return int(text.lstrip("0")[:15] or "0") if text.isascii() and text.isdigit() else default
 
 
-async def _answer(
-    route: ServedRoute, call: Call, request: Request, immediate: Immediate | None
-) -> Response:
+async def _answer(route: ServedRoute, call: Call, request: Request) -> Response:
     services, operation = call.services, call.operation
     if route.has_body:
         _refuse_query(request)
@@ -168,15 +161,13 @@ async def _answer(
         raw = await read_body(request, route.media, route.max_body)
     if raw and operation.rate is not None:
         call.spend(operation.rate, calls=0, size=len(raw))
-    reply = None if immediate is None else await immediate(call, raw)
-    if reply is None:
-        sent = route, request, raw
-        given = await asyncio.to_thread(_input, *sent) if len(raw) > MAX_BODY else _input(*sent)
-        if operation.immediate:  # it never awaits, so it needs no trio call
-            reply = await call.reply(given)
-        else:
-            work = services.asyncio_thread.to_trio(call.reply, given)
-            reply = await until_gone(request.receive, work)
+    sent = route, request, raw
+    given = await asyncio.to_thread(_input, *sent) if len(raw) > MAX_BODY else _input(*sent)
+    if operation.immediate:  # it never awaits, so it needs no trio call
+        reply = await call.reply(given)
+    else:
+        work = services.asyncio_thread.to_trio(call.reply, given)
+        reply = await until_gone(request.receive, work)
     return await _respond(reply, services.asyncio_thread)
 
 

@@ -1,78 +1,26 @@
-"""The HTTP server: uvicorn on the asyncio loop, started and stopped from trio."""
+"""The HTTP server: its socket, and the files that tell programs where it is."""
 
 from __future__ import annotations
 
-import asyncio
 import os
 import secrets
 import socket
 import ssl
 from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
+from importlib import import_module
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 import trio
-import uvicorn
 
 from node.config.sections import TlsSection
-from node.http.application import Application
-from node.http.connections import HEAD_S, LimitedProtocol, WaitingConnections
-from node.http.tls_acceptor import TlsAcceptor
 from node.services import Services
-from storage.errors import StartRefused, Unavailable
+from storage.errors import StartRefused
+
+if TYPE_CHECKING:
+    from node.http.application import Application
 
 BACKLOG: Final = 512  # connections that wait to be accepted
-KEEP_ALIVE_S: Final = 15
-GRACE_S: Final = 1  # seconds for running requests at shutdown
-TICK_S: Final = 1.0
-"""Seconds between updates of the `Date` header."""
-
-
-class _Server(uvicorn.Server):
-    """A uvicorn server that sets the trio event `listening` once it serves its sockets."""
-
-    def __init__(
-        self, config: uvicorn.Config, token: trio.lowlevel.TrioToken, *, behind_proxy: bool
-    ) -> None:
-        super().__init__(config)
-        self.listening = trio.Event()
-        self.exit_due = asyncio.Event()
-        """Set on the asyncio loop to stop the server."""
-        self._token = token
-        self._behind_proxy = behind_proxy
-
-    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        """Replaces uvicorn's startup, to apply connection and TLS handshake limits."""
-        await self.lifespan.startup()
-        loop = asyncio.get_running_loop()
-
-        waiting = WaitingConnections()
-
-        def connection() -> LimitedProtocol:
-            return LimitedProtocol(waiting, self.config, self.server_state, self.lifespan.state)
-
-        tls = self.config.ssl
-        servers: list[Any] = [
-            await loop.create_server(connection, sock=listener, backlog=BACKLOG)
-            if tls is None
-            else TlsAcceptor(
-                listener, tls, connection, handshake_s=HEAD_S, by_address=not self._behind_proxy
-            )
-            for listener in sockets or ()
-        ]
-        self.servers = servers
-        self.started = True
-        self._token.run_sync_soon(self.listening.set)
-
-    async def main_loop(self) -> None:
-        """Wait for `exit_due`; replaces uvicorn's loop, which polls ten times a second."""
-        while not self.exit_due.is_set():
-            await self.on_tick(0)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(TICK_S):
-                    await self.exit_due.wait()
 
 
 async def serve(
@@ -80,6 +28,7 @@ async def serve(
     former_port: int = 0,
     make_application: Callable[[int], Application] | None = None,
     *,
+    on_first_use: bool = False,
     task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve HTTP until cancelled; passes the URL to `task_status` once it listens.
@@ -88,7 +37,8 @@ async def serve(
     `http`, its certificate in `http.crt` if it has one, and in `credential` the secret that the
     node's OS user sends instead of a token, which is new at each start.
     `former_port` is used if the configuration leaves the port open. A reader gives
-    `make_application`, which gets the port.
+    `make_application`, which gets the port. With `on_first_use`, the server and its routes are
+    loaded only when the first connection arrives.
     A stop refuses new requests, answers running ones with 503, and takes about 0.2 s. Raises
     StartRefused when the address cannot be bound or the certificate cannot be used.
     """
@@ -99,27 +49,6 @@ async def serve(
     listener = bind(network.address, network.port or former_port, is_shared=is_shared)
     with listener:
         port = listener.getsockname()[1]
-        own = partial(Application, services, services.authority)
-        application = (make_application or own)(port)
-        config = uvicorn.Config(
-            application,
-            loop="none",
-            http=LimitedProtocol,
-            ws="none",
-            lifespan="off",
-            log_config=None,
-            access_log=False,
-            proxy_headers=False,
-            server_header=False,
-            backlog=BACKLOG,
-            timeout_keep_alive=KEEP_ALIVE_S,
-            timeout_graceful_shutdown=GRACE_S,
-        )
-        config.load()
-        config.ssl = tls
-        server = _Server(
-            config, trio.lowlevel.current_trio_token(), behind_proxy=network.behind_proxy
-        )
         host = network.address if network.effective_mode == "localhost" else network.host
         scheme = "https" if tls else "http"
         url = f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
@@ -130,26 +59,24 @@ async def serve(
         if certificate:
             announced = {workspace.url_certificate: certificate} | announced
 
-        async def run() -> None:
-            with trio.CancelScope(shield=True):
-                await services.asyncio_thread.call(server.serve, [listener])
-            if not application.stopping:
-                raise Unavailable("the HTTP server ended unexpectedly")
+        async def load() -> None:
+            module = await trio.to_thread.run_sync(import_module, "node.http.asgi_server")
+            await nursery.start(module.run, services, listener, BACKLOG, tls, make_application)
 
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(run)
             try:
-                await server.listening.wait()
+                if not on_first_use:
+                    await load()
                 for file, text in announced.items():
                     _write_atomically(file, text)
                 task_status.started(url)
+                if on_first_use:
+                    await trio.lowlevel.wait_readable(listener)
+                    await load()
                 await trio.sleep_forever()
             finally:
                 for file in announced:
                     file.unlink(missing_ok=True)
-                application.stopping = True
-                services.asyncio_thread.refuse_inbound()
-                services.asyncio_thread.run_soon(server.exit_due.set)
 
 
 def bind(address: str, port: int, *, is_shared: bool = False) -> socket.socket:

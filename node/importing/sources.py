@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 from unicodedata import is_normalized
 
+from node.importing.fitting import fitted
 from node.importing.origins import Origin, label, readable
 from node.importing.parsers.formats import BY_SUFFIX, FORMATS, FileFormat
 from node.importing.parsers.piece import Fault, Piece, Skipped, SourceFile, add_note
@@ -83,6 +84,7 @@ class ReadOptions:
     header_row: int | None = None
     projects: Collection[str] = ()  # the node's, in lower case
     share: bool = False  # also transcripts of coding assistants
+    model_tokens: int | None = None  # how much of a text the node's model reads
 
 
 @dataclass(slots=True)
@@ -191,11 +193,12 @@ class _Reading:
                 if self._would_overwrite(found):
                     file.note(REPEATED_ID, found.at)
                     found = _without_own_id(found)
-                body = _body(found, title, self.extras)
-                body |= sources.fields(found, body)
-                if "previous_source_ids" in body and (tags := found.fields.get("tags")):
-                    body["file_tags"] = tags
-                yield ImportItem(f"{name}{found.at}", body, origin.trail)
+                for part in _parts(found, title, options.model_tokens):
+                    body = _body(part, title, self.extras)
+                    body |= sources.fields(part, body)
+                    if "previous_source_ids" in body and (tags := part.fields.get("tags")):
+                        body["file_tags"] = tags
+                    yield ImportItem(f"{name}{part.at}", body, origin.trail)
                 continue
             is_complete = False
             if isinstance(found, Skipped):
@@ -327,16 +330,29 @@ def _with_joined_accents(text: str) -> str:
     return "".join(compose("".join(run)) if is_plain else "".join(run) for is_plain, run in runs)
 
 
+def _titles(piece: Piece, file_title: str) -> tuple[str, ...]:
+    titles = (*piece.titles, *piece.caption)
+    is_named = not file_title or file_title.casefold() in map(str.casefold, titles[:1])
+    return (file_title, *titles) if piece.is_untitled and not is_named else titles
+
+
+def _parts(piece: Piece, file_title: str, model_tokens: int | None) -> Iterator[Piece]:
+    """The piece, or its parts if the model would not read all of a section."""
+    is_named = not piece.fields.keys().isdisjoint(("id", "source_id", "idempotency_key"))
+    if model_tokens is None or not piece.is_section or is_named:
+        yield piece
+        return
+    headings = " > ".join(_titles(piece, file_title))
+    first, *others = fitted(piece.whole or piece.text, headings, model_tokens)
+    yield replace(piece, whole=first)
+    for number, text in enumerate(others, 2):
+        yield replace(piece, text=text, whole=None, raw=None, key=f"{_keys(piece)[0]}~{number}")
+
+
 def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str, Any]:
     """The import line for a piece: its fields, its headings and text, and `extras`."""
     body = {name: value for name, value in piece.fields.items() if value is not None}
-    titles = (*piece.titles, *piece.caption)
-    if (
-        piece.is_untitled
-        and file_title
-        and file_title.casefold() not in map(str.casefold, titles[:1])
-    ):
-        titles = (file_title, *titles)
+    titles = _titles(piece, file_title)
     body["content"] = piece.whole or piece.text
     if titles:
         section = " > ".join(titles)
@@ -359,7 +375,8 @@ def _fault(piece: Piece, file: SourceFile) -> Fault | None:
     if len(piece.text.encode("utf-8", "replace")) > MAX_BYTES:
         return Fault(piece.at, f"content exceeds {MAX_BYTES} bytes")
     try:
-        every = [piece.text, piece.titles, piece.fields, piece.conversation, piece.key]
+        texts = [piece.text, piece.whole, piece.titles, piece.caption]
+        every = [texts, piece.fields, piece.conversation, piece.key]
         json.dumps(every, ensure_ascii=False, allow_nan=False).encode()
     except UnicodeEncodeError as error:
         if not "\udc80" <= error.object[error.start] <= "\udcff":  # not an undecodable byte

@@ -25,11 +25,12 @@ from msgspec import structs
 
 from node.index.residency import Residency
 from node.telemetry.metrics import HotMetrics
+from storage.cold.cold_marks import ColdMarks
 from storage.cold.entries import Entry
 from storage.cold.files import Progress
 from storage.cold.index import ColdIndex
-from storage.cold.search import measure
-from storage.cold.segment import Damaged, Keys, Segment, keys_of_ids
+from storage.cold.parts import measure
+from storage.cold.segment import Damaged, Keys, keys_of_ids
 from storage.errors import MnemeshError
 from storage.local_node import LocalNode
 from storage.model import MemoryId
@@ -57,14 +58,6 @@ SAVE_S: Final = 60.0
 DROP_S: Final = 3_600.0
 """Seconds between two drops of old notes of deletions."""
 AVERAGED_TESTS: Final = 32
-EXTRACT_BYTES: Final = 48 << 20
-ROW_BYTES: Final = 400
-"""The most RAM for the extract of cold memories, and what a row takes besides its code."""
-COLD_PER_RESIDENT: Final = 2
-"""With more cold memories than this for each resident, the whole index is hardly larger than an
-extract, and one search of it is faster than two searches."""
-QUICK_ROWS: Final = 4_000
-"""Rows that a search waits to be sorted into the extract; `tick` sorts more."""
 
 
 class ColdTier:
@@ -80,15 +73,12 @@ class ColdTier:
     ) -> None:
         self.index = index
         self._residency = residency
-        """None for an index that is not searched yet, and so needs no extract."""
-        self._extracted_at: int | None = None
-        """The graph's count of removals when the extract was last updated."""
+        """None for an index that is not searched yet."""
+        self.cold_marks = None if residency is None else ColdMarks(index, residency.graph.searcher)
         self._db, self._node, self._metrics = db, node, metrics
         self.marks = Marks(db)
         self.drops_deletions = True
         """False in a process that only follows the rows."""
-        self.searching = trio.CapacityLimiter(1)
-        """One thread searches at a time; several would spend half their time on the GIL."""
         self._lock = trio.StrictFIFOLock()
         """Held from reading rows until they are in the index."""
         self._seen: Progress | None = None
@@ -154,74 +144,30 @@ class ColdTier:
             if until - self._done > MOST_BEHIND or self.index.unsaved > MOST_UNSAVED:
                 return False
             await self._step(self._read_page, lambda: self._done < until)
-        if self._is_quick_to_extract():
-            await self._step(self._extract, self._is_quick_to_extract)
+        if self._has_rows_to_mark():
+            await self._step(self._mark, self._has_rows_to_mark)
         return self.is_built
+
+    def _has_rows_to_mark(self) -> bool:
+        """Whether a search would take long to tell the cold rows from the residents."""
+        if self._residency is None or self.cold_marks is None:
+            return False
+        return self._residency.has_cold and self.cold_marks.is_behind
+
+    async def _mark(self) -> None:
+        assert self.cold_marks is not None
+        await trio.to_thread.run_sync(self.cold_marks.catch_up)
 
     @property
     def is_current(self) -> bool:
-        """Whether the index has all commits of this process, without a `catch_up`. Thread-safe."""
-        return not self._pending and self._polled_writes >= self._db.writes and self.is_built
-
-    def extract(self) -> tuple[Segment, ...] | None:
-        """Segments with all memories of the index that are not resident now; call `catch_up` first.
-
-        None if the whole index must be searched instead. A few residents may be among them.
-        """
-        extract, residency = self.index.extract, self._residency
-        if extract is None or residency is None or extract.unsorted:
-            return None
-        return extract.segments if self._extracted_at == residency.graph.removals else None
-
-    @property
-    def moves(self) -> tuple[int, int]:
-        """Changes when a search of the graph and the extract may have missed a memory in both."""
-        extract, residency = self.index.extract, self._residency
-        return residency.graph.removals if residency else 0, extract.promotions if extract else -1
-
-    def _wants_extract(self) -> bool:
-        """Whether some memories are cold, but few enough for an extract."""
-        residency, index = self._residency, self.index
-        if residency is None or not residency.has_cold or residency.is_importing:
-            return False
-        residents = len(residency.graph)
-        most = min(COLD_PER_RESIDENT * residents, EXTRACT_BYTES // (index.dimension + ROW_BYTES))
-        if index.extract is None:  # or it would be built time and again
-            most -= most // 8
-        return self.is_built and index.rows - residents <= most
-
-    def _unsorted(self) -> int:
-        """The number of rows that an update of the extract would look at."""
-        assert self._residency is not None
-        extract, moved = self.index.extract, self._residency.graph.moved
-        if extract is None or moved is None:
-            return max(self.index.rows, 1)
-        return moved + len(extract.unsorted)
-
-    def _is_quick_to_extract(self) -> bool:
-        return self.extract() is None and self._wants_extract() and self._unsorted() <= QUICK_ROWS
-
-    async def _extract(self) -> None:
-        """Bring the extract up to date, or drop it."""
-        assert self._residency is not None
-        graph, index, is_wanted = self._residency.graph, self.index, self._wants_extract()
-
-        def work() -> int | None:
-            moved, removals = graph.take_moved(goes_on=is_wanted)
-            if not is_wanted:
-                index.drop_extract()
-                return None
-            index.extract_cold(moved, graph.__contains__)
-            return removals
-
-        with trio.CancelScope(shield=True):
-            self._extracted_at = await trio.to_thread.run_sync(work)
-
-    def _is_extract_due(self) -> bool:
-        return self._unsorted() > 0 if self._wants_extract() else self.index.extract is not None
+        """Whether `catch_up` has nothing to do."""
+        has_all = not self._pending and self._polled_writes >= self._db.writes and self.is_built
+        return has_all and not self._has_rows_to_mark()
 
     async def try_catch_up(self, seconds: float) -> bool:
         """`catch_up` that gives False after a time, or if the database fails."""
+        if self.is_current:
+            return True
         try:
             with trio.move_on_after(seconds):
                 return await self.catch_up()
@@ -258,7 +204,8 @@ class ColdTier:
                 await self._maintain(saves=True)
                 await self._step(self._poll)
             await self._step(self._read_page)
-        await self._step(self._extract, self._is_extract_due)
+        if self._residency is not None and not self._residency.is_importing:
+            await self._step(self._mark, self._has_rows_to_mark)
         if not was_built:
             log.info("the cold index has %d memories", self.index.rows)
         is_old = self._has_news and time.monotonic() - self._saved_at >= SAVE_S

@@ -93,6 +93,8 @@ class Residency:
         self.words = WordIndex(graph.lookup)
         """The full-text index of the residents."""
         self._unindexed: NDArray[np.int64] | None = None
+        self._loads = 0
+        """Running calls of `load`, whose rows become resident before their words are indexed."""
         self.forgotten_total = 0
         self.reloaded_total = 0
         """Cold memories that became resident again."""
@@ -146,11 +148,15 @@ class Residency:
         cold = [memory_id for memory_id in ids if memory_id not in self.graph]
         # In the order of their random ids: BM25 weighs a text by the mean length of those before.
         chosen = sorted(cold[: max(ceiling - len(self.graph), 0)])
-        with self.graph.growing_to(len(self.graph) + len(chosen)):
-            for start in range(0, len(chosen), LOAD_PAGE):
-                if self.is_importing:
-                    return len(self.graph)
-                await self.load_page(db, chosen[start : start + LOAD_PAGE])
+        self._loads += 1
+        try:
+            with self.graph.growing_to(len(self.graph) + len(chosen)):
+                for start in range(0, len(chosen), LOAD_PAGE):
+                    if self.is_importing:
+                        return len(self.graph)
+                    await self.load_page(db, chosen[start : start + LOAD_PAGE])
+        finally:
+            self._loads -= 1
         others = await db.read(memories.has_other_vectors, self.model, self._node.wall())
         is_missing = any(memory_id not in self.graph for memory_id in cold)
         if self.state.loaded(marks, has_cold=others or is_missing):
@@ -167,8 +173,8 @@ class Residency:
 
     @property
     def has_words(self) -> bool:
-        """False while residents of a snapshot are missing in `words`; rows are searched then."""
-        return self._unindexed is None
+        """False while residents may be missing in `words`; the cold index serves then."""
+        return self._unindexed is None and not self._loads
 
     @property
     def is_complete(self) -> bool:

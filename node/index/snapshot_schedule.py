@@ -4,8 +4,8 @@ A snapshot is only a cache of the rows. Its stamp (a position in the database's 
 25 s old, so every commit that it may lack counts as a later change. A forked child writes it.
 It may also have changes from after its stamp, so it is used only if the database has its mark.
 
-No step before the node serves takes time in proportion to all rows. A large graph is not saved,
-only the list of its residents: they are read from the rows while the cold index answers.
+No step before the node serves takes time in proportion to all rows. A large graph is not saved:
+the next start fills it from the rows while the cold index answers.
 """
 
 from __future__ import annotations
@@ -27,12 +27,13 @@ from node.process.periodic import every
 from node.telemetry.metrics import HotMetrics
 from storage.errors import MnemeshError, ungrouped
 from storage.health import TaskKind
-from storage.hot.image import BadImage, Image, Listing
+from storage.hot.image import BadImage, Image
 from storage.hot.snapshot import (
     TIMEOUT_S,
     SnapshotFailed,
     SnapshotFolder,
     SnapshotInterrupted,
+    SnapshotOutdated,
     SnapshotRefused,
     SnapshotReport,
     SnapshotStamp,
@@ -62,8 +63,6 @@ MAX_RELOADED: Final = 10_000
 """Maximum rows read at startup before the node serves; `run` reads the rest."""
 MAX_NEW: Final = 50_000
 """Maximum rows written since the snapshot that a start looks up; the others are filled in later."""
-FEW_COLD: Final = 1_000
-"""Rows beyond a listing that are loaded although they may be idle; they may also be new."""
 RELOAD_S: Final = 2.0
 """Seconds after which a start from a snapshot leaves the other changed rows to `run`."""
 RETRY_S: Final = 5.0
@@ -121,8 +120,6 @@ class Snapshots:
         """The database server of the newest stamp."""
         self._changed: Sequence[MemoryId] = ()
         """Changed rows that `run` has yet to reload into the graph."""
-        self._listed: tuple[Listing, SnapshotStamp] | None = None
-        """Residents of the snapshot that `run` has yet to load."""
         self._mark = _Mark(0, 0, 0.0)
         self._is_missing = False
         self._ticked = 0
@@ -132,7 +129,7 @@ class Snapshots:
         """Fill the empty graph at the start of the node.
 
         Without a snapshot, up to 10,000 rows are loaded now. With more rows or a refused snapshot,
-        `run` fills the graph while the node serves, and recalls search the rows until then.
+        `run` fills the graph while the node serves, and the cold index answers until then.
         """
         stamp = await self.stamp()
         self.start = await self._start(stamp)
@@ -151,17 +148,15 @@ class Snapshots:
 
     def skip_loading(self) -> None:
         """Leave the rows that `load` has deferred to the caller, instead of `run`."""
-        self._changed, self._listed = (), None
+        self._changed = ()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Fill a graph that `load` left incomplete, then call `tick` every 30 s until cancelled."""
         task_status.started()
-        first_after = (
-            0.0 if self._residency.state.degraded else None
-        )  # a long fill is saved at once
-        while self._changed or self._listed or self._residency.can_fill:
+        # The result of a long fill is saved at once.
+        first_after = 0.0 if self._residency.state.is_filling else None
+        while self._changed or self._residency.can_fill:
             with self._node.health.attempt("snapshots"):
-                await self._load_listed()
                 await self._reload_changed()
                 await self._fill()
                 await self.stamp()  # or the next start reads these rows once more
@@ -194,12 +189,9 @@ class Snapshots:
         await self.stamp()
         changes = self._now().changes
         is_quiet, self._ticked = changes == self._ticked, changes
-        if not self.is_due(is_quiet=is_quiet):
-            return False
-        await self.write()
-        return True
+        return self.is_due(is_quiet=is_quiet) and await self.write() is not None
 
-    async def write(self) -> SnapshotReport:
+    async def write(self) -> SnapshotReport | None:
         """`write_now` in a thread; a cancelled call removes the new file."""
         check = trio.from_thread.check_cancelled
         return await trio.to_thread.run_sync(partial(self.write_now, check=check))
@@ -209,9 +201,11 @@ class Snapshots:
 
         Every commit is in the graph then, so the next start has no rows to read again.
         """
+        residency = self._residency
         is_slow = self.last is not None and self.last.seconds > STOP_S
-        is_loading = self._residency.state.degraded or self._changed or self._listed
-        if is_loading or is_slow or not self._has_changed():
+        if is_slow and not residency.graph.is_too_large_to_save:
+            return
+        if residency.state.is_filling or self._changed or not self._has_changed():
             return
         try:
             stamp = await self._db.read(resident_rows.stamp, self._node.clock.last)
@@ -224,9 +218,10 @@ class Snapshots:
         timeout_s: float = TIMEOUT_S,
         check: Callable[[], object] | None = None,
         stamp: SnapshotStamp | None = None,
-    ) -> SnapshotReport:
+    ) -> SnapshotReport | None:
         """Write a snapshot of the graph and its full-text index (`words`); for a worker thread.
 
+        A graph that is too large gets none: the old file is deleted, and None is returned.
         `stamp` defaults to the newest that is at least 25 s old. `check` is called while the child
         writes. Raises SnapshotFailed, and what `check` raises.
         """
@@ -234,11 +229,12 @@ class Snapshots:
         server = stamp.server if stamp else self._server
         stamp = stamp or self._settled_stamp()
         commit_mark = partial(trio.from_thread.run, self.marks.after_reading, server)
+        graph, words, written = self._residency.graph, self._residency.words, None
         try:
-            residency = self._residency
-            written = self.folder.write(
-                residency.graph, stamp, timeout_s, check, residency.words, commit_mark
-            )
+            if graph.is_too_large_to_save:
+                self.folder.clear()
+            else:
+                written = self.folder.write(graph, stamp, timeout_s, check, words, commit_mark)
         except SnapshotInterrupted:
             raise
         except SnapshotFailed as error:
@@ -247,8 +243,10 @@ class Snapshots:
             raise
         self._node.health.succeeded(TaskKind.SNAPSHOT, "snapshot file")
         self._is_missing = False
-        self._mark, self.last, self.last_at = mark, written, self._node.wall()
-        self._count("written")
+        self._mark, self.last, self.last_at = mark, written, None
+        if written is not None:
+            self.last_at = self._node.wall()
+            self._count("written")
         return written
 
     @property
@@ -267,7 +265,7 @@ class Snapshots:
     def status(self) -> dict[str, object]:
         """How the graph was loaded, and the newest snapshot, for the status page.
 
-        `degraded` says why the graph is not filled yet; None when it is.
+        `degraded` names the fault because of which the graph is not filled yet, if there is one.
         """
         index, recall = self._residency.graph.serving()
         return {
@@ -289,12 +287,11 @@ class Snapshots:
             image, stamp = found
             _, has_mark = await self._db.read_committed(generations.find, stamp.mark)
             check_stamp(stamp, present, has_mark=has_mark)
-            if image.listing:
-                self._residency.graph.adopt_trial(image)
-                self._listed = image.listing, stamp
-                self._residency.state.mark_cold()
-                return HotLoadResult(0, "snapshot")
             return await self._restore(image, stamp)
+        except SnapshotOutdated:
+            log.info("the snapshot is of another release, so the graph is filled from the database")
+            await trio.to_thread.run_sync(self.folder.clear)
+            return await self._read_rows()
         except (SnapshotRefused, BadImage) as error:
             log.warning("the snapshot is refused: %s", error)
             await trio.to_thread.run_sync(self.folder.set_aside)
@@ -306,9 +303,7 @@ class Snapshots:
     async def _read_rows(self) -> HotLoadResult:
         """Fill the graph now, or while the node serves when that would take long."""
         if await self._has_more_rows(self.most_loaded):
-            self._residency.state.degrade(
-                "there is no snapshot and the graph is loading from the database"
-            )
+            self._residency.state.begin_filling()
             return HotLoadResult(0, "rows")
         return HotLoadResult(await self._residency.load(self._db), "rows")
 
@@ -347,32 +342,6 @@ class Snapshots:
         model, now = self._residency.model, self._node.wall()
         return await self._db.read(resident_rows.live_count, model, now, count + 1) > count
 
-    async def _load_listed(self) -> None:
-        """Load the residents that the snapshot lists, then the rows written since."""
-        if self._listed is None:
-            return
-        (listing, stamp), residency, graph = self._listed, self._residency, self._residency.graph
-        listing = await trio.to_thread.run_sync(listing.hottest, graph.stats().ceiling)
-        log.info("the %d residents of the snapshot are read from the database", len(listing))
-        with graph.growing_to(len(listing)):
-            for start in range(0, len(listing), PAGE):
-                part = listing.part(start, start + PAGE)
-                await residency.load_page(self._db, part.memory_ids())
-                await trio.to_thread.run_sync(graph.restore_heat, part)
-        if graph.evicts_idle:  # a restart must not undo their eviction
-            model, now, room = residency.model, self._node.wall(), self._room()
-            new = await self._db.read(resident_rows.written_since, model, now, stamp.xid, room)
-            for start in range(0, len(new), PAGE):
-                await residency.load_page(self._db, new[start : start + PAGE])
-            has_others = await self._has_more_rows(len(graph) + FEW_COLD)
-            residency.state.found_idle(has_idle=has_others and not residency.has_deferred)
-        if not residency.state.keeps_cold:
-            await residency.load(self._db)
-        self._listed = None
-
-    def _room(self) -> int:
-        return max(self._residency.graph.stats().ceiling - len(self._residency.graph), 0)
-
     async def _reload_changed(self) -> None:
         """Reload the changed rows that `_restore` deferred; recalls search the rows until then."""
         if self._changed:
@@ -401,7 +370,7 @@ class Snapshots:
 
     def is_due(self, *, is_quiet: bool) -> bool:
         """Whether a snapshot should be written; `is_quiet` if the graph has stopped changing."""
-        if self._residency.state.degraded or not self._has_changed():
+        if self._residency.state.is_filling or not self._has_changed():
             return False
         if self._is_missing:
             return True

@@ -14,6 +14,7 @@ class IndexState:
         self._has_cold = False
         self._marks = 0
         self._keeps_cold = False
+        self._is_filling = False
         self._degraded: str | None = None
 
     @property
@@ -32,8 +33,13 @@ class IndexState:
         return self._keeps_cold
 
     @property
+    def is_filling(self) -> bool:
+        """Whether the node has started with an empty graph, and no load has ended since."""
+        return self._is_filling
+
+    @property
     def degraded(self) -> str | None:
-        """Why the graph is not filled yet; None when it is."""
+        """The fault because of which the graph is not filled yet; None without one."""
         return self._degraded
 
     def mark_cold(self) -> None:
@@ -52,17 +58,22 @@ class IndexState:
         """Record whether a start has left idle rows cold, which no load may then bring back."""
         self._keeps_cold = has_idle
 
-    def degrade(self, reason: str) -> None:
+    def begin_filling(self) -> None:
         """Mark the graph as incomplete until a load has ended."""
-        self._degraded = reason
+        self._is_filling = True
         self.mark_cold()
+
+    def degrade(self, reason: str) -> None:
+        """`begin_filling` because of a fault, which the status reports."""
+        self._degraded = reason
+        self.begin_filling()
 
     def loaded(self, marks: int, *, has_cold: bool) -> bool:
         """End a load that began at `marks`; returns whether its result was still valid.
 
         The result is ignored if rows became cold during the load.
         """
-        self._degraded = None
+        self._is_filling, self._degraded = False, None
         is_valid = marks == self._marks
         if is_valid:
             self.compared(has_cold=has_cold)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -22,9 +22,11 @@ from node.knowledge.proper_names import (
     read_sentence,
     split_sentences,
 )
-from node.knowledge.relations import Relation, RelationParser
-from node.search.ranking.dates import find_periods
+
+if TYPE_CHECKING:
+    from node.knowledge.relations import Relation, RelationParser
 from storage.model import EPOCH, iso_time, to_ms
+from storage.words.dates import find_periods
 
 MAX_OF_A_KIND: Final = 50
 """Maximum entities, maximum claims and maximum links per text."""
@@ -56,6 +58,8 @@ def find_facts(
 
     `speaker` is the name that "I" stands for. With `said_at`, a claim gets its sentence's date.
     """
+    from node.knowledge.relations import RelationParser  # its patterns are slow to compile
+
     parts = [each for each in split_sentences(text) if len(each) <= MAX_SENTENCE]
     sentences = [*map(read_sentence, parts[:MAX_SENTENCES])]
     parser = RelationParser(speaker)

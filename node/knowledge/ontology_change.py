@@ -18,12 +18,14 @@ from node.knowledge.entity_names import UNKNOWN, canonical, stored_name
 from node.knowledge.labels import Labels, with_source_tags
 from node.memory.context import MemoryContext
 from node.memory.soft_delete import soft_delete_rows
+from node.memory.superseding.marks import Marked
+from node.memory.superseding.replacement import release
 from node.memory.writing.drafts import PreparedDraft
+from node.memory.writing.versions import revise
 from node.memory.writing.writer import (
     CommittedBatch,
     new_row,
     publish,
-    revise,
 )
 from storage.errors import Conflict, NotFound
 from storage.model import AgentId, AgentProfile, Memory, MemoryId, Visibility, find_id, id_text
@@ -305,8 +307,9 @@ class OntologyChange:
         is_restricted = bool(await restrictions.among(self.tx, [claim.id]))
         if vector is None or is_restricted or await tombstones.existing(self.tx, [claim.id]):
             raise Conflict("the text of this version was removed")
-        node = self.context.node
-        stamp = node.clock.now()
+        released = Marked(self.changes.written.replaced, self.changes.recipients)
+        await release(self.tx, self.context, row, released)
+        stamp = self.context.node.clock.now()
         await memories.supersede(self.tx, {claim.id: None}, self.now, self.actor, stamp)
         current = replace(
             row, deleted_at=None, superseded_by=None, superseded_at=None, updated_by=self.actor

@@ -12,6 +12,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from mnemesh.assistants.progress import mark_forget
 from node.access.tokens import Permission
 from node.admin.operations.status import READY, STATUS, NodeStatus
 from node.agents.operations.agents import AGENT_IDENTITY
@@ -176,6 +177,8 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if "ids" not in given:
         raise InvalidInput("ids is required")
     done: DeletionResult = await call.run(FORGET, given)
+    with call.services.local.health.attempt("forget mark"):
+        mark_forget(str(call.services.workspace.root), call.agent, call.user_id, call.repository)
     ids = {"forgotten": done.done, "already": done.already}
     if done.held:  # kept by a legal hold
         ids["held"] = done.held

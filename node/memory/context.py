@@ -24,7 +24,6 @@ from node.memory.writing.fair_queue import PAUSE_FACTOR, CallerLocks, FairQueue
 from node.memory.writing.group_commit import GroupCommit
 from node.memory.writing.quotas import Usages
 from node.search.prepared_query import AccessMasks
-from node.search.query_batcher import QueryBatcher
 from storage.local_node import LocalNode
 from storage.model import AgentId, MemoryId, ProjectId, Resident
 from storage.postgres.pool import Database
@@ -43,7 +42,6 @@ class MemoryContext:
     db: Database
     residency: Residency
     """Keeps the hot graph (in-memory vector index) in step with the rows."""
-    queries: QueryBatcher
     cold: ColdTier
     """The index on disk, which finds memories outside the hot graph, too."""
     clusters: Clusters

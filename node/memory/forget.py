@@ -19,7 +19,7 @@ from node.memory.context import MemoryContext
 from node.memory.imports.decisions import marks_to_keep
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.superseding import corrections
-from node.memory.writing.writer import revise
+from node.memory.writing.versions import revise
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
 from storage.model import AgentId, AgentProfile, Memory, MemoryId, make_memory_id
@@ -77,6 +77,7 @@ async def recover(
     work = partial(_recover, context=context, agent=agent, memory_id=memory_id, actor=actor)
     memory, recipients = await context.residency.change(context.db, [memory_id], work)
     await context.residency.readmit(context.db, memory.id, context.settings.recall_deadline_s)
+    context.residency.corrections.stored([memory])  # even if it has stayed cold
     context.deliveries.notify(recipients)
     context.notify_mesh()
     await corrections.settle(context)

@@ -24,7 +24,10 @@ from node.memory.context import MemoryContext
 from node.memory.forget import checked_filters, missing
 from node.memory.imports.earlier_imports import Earlier, key_of
 from node.memory.soft_delete import expire_rows
+from node.memory.superseding.marks import Marked
+from node.memory.superseding.replacement import release
 from node.memory.writing.drafts import (
+    DEFAULT_TYPE,
     SOURCE_FIELDS,
     Draft,
     PreparedDraft,
@@ -35,7 +38,8 @@ from node.memory.writing.drafts import (
     normal_content,
     pop_suppressed,
 )
-from node.memory.writing.writer import CommittedBatch, RememberResult, publish, revise
+from node.memory.writing.versions import revise
+from node.memory.writing.writer import CommittedBatch, RememberResult, publish
 from storage.content import NormalContent
 from storage.errors import Conflict, InvalidInput, NotFound, StateConflict
 from storage.filters import Filters, real
@@ -61,7 +65,6 @@ from storage.users import UserId
 T = TypeVar("T")
 
 NEVER: Final = datetime.max.replace(tzinfo=UTC)
-DEFAULT_TYPE: Final = "fact"
 BATCH_ROWS = 200
 """Memories per transaction."""
 RECORDED: Final = (
@@ -140,6 +143,8 @@ class Changed:
     recipients: set[AgentId] = field(default_factory=set)
     before: Memory | None = None
     """The previous version; None if nothing changed."""
+    successors: Sequence[MemoryId] = ()
+    """Memories that no longer replace it."""
 
 
 async def modify(
@@ -512,6 +517,7 @@ async def publish_changes(context: MemoryContext, batch: Sequence[Changed]) -> N
         await context.residency.make_cold(gone)  # evict them from the hot graph
     for done in batch:
         written.expired += done.expired
+        written.replaced += done.successors
         written.recipients |= done.recipients
     versions = [(done.memory, done.vector) for done in batch if done.vector is not None]
     await context.residency.add(versions)
@@ -566,7 +572,7 @@ async def _change(
         vector = text.vector
     if new == old:
         return Changed(old, vector)
-    expired = []
+    expired, released = [], Marked()
     if new.source_type != ITEM:  # items are never deduplicated
         expired = await _expire_duplicate(tx, context, new, now, actor)
     if text is not None and await tombstones.under_hold(tx, [old.id]):
@@ -576,10 +582,11 @@ async def _change(
     if text is not None and new.source_type != ITEM:
         await memory_jobs.requeue(tx, old.id, itself=True)
         if old.superseded_by is not None:  # its source has a new text, which nothing replaced
+            await release(tx, context, old, released)
             await memories.supersede(tx, {old.id: None}, now, actor, old.hlc)
             new = replace(new, superseded_by=None, superseded_at=None, corrected=False)
     new, recipients = await revise(tx, context, old, replace(new, updated_by=actor), vector)
-    return Changed(new, vector, expired, recipients, old)
+    return Changed(new, vector, expired, recipients | released.recipients, old, released.ids)
 
 
 def _apply(old: Memory, changes: Changes, text: _Text | None) -> Memory:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
-from node.search.ranking.scoring import WEIGHTS
+from node.search.ranking.signals import WEIGHTS
 from storage.rows.knowledge.graph_walk import TraversalConfig
 
 RecallReach: TypeAlias = Literal["local", "auto", "mesh"]

@@ -8,7 +8,7 @@ from functools import partial
 
 from node.memory.context import MemoryContext
 from node.memory.modify import BATCH_ROWS, Changed, publish_changes
-from node.memory.writing.writer import revise
+from node.memory.writing.versions import revise
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows import earlier_memories, history, memories

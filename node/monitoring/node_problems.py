@@ -13,6 +13,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
+import trio
 from cryptography import x509
 
 from erasure.offline.signed_json import keyid
@@ -32,6 +33,8 @@ FULL_BYTES: Final = 64 << 20
 LOW_BYTES: Final = 10 << 30
 LOW_SHARE: Final = 0.05
 """Share of the disk below which free space is a problem."""
+VOLUME_S: Final = 5.0
+"""Seconds after which a volume that does not answer counts as gone."""
 CERTIFICATE_DAYS: Final = 30
 """Days before a certificate's expiry from which it is reported."""
 REQUEST_TEXTS: Final = {
@@ -142,6 +145,30 @@ async def profile_problems(services: Services) -> AsyncIterator[NodeProblem]:
             f"the language model does not update profiles: {cause}",
             "set language_model.profiles to true to send users' memories and apply their facts, "
             "or to false to leave it so",
+        )
+
+
+def retention_problems(services: Services) -> Iterator[NodeProblem]:
+    """Data that is kept for longer than configured."""
+    if cause := services.workers.retention.backlog:
+        todo = "see `mnemesh retention show`; `mnemesh retention run` tries again now"
+        yield NodeProblem("retention_behind", cause, todo)
+
+
+async def keyring_problems(services: Services) -> AsyncIterator[NodeProblem]:
+    """A keyring whose volume is gone or hangs; the keyring's upkeep finds other faults."""
+    if (keyring := services.erasure.keyring) is None:
+        return
+    is_there = False
+    with trio.move_on_after(VOLUME_S):
+        is_there = await trio.to_thread.run_sync(
+            os.path.isfile, keyring.path, abandon_on_cancel=True
+        )
+    if not is_there:
+        yield NodeProblem(
+            "keyring_missing",
+            f"the keyring {keyring.path} cannot be found, so deletions and erasures are refused",
+            "mount its volume again, and restart the node if deletions still fail",
         )
 
 

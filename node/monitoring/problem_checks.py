@@ -38,6 +38,8 @@ async def _find(services: Services) -> list[NodeProblem]:
         *node_problems.task_problems(services),
         *node_problems.certificate_problems(services),
         *node_problems.configuration_problems(services),
+        *node_problems.retention_problems(services),
+        *[each async for each in node_problems.keyring_problems(services)],
         *server_problems.rollback_problems(services),
         *mesh_problems.quarantine_problems(mesh),  # sending is paused: deletions may be missing
         *mesh_problems.membership_problems(mesh),

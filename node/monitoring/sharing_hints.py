@@ -13,7 +13,8 @@ from storage.rows import earlier_memories
 async def sharing_warnings(services: Services) -> list[NodeProblem]:
     """Projects of several nodes that neither the own agent nor any agent with memories is in.
 
-    A listening node without memories is a server, which needs no agent.
+    A listening node without memories is a server, which needs no agent, unless its agent in the
+    project was erased.
     """
     agents, own = services.agents.all(), services.agents.own
     projects = [
@@ -27,10 +28,11 @@ async def sharing_warnings(services: Services) -> list[NodeProblem]:
         return []
     try:
         writers = await services.db.read(earlier_memories.writers, [each.id for each in agents])
+        left = await services.db.read(earlier_memories.left_by_erasure, services.local.node_id)
     except MnemeshError:  # the database is among the problems
         return []
     if not writers and services.mesh.address():
-        return []
+        projects = [each for each in projects if each.project_id in left]
     joined = {each.project_id for each in agents if each.id in writers or not writers}
     return [
         NodeProblem(

@@ -125,8 +125,10 @@ def _pending(request: SubjectRequest) -> Iterator[str]:
         yield f"We need more time to handle it, for the following reason: {reason}."
     yield f"We will reply by {request.due_at:%Y-%m-%d}."
     if request.identity_checked_at is None:
-        yield "To make sure that no one else can obtain or delete your data, please confirm your "
-        "identity: [how]."
+        yield (
+            "To make sure that no one else can obtain or delete your data, please confirm your "
+            "identity: [how]."
+        )
 
 
 def _erasures(found: RequestFile) -> Iterator[str]:
@@ -134,11 +136,15 @@ def _erasures(found: RequestFile) -> Iterator[str]:
     held = {each.id: each.ground for erasure in found.erasures for each in erasure.held}
     if held:
         why = "; ".join(sorted({GROUNDS.get(ground or "", "[reason]") for ground in held.values()}))
-        yield f"We are retaining {len(held)} records for now because {why}. We will delete them "
-        "once this no longer applies."
+        yield (
+            f"We are retaining {len(held)} records for now because {why}. We will delete them "
+            "once this no longer applies."
+        )
     if found.is_held_by_peers:
-        yield "Some of our systems are retaining records for now because [reason]. We will delete "
-        "them later."
+        yield (
+            "Some of our systems are retaining records for now because [reason]. We will "
+            "delete them later."
+        )
     if not found.is_erased:
         yield (
             "Some of our systems have not yet confirmed the deletion. We will inform you if any of "

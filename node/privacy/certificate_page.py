@@ -7,30 +7,40 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from html import escape
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+from erasure.issue import WAITING
 from erasure.offline.__main__ import verify_folder
-from erasure.offline.glossary import LEVELS, PENDING_ITEMS, TIERS
-from erasure.offline.report import Report, Verdict, printable
+from erasure.offline.glossary import TIERS
+from erasure.offline.report import Report, printable
 from erasure.offline.schema import Doc
+from erasure.offline.summary import SCOPES, retained_text
 
+CONTRADICTORY: Final = "The documents contradict each other: do not rely on them."
+BASES: Final = {"contract": "a contract", "retention": "the end of a retention period"}
 STATES: Final = {
-    Verdict.COMPLETE: (
-        "Complete: nothing is pending. Anything retained or out of reach is listed below."
-    ),
-    Verdict.PENDING: "Valid. Pending items are listed below.",
+    "L0": "hidden",
+    "L1": "deleted, not overwritten",
+    "L2": "deleted and overwritten",
+    "L3": "its key is destroyed",
 }
-"""Headline by verdict; any other verdict means that the documents contradict each other."""
-SCOPES: Final = {
-    "agent": "all data of an agent",
-    "project": "all data of a project",
-    "user": "all data that an agent or project stored for one user",
-    "selection": "selected memories, such as those about a person",
+"""What has become of the records of a tier, by their level."""
+PLACES: Final = {
+    "copies made by users": "copies that people have made themselves",
+    "freed file system blocks": "disk space that was freed but not yet used again",
+    "nodes outside the mesh": "systems that are not part of this installation",
+    "operating system swap": "parts of the working memory that the system wrote to disk",
+    "process heap copies": "leftovers in the working memory of running programs",
+    "storage device remapping": "spare areas inside disks",
+    WAITING[0]: "exported files",
+    WAITING[1]: "messages that still wait on other machines to be stored",
 }
+"""What certificates list as not covered, in plain words."""
 ANSWERS: Final = {
     "acked": "has deleted its copies",
     "applied": "has deleted its copies",
@@ -78,28 +88,31 @@ def certificate_page(
     for one in map(_statement, receipts):  # also the erasure requests, and late receipts
         if one["predicateType"] == Doc.RECEIPT.predicate_type:
             answers[one["predicate"]["node_id"]] = _receipt_text(one["predicate"])
-    kinds = dict.fromkeys(item.kind.value for item in report.pending)
+    summary = report.summary
+    kept = [one for one in stated["retained"] if report.held or one["until"] != "release"]
     sections = (
+        *((head, _list(lines, _marked)) for head, lines in (summary.sections if summary else ())),
+        ("Contradictions", _list(f"{one.document}: {one.message}" for one in report.causes)),
         ("Request", _facts(_request_facts(stated))),
-        ("What was found and deleted", _tiers(stated["tiers"])),
+        ("What was found and deleted", _tiers(stated["tiers"], report.levels)),
         ("Other nodes", _nodes(answers, stated["recipients"]["n"])),
         ("Encrypted backups", _list(report.destroyed_keys)),
-        ("Still pending", _list(item.text for item in report.pending)),
-        ("", _facts((kind, PENDING_ITEMS[kind]) for kind in kinds)),
-        ("Contradictions", _list(f"{one.document}: {one.message}" for one in report.causes)),
-        ("Deliberately retained", _list(map(_retained_text, stated["retained"]))),
-        ("Outside the reach of any node", _list(report.not_covered)),
+        ("Kept on purpose", _list(map(retained_text, kept))),
+        ("Not covered by this certificate", _list(PLACES.get(x, x) for x in report.not_covered)),
         ("How to verify", _verification_help(stated, report)),
     )
-    state = STATES.get(report.verdict, "The documents contradict each other: do not rely on them.")
-    body = "".join(
-        (f"<h2>{_html(head)}</h2>" if head else "") + part for head, part in sections if part
+    state = summary.headline if summary else CONTRADICTORY
+    shown = len(summary.sections) if summary else 0
+    parts = [f"<h2>{_html(head)}</h2>{part}" if part else "" for head, part in sections]
+    body = (
+        f'<section id="summary"><p><strong>{_html(state)}</strong></p>{"".join(parts[:shown])}'
+        f"</section>{''.join(parts[shown:])}"
     )
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width">'
         f"<title>Certificate of erasure</title><style>{STYLE}</style></head><body>"
-        f"<h1>Certificate of erasure</h1><p><strong>{_html(state)}</strong></p>{body}"
+        f"<h1>Certificate of erasure</h1>{body}"
         "</body></html>\n"
     )
 
@@ -124,16 +137,23 @@ def _html(value: object) -> str:
     return escape(printable(str(value)))
 
 
+def _marked(text: str) -> str:
+    """`_html` with the commands between backticks as code."""
+    parts = enumerate(map(_html, text.split("`")))
+    return "".join(f"<code>{part}</code>" if number % 2 else part for number, part in parts)
+
+
 def _request_facts(stated: Mapping[str, Any]) -> Iterable[tuple[str, object]]:
     request, scope = stated["request"], stated["scope"]
-    yield "Scope of erasure", SCOPES[scope["kind"]]
+    yield "Concerns", SCOPES[scope["kind"]]
     yield "Requested", f"{request['requested_at'][:10]}, due by {request['due_by'][:10]}"
     yield "By", request.get("by", "not stated")
-    yield "Legal basis", request["basis"]
-    yield "Deleted", f"{stated['started_at']} to {stated['completed_at']}"
-    yield "Erasure", stated["erasure_id"]
-    yield "Keyed hash of what was erased", f"{scope['handle']}, epoch {scope['epoch']}"
-    yield "Node", f"{stated['node_id']} in mesh {stated['mesh_id']}"
+    basis = BASES.get(request["basis"], request["basis"])
+    yield "Legal basis", re.sub(r"^gdpr-17-1-(.)$", r"Article 17(1)(\1) GDPR", basis)
+    yield "Deleted", f"{stated['completed_at'][:16].replace('T', ' ')} UTC"
+    yield "Number of the erasure", stated["erasure_id"]
+    yield "Code for whose data it was", scope["handle"]
+    yield "Node", f"{stated['node_id']} in the installation {stated['mesh_id']}"
 
 
 def _facts(pairs: Iterable[tuple[str, object]]) -> str:
@@ -143,10 +163,10 @@ def _facts(pairs: Iterable[tuple[str, object]]) -> str:
     return f"<table class=facts>{rows}</table>" if rows else ""
 
 
-def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
+def _tiers(tiers: Mapping[str, Mapping[str, Any]], levels: Mapping[str, str]) -> str:
     """The counts for each tier: a table, cache or file that was searched.
 
-    Its `level` says how thoroughly records were removed, from hidden to destroyed with their key.
+    `levels` say how thoroughly later documents state that the records are removed.
     """
     found = {name: tier for name, tier in tiers.items() if tier["found"]}
     head = "".join(
@@ -157,7 +177,7 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
             ("removed", True),
             ("recomputed", True),
             ("kept", True),
-            ("level", False),
+            ("state", False),
         )
     )
     rows = "".join(
@@ -171,17 +191,14 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
                 tier["retained"],
             )
         )
-        + f"<td>{_html(tier['level'])}</td></tr>"
+        + f"<td>{STATES[levels.get(name, tier['level'])]}</td></tr>"
         for name, tier in found.items()
     )
-    levels = sorted({tier["level"] for tier in found.values()})
     searched = (
         f"<p>{len(tiers) - len(found)} other locations were searched and contained no matching "
         "data.</p>"
     )
-    return f"<table><tr>{head}</tr>{rows}</table>{searched}" + _list(
-        f"{level}: {LEVELS[level]}" for level in levels
-    )
+    return f"<table><tr>{head}</tr>{rows}</table>{searched}"
 
 
 def _nodes(answers: Mapping[str, str], expected: int) -> str:
@@ -192,13 +209,8 @@ def _nodes(answers: Mapping[str, str], expected: int) -> str:
     return _facts(rows) or "<p>No other node needed to be notified.</p>"
 
 
-def _retained_text(one: Mapping[str, Any]) -> str:
-    term = "permanently" if one["until"] == "permanent" else f"until {one['until']}"
-    return f"{one['n']} {one['what']}: {one['why']} ({one['ground']}; {term})"
-
-
-def _list(lines: Iterable[str]) -> str:
-    items = "".join(f"<li>{_html(line)}</li>" for line in lines)
+def _list(lines: Iterable[str], as_html: Callable[[str], str] = _html) -> str:
+    items = "".join(f"<li>{as_html(line)}</li>" for line in lines)
     return f"<ul>{items}</ul>" if items else ""
 
 

@@ -14,7 +14,7 @@ import msgspec
 
 from node.memory.context import MemoryContext
 from node.memory.soft_delete import soft_delete_rows
-from node.memory.writing.writer import revise
+from node.memory.writing.versions import revise
 from storage.errors import NotFound
 from storage.model import AgentId, MemoryId, NodeId, id_text
 from storage.postgres.pool import Tx

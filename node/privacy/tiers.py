@@ -32,6 +32,7 @@ from storage.cold.segment import Damaged, key_of_id
 from storage.durable_files import sync_folder
 from storage.foreground import pause
 from storage.model import ID_BYTES, OWNERS, AgentId, MemoryId, Scope, ScopeKind, id_text
+from storage.paths import is_folder
 from storage.postgres.pool import Database
 from storage.rows import memories
 from storage.rows.scopes import OpenEpochs, ScopeKey, drop_epochs
@@ -352,7 +353,7 @@ def _agent_files(folder: Path) -> ExternalTier:
         if target.whole_agent is None:
             return []
         names: list[str] = []
-        for top in folder.iterdir() if folder.is_dir() else ():
+        for top in folder.iterdir() if is_folder(folder) else ():
             if not top.name.startswith(id_text(target.whole_agent)):
                 continue
             files = [each for each in top.rglob("*") if not each.is_dir()]

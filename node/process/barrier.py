@@ -6,6 +6,9 @@ reader, until it has answered a new token or the lease of its present beat has r
 beat shows it the deletion. A reader answers when it has caught up, or has given its lease up.
 Both sides measure durations on their own clocks and compare no times.
 With synchronous replication a former primary cannot commit a beat, and a new one has every beat.
+
+A reader that only checked the primary before each request would not be safe, because a former
+primary still answers queries.
 """
 
 from __future__ import annotations

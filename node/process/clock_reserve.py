@@ -34,7 +34,10 @@ class ClockReserveKeeper:
         self.last_seen_ms = start.last_seen_ms
 
     async def keep(self) -> None:
-        """Extend the bound when that is due; called each second.
+        """Extend the bound when that is due; called each second, except at rest.
+
+        The bound may lapse during a rest, as it does while the machine sleeps. Stored timestamps
+        still bound the next start.
 
         The write also probes whether the database accepts writes again after a failure.
         """

@@ -13,12 +13,13 @@ from pathlib import Path
 
 import msgspec
 
-from mnemesh.client.address import ownership_fault, workspace_folder
 from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.folders import ownership_fault, workspace_folder
 from mnemesh.versions import VERSION_FILE
 from node.version import VERSION
 from storage.durable_files import write_file
 from storage.errors import StartRefused
+from storage.paths import is_folder
 
 _LOCK_TRIES = 5
 _LOCK_PAUSE_S = 0.02
@@ -50,7 +51,7 @@ class Workspace(msgspec.Struct, frozen=True):
 
     @property
     def backed_up(self) -> Path:
-        """An empty file that exists once `mnemesh backup` has run; see `erasure.backup_window`."""
+        """An empty file that exists once `mnemesh backup` may have run, as of the last time."""
         return self.root / "memory" / "backed-up"
 
     @property
@@ -266,7 +267,7 @@ def _make(folder: Path, mode: int) -> None:
     try:
         folder.mkdir(mode=mode)
     except FileExistsError:
-        if not folder.is_dir():
+        if not is_folder(folder):
             raise
         return
     folder.chmod(mode)

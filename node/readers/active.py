@@ -12,7 +12,6 @@ from node.process.barrier import Barrier
 from node.process.periodic import every
 from node.readers import link
 from node.readers.follower import follower_name
-from node.readers.link_server import LinkServer
 from node.readers.mirror import clear_erasure
 from node.readers.pool import ReaderPool, remove_unused
 from node.readers.workspace import readers_folder
@@ -114,6 +113,8 @@ class _Publisher:
                 self._published = term, sealed
 
     async def _listen(self) -> tuple[str, int]:
+        from node.readers.link_server import LinkServer  # imports the HTTP application
+
         config = self._services.reloader.current
         listen, advertise = config.readers.listen, config.readers.advertise
         host, port = parse_address(listen) if listen else (config.network.address, 0)

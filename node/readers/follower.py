@@ -22,7 +22,6 @@ from typing import Final, NamedTuple
 
 import trio
 
-from node.index import compiler
 from node.process import heap_trim
 from node.process.periodic import every
 from node.process.roles import Role
@@ -216,7 +215,6 @@ class Follower:
             "words": (1.0, memory.residency.keep_words),
             "cold memories": (1.0, self._mirror.fill),
             "cold index": (1.0, memory.cold.tick),
-            "compiler": (compiler.INTERVAL_S, partial(compiler.tick, memory)),
             "snapshots": (SNAPSHOT_S, self._save),
             "heap": (heap_trim.INTERVAL_S, heap_trim.HeapTrim().tick),
         }

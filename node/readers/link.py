@@ -3,6 +3,9 @@
 The active node publishes its address and certificate in the database. That record and the reader's
 greeting are signed with the secret of tokens, whose holder could act as an admin anyway. A
 connection carries either HTTP exchanges and access counts, or one session of the agent port.
+
+The link has its own TLS port, because the public ports of the active node may be behind a proxy or
+shared with readers. Requests travel unchanged, so the active node checks tokens and limits itself.
 """
 
 from __future__ import annotations

@@ -12,7 +12,6 @@ import trio
 from starlette.types import Message
 
 from gossip.drivers.tls import open_context
-from node.agentport.fast_recall import AnswerEncoder
 from node.agentport.session import AgentSession
 from node.http.application import Application
 from node.readers import link
@@ -35,7 +34,6 @@ class LinkServer:
         self._services, self._run = services, run
         self._tls = open_context(services.local.identity)
         self._application = Application(services, services.authority, 0)
-        self._answers = AnswerEncoder(services)
 
     async def serve(self, raw: trio.SocketStream) -> None:
         """Serve one connection."""
@@ -58,7 +56,6 @@ class LinkServer:
                 services,
                 services.authority,
                 settings,
-                self._answers,
                 stream,
                 may_connect=lambda _: True,
                 local=True,

@@ -18,7 +18,7 @@ from mnemesh.client.wire.codec import HEADER, encode, read_reply, read_request
 from node.access.authority import Credential
 from node.agentport import views
 from node.agentport.message_table import MESSAGES
-from node.agentport.session import AgentSession
+from node.agentport.session import AgentSession, Work
 from node.readers import link
 from node.readers.follower import Follower
 from node.readers.link import Connection, NoActiveNode
@@ -62,7 +62,7 @@ class ReaderSession(AgentSession):
         self._token = None if credential.claims is None else token
         return credential
 
-    async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> None:
+    async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> Work | None:
         placed = [(body, *self._place(read_request(body))) for body in frames]
         has_reads = any(place is Place.READER for _, _, place in placed)
         is_current = has_reads and await self._follower.is_current()
@@ -80,10 +80,16 @@ class ReaderSession(AgentSession):
                 own.append(body)
             else:
                 passed.append((body, request, place))
-        if own:
-            await super()._dispatch(nursery, own)
+        work = await super()._dispatch(nursery, own) if own else None
         if not passed:
-            return
+            return work
+        if work is not None:
+            nursery.start_soon(work)
+        await self._pass_on(nursery, passed)
+        return None
+
+    async def _pass_on(self, nursery: trio.Nursery, passed: list[tuple[bytes, Any, Place]]) -> None:
+        """Send requests to the active node."""
         try:
             upstream = self._upstream or await self._connect(nursery)
         except MnemeshError as error:

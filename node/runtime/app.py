@@ -31,11 +31,11 @@ from node.embed.reranker import load_reranker
 from node.monitoring.durations import record_durations
 from node.process.roles import Role
 from node.process.workspace import Workspace
-from node.readers.connections import CONNECTIONS
 from node.runtime.composition import compose, memory_settings
 from node.runtime.failover import accept_rollback, mark_if_behind, open_failover
 from node.runtime.failover_start import Candidate, FailoverStart, note_active, place_of
 from node.runtime.future_stamps import replace_future_stamps
+from node.runtime.own_server import server_arguments
 from node.runtime.switched_model import Handover, finish_switch, follow_switch, successor
 from node.services import Services
 from node.workers.model_switch import FEW_ROWS
@@ -58,7 +58,7 @@ from storage.rows.node_files import SealedFiles
 from storage.rows.node_state import ClockStart, read_reserve
 from storage.rows.registry import LiveAccess
 from storage.rows.scopes import Scopes
-from storage.settings import DatabaseSettings, EmbeddedSettings
+from storage.settings import DatabaseSettings
 from storage.signers import agent_ids
 
 log = logging.getLogger(__name__)
@@ -304,6 +304,7 @@ def apply_config(services: Services, config: Config) -> None:
     )
     services.workers.model_worker.configure(config.language_model)
     services.reloads.roster_due.set()
+    services.db.activity.stir()
 
 
 async def _database(
@@ -312,10 +313,8 @@ async def _database(
     """The configured DSN, or an embedded server that runs until the handover's stack closes."""
     if target := config.database.dsn or handover.server:
         return target
-    connections = EmbeddedSettings().max_connections + CONNECTIONS * config.readers.count
-    settings = EmbeddedSettings(max_connections=connections)
     server = await handover.stack.enter_async_context(
-        open_embedded(workspace.pg, workspace.logs / "postgresql.log", settings)
+        open_embedded(*server_arguments(workspace, config))
     )
     nursery.start_soon(server.watch)
     handover.server = server.connect_kwargs

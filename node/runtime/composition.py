@@ -33,7 +33,7 @@ from node.config.load import Config
 from node.config.reload import Reloader
 from node.config.reloads import Reloads
 from node.embed.calibration import Calibration
-from node.embed.embedder import Embedder
+from node.embed.embedder import Embedder, Vectors, embed_each
 from node.embed.embedder_health import MonitoredEmbedder
 from node.embed.prefixes import for_queries
 from node.embed.reranker import Reranker
@@ -53,6 +53,7 @@ from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.settings import MemorySettings, Quotas
 from node.memory.superseding import corrections
+from node.memory.writing.drafts import as_stored
 from node.monitoring.alert_series import create_alert_series
 from node.privacy.finder import SubjectFinder
 from node.privacy.tiers import build_tiers, drop_scope
@@ -61,8 +62,7 @@ from node.process.lifecycle import Lifecycle
 from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.search.mesh.shared_search import search_shared
-from node.search.query_batcher import QueryBatcher
-from node.search.ranking.scoring import WEIGHTS
+from node.search.ranking.signals import WEIGHTS
 from node.search.recall_log import RecallLog
 from node.services import Services, Workers, update_recipients
 from node.sessions.spool import Spool, spool_tier
@@ -322,6 +322,7 @@ class _Parts:
                 search=self._search,
                 find_subject=self._find_subject,
                 answer_ticket=self._answer_ticket,
+                embed=self._embed,
             ),
             model=self.model,
             dim=self.embedder.dimension,
@@ -373,7 +374,6 @@ class _Parts:
             now=self.node.wall,
             db=self.db,
             residency=self.residency,
-            queries=QueryBatcher(self.graph),
             cold=self.cold,
             clusters=self.clusters,
             embedder=self.embedder,
@@ -432,6 +432,11 @@ class _Parts:
         await self.residency.receive(self.db, rows)
         await corrections.settle(self.memory)
         self.deliveries.notify_stored(rows)
+
+    async def _embed(self, texts: Mapping[int, str]) -> Mapping[int, Vectors]:
+        """Callback: a peer sent memories that are signed for another model."""
+        vectors, _ = await embed_each(self.memory.embedder, texts)
+        return {at: as_stored(vector) for at, vector in vectors.items()}
 
     async def _agents_taken(self) -> None:
         """Callback: local agents may have moved to another node, as their signed cards state."""

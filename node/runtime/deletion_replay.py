@@ -26,15 +26,19 @@ from node.memory.soft_delete import soft_delete_rows
 from node.runtime import late_replay
 from storage.errors import StartRefused
 from storage.identity import records
-from storage.identity.records import SelectionFence, UserFence
+from storage.identity.records import FenceBody, SelectionFence, UserFence
 from storage.local_node import LocalNode
-from storage.model import MemoryId, Scope, ScopeKind
+from storage.model import MemoryId, ProjectId, Scope, ScopeKind
+from storage.postgres.database_errors import ConstraintViolated
 from storage.postgres.pool import Database, Tx
 from storage.rows import (
     deletion_log,
+    earlier_memories,
     issued_tokens,
     memories,
     node_state,
+    registry,
+    revisions,
     scopes,
     sessions,
     tombstones,
@@ -43,14 +47,28 @@ from storage.rows import (
 )
 from storage.rows.deletion_log import DeletionLog, Step
 from storage.rows.erasures import DocumentRow
-from storage.rows.knowledge import derived_memories
-from storage.rows.privacy import holds, restrictions, suppressed_texts
+from storage.rows.knowledge import derived_memories, mentions
+from storage.rows.privacy import holds, restrictions, subject_requests, suppressed_texts
+from storage.rows.privacy.subject_requests import SubjectRequest
+from storage.rows.revisions import Shared
 from storage.rows.tombstones import Fence, Tombstone
 from storage.rows.withdrawals import Withdrawal
 from storage.user_scope import UserScope
 
 ACTOR: Final = late_replay.ACTOR
 PAGE: Final = 500
+SEALED: Final = ("document", "request")
+"""Steps that are encrypted, since they may name an officer or a case."""
+
+
+@dataclass(slots=True)
+class Outlook:
+    """What the entries that are to be applied do in the end."""
+
+    recovered: dict[MemoryId, int] = field(default_factory=dict)
+    """For each memory whose soft deletion was undone, the last entry that did so."""
+    erased: dict[ProjectId, int] = field(default_factory=dict)
+    """The last erased epoch of each project."""
 
 
 @dataclass(slots=True)
@@ -60,14 +78,13 @@ class Entry:
     tx: Tx
     node: LocalNode
     number: int
-    recovered: Mapping[MemoryId, int]
-    """For each memory whose soft deletion was undone, the last entry that did so."""
+    outlook: Outlook
     hidden: list[MemoryId] = field(default_factory=list)
     """The memories that this entry has soft-deleted so far."""
 
     def unrecovered(self, ids: Sequence[MemoryId]) -> list[MemoryId]:
         """Those of the memories that no later entry recovers."""
-        return [each for each in ids if self.recovered.get(each, 0) < self.number]
+        return [each for each in ids if self.outlook.recovered.get(each, 0) < self.number]
 
 
 async def replay(db: Database, node: LocalNode, logs: Sequence[DeletionLog]) -> int:
@@ -78,6 +95,7 @@ async def replay(db: Database, node: LocalNode, logs: Sequence[DeletionLog]) -> 
     applied = [await _catch_up(db, node, log) for log in logs]
     if logs:
         db.commit_deletions = partial(_commit, node, logs)
+        await db.transact(revisions.log_earlier)
     return max(applied, default=0)
 
 
@@ -86,13 +104,13 @@ async def _catch_up(db: Database, node: LocalNode, log: DeletionLog) -> int:
     if position is None:
         position = 0
         await db.transact(deletion_log.set_position, position, log.key)
-    recovered = await trio.to_thread.run_sync(_recoveries, log, position)
+    outlook = await trio.to_thread.run_sync(_look_ahead, log, position)
     applied = 0
     while entries := await trio.to_thread.run_sync(log.after, position, PAGE):
         if not applied:
             await db.transact(node_state.skip_deletion_numbers)
         for position, steps in entries:
-            await db.transact(_apply_entry, node, log.key, position, steps, recovered)
+            await db.transact(_apply_entry, node, log.key, position, steps, outlook)
         applied += sum(bool(steps) for _, steps in entries)
     log.committed = position
     return applied
@@ -101,9 +119,9 @@ async def _catch_up(db: Database, node: LocalNode, log: DeletionLog) -> int:
 async def _commit(
     node: LocalNode, logs: Sequence[DeletionLog], tx: Tx, commit: Callable[[], Awaitable[None]]
 ) -> None:
-    """Encrypt signed documents, which may name an officer, then log and commit."""
+    """Encrypt the SEALED steps, then log and commit."""
     tx.deletions = [
-        (kind, sealed_evidence.seal(node, value) if kind == "document" else value)
+        (kind, sealed_evidence.seal(node, value) if kind in SEALED else value)
         for kind, value in tx.deletions
     ]
     for log in reversed(logs):
@@ -111,14 +129,24 @@ async def _commit(
     await commit()
 
 
-def _recoveries(log: DeletionLog, position: int) -> dict[MemoryId, int]:
-    found: dict[MemoryId, int] = {}
+def _look_ahead(log: DeletionLog, position: int) -> Outlook:
+    found = Outlook()
     while entries := log.after(position, PAGE):
         for position, steps in entries:
             for kind, value in steps:
                 if kind == "recovered":
-                    found |= dict.fromkeys(value, position)
+                    found.recovered |= dict.fromkeys(value, position)
+                elif kind == "fence" and value["scope_kind"] == ScopeKind.PROJECT:
+                    fence = msgspec.convert(value, Fence)
+                    project = _project_of(fence)
+                    found.erased[project] = max(fence.epoch_floor, found.erased.get(project, 0))
     return found
+
+
+def _project_of(fence: Fence) -> ProjectId:
+    body, *_ = records.open_fence(fence.wire)
+    assert isinstance(body, FenceBody)
+    return body.projects[0]
 
 
 async def _apply_entry(
@@ -127,9 +155,9 @@ async def _apply_entry(
     key: str,
     number: int,
     steps: Sequence[Step],
-    recovered: Mapping[MemoryId, int],
+    outlook: Outlook,
 ) -> None:
-    entry = Entry(tx, node, number, recovered)
+    entry = Entry(tx, node, number, outlook)
     for kind, value in steps:
         if kind not in STEPS:
             raise StartRefused("the log of deletions is from a newer mnemesh: install that version")
@@ -162,6 +190,8 @@ async def _fence(entry: Entry, value: Any) -> None:
     if fence.scope_kind == ScopeKind.SELECTION:
         body, *_ = records.open_fence(fence.wire)
         raw_id = body.selection if isinstance(body, SelectionFence) else None
+    if fence.scope_kind == ScopeKind.PROJECT:
+        await _erase_of_later_mesh(entry, fence)
     scope = await node.scopes.lock_by_handle(tx, fence.scope_kind, fence.scope_handle, raw_id)
     if scope.ext_id is not None:
         await late_replay.drop_restrictions(
@@ -170,6 +200,53 @@ async def _fence(entry: Entry, value: Any) -> None:
     await tombstones.insert_fence(tx, fence)
     if fence.epoch_floor > scope.closed_epoch:
         await scopes.close_epoch(tx, scope.scope_id, fence.epoch_floor)
+
+
+async def _erase_of_later_mesh(entry: Entry, fence: Fence) -> None:
+    """Purge what was shared in a mesh that the node joined after the backup, and then erased.
+
+    Handles depend on the mesh, so the fence closes no scope of this database.
+    """
+    tx, project = entry.tx, Scope(ScopeKind.PROJECT, _project_of(fence))
+    if project.handle(entry.node.scopes.handle_key) != fence.scope_handle:
+        ids = await earlier_memories.in_project(tx, project.id, fence.epoch_floor)
+        await derived_memories.lock_graphs(tx, ids)
+        rows = await memories.by_ids(tx, ids, lock=True)
+        await tombstone.purge_with_derived(tx, entry.node, rows, actor=ACTOR)
+
+
+async def _shared(entry: Entry, value: Any) -> None:
+    """Move memories into their project again. Peers return the versions that were announced.
+
+    Nobody could read them in a project that the database has lost, so they follow it only to be
+    erased.
+    """
+    tx, moved = entry.tx, msgspec.convert(value, Shared)
+    is_known = any(each.project_id == moved.project_id for each in await registry.projects(tx))
+    if not is_known and entry.outlook.erased.get(moved.project_id, 0) < moved.epoch:
+        return
+    ids = [row.id for row in await memories.by_ids(tx, moved.ids, lock=True) if not row.project_id]
+    if not ids:
+        return
+    await entry.node.scopes.lock(tx, Scope(ScopeKind.PROJECT, moved.project_id))  # for its fence
+    await mentions.unlink(tx, ids)
+    for memory_id in ids:
+        move = partial(earlier_memories.move, tx, [memory_id], moved.project_id, moved.epoch)
+        try:
+            async with tx.savepoint():
+                await move()
+        except ConstraintViolated:  # the project has the same text, as one of them lost an edit
+            await memories.soft_delete(tx, [memory_id], entry.node.wall(), ACTOR)
+            await move()
+
+
+async def _nothing(entry: Entry, value: Any) -> None:
+    """For a step that only limits what a certificate may claim."""
+
+
+async def _request(entry: Entry, sealed: bytes) -> None:
+    request = sealed_evidence.unseal(entry.node, sealed, SubjectRequest)
+    await subject_requests.repeat(entry.tx, request)
 
 
 async def _purged(entry: Entry, ids: Sequence[MemoryId]) -> None:
@@ -273,6 +350,10 @@ STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
     "suppressed": lambda entry, value: suppressed_texts.add_digests(entry.tx, *value),
     "document": _document,
     "withdrawal": lambda entry, x: withdrawals.put(entry.tx, msgspec.convert(x, Withdrawal)),
+    "shared": _shared,
+    "given": _nothing,
+    "edited": lambda entry, x: revisions.mark_outdated(entry.tx, x, entry.node.wall(), ACTOR),
+    "request": _request,
     "purged": _purged,
     "deleted": _deleted,
     "recovered": _recovered,

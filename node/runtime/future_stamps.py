@@ -16,7 +16,7 @@ from datetime import timedelta
 
 from gossip.drivers import revision
 from node.memory.context import MemoryContext
-from node.memory.writing.writer import announcement
+from node.memory.writing.versions import announcement
 from storage.identity import clock
 from storage.model import Hlc
 from storage.postgres.pool import Tx

@@ -87,15 +87,15 @@ async def _visibility(services: Services, memory_id: bytes, state: str) -> None:
 
 
 async def _agent(services: Services, agent_id: bytes, state: Any) -> None:
-    """Restore an agent's read policy and project; it is isolated if it had another group."""
+    """Restore an agent's read policy and project; isolate it if its group or project is lost."""
     agent, (policy, group, project_id) = services.agents.get(agent_id), state
     if agent is None:
         return
     known_group = services.local.scopes.name_handle("group", agent.policy_group or "")
     if policy == ReadPolicy.GROUP and group != known_group:
         policy = ReadPolicy.ISOLATED
-    if project_id not in services.access.current.projects:
-        project_id = None
+    if project_id is not None and project_id not in services.access.current.projects:
+        policy, project_id = ReadPolicy.ISOLATED, None  # or it would read agents without a project
     if (agent.read_policy, agent.project_id) != (policy, project_id):
         await services.registry.put(
             agent.name, read_policy=ReadPolicy(policy), project_id=project_id or b""

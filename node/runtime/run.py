@@ -7,18 +7,16 @@ and what is committed survives a kill. SIGHUP reloads the configuration.
 
 from __future__ import annotations
 
-import ctypes
 import gc
 import logging
 import os
-import resource
-import sys
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple, TextIO
+from typing import TYPE_CHECKING, NamedTuple, TextIO
 from urllib.parse import urlsplit
 
 import trio
@@ -30,25 +28,21 @@ from node.access.cluster_keys import HOW, cluster_key, take_new_token_secret
 from node.admin import keyring_start, restore
 from node.agentport import listener
 from node.config.load import Config, load_config
-from node.config.ports import check_ports
 from node.config.reload import Reloader
 from node.config.reloads import Reloads
 from node.embed.embedder_health import PROBE_INTERVAL_S
 from node.http.server import serve
-from node.import_guard import check_imports
-from node.index import compiler
 from node.memory.superseding import corrections
 from node.monitoring.gauges import measure
 from node.process import heap_trim, service_manager
 from node.process.clock_reserve import ClockReserveKeeper
 from node.process.failover_state import Failover
 from node.process.lifecycle import Lifecycle
-from node.process.periodic import every
+from node.process.periodic import RECHECK_S, SOON_S, every, every_across_starts
 from node.process.roles import Role
 from node.process.signals import Signals, receive_signals
 from node.process.workspace import Workspace
 from node.readers import active
-from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
 from node.runtime import failover, late_replay, standby
 from node.runtime.app import open_node, sync_roster
 from node.runtime.failover_start import Candidate
@@ -56,14 +50,18 @@ from node.runtime.switched_model import Handover
 from node.services import Services
 from node.telemetry.logs import open_logs
 from node.workers import statement_scan
-from node.workers.disk_space import check_free_space
+from node.workers.disk_space import WalLimit, check_free_space
 from node.workers.settings import retention_settings
+from storage.activity import REST_S
 from storage.errors import MnemeshError, NotActive, StartRefused, first_error
 from storage.identity.clock import wall_ms
 from storage.postgres.connector import DatabaseUnreachable
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
-from storage.postgres.install import SYSTEM_USER, add_system_user
+from storage.postgres.embedded import EmbeddedServer
 from storage.rows.node_files import ClusterKeyError, SealedFiles
+
+if TYPE_CHECKING:
+    from node.readers.reader import Parent
 
 log = logging.getLogger(__name__)
 
@@ -77,30 +75,14 @@ REPLY_S = 0.3
 """Seconds for the reply to a request that makes the node start again."""
 STOP_S = 7.0
 """Seconds that a graceful stop may take; the embedded PostgreSQL may need some more."""
+PEERS_S = 15.0
+"""Seconds after a start in which peers can tell that the clock is wrong, before rows expire."""
 LATE_FENCES_S = 3_600.0
 """Seconds between scans for fences (erasure markers) whose erasure has not started here."""
+SEEN_S = 30.0
+"""Seconds between a resting node's records that it runs; a crash counts as that much earlier."""
 RECIPIENTS_S = 30.0
 """Seconds between updates of agents' interest vectors; similar new memories are sent to them."""
-
-SWITCH_S = 0.001
-"""The GIL switch interval in seconds. With the default of 5 ms, a request waits that long after
-each system call."""
-
-YOUNG_OBJECTS = 10_000
-"""New objects after which the garbage collector runs. With the default of 700 it traverses every
-batch several times, which took a twelfth of an import's time."""
-
-OPEN_FILES = 8_192
-"""The wanted limit of open file descriptors; many systems default to 1,024."""
-M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
-"""Options of glibc's mallopt."""
-MAPPED_BYTES = 1 << 19
-"""Allocations of at least this size are returned to the OS when freed. By default glibc raises the
-threshold to the largest freed block, so 1 MB texts fragment the heap: three writers of such texts
-retained 60 MB, against 25 MB with this setting."""
-KEPT_BYTES = 4 << 20
-"""Free bytes that may stay at the top of a heap. With glibc's default, a search returns its arrays
-to the OS, and the next one takes a page fault for every 4 KiB of them."""
 
 OUTAGES = (DatabaseUnavailable, DatabaseUnreachable, CommitUnknown, NotActive)
 """Errors of a start or a takeover after which a process of a cluster starts again."""
@@ -114,6 +96,7 @@ class _HttpAccess:
 
     port: int = 0
     credential: str | None = None
+    on_first_use: bool = False
 
 
 class _Start(NamedTuple):
@@ -122,51 +105,39 @@ class _Start(NamedTuple):
     role: Role
     candidate: Candidate | None
     parent: Parent | None
+    on_demand: bool
+    server: Future[EmbeddedServer] | None
 
 
-def run_node(
+def run_prepared(
     workspace: Workspace,
+    config: Config,
     announce: Announce,
-    console: TextIO | None = None,
-    role: Role = Role.ACTIVE,
-    parent: Parent | None = None,
+    console: TextIO | None,
+    *,
+    role: Role,
+    parent: Parent | None,
+    on_demand: bool,
+    server: Future[EmbeddedServer] | None,
 ) -> None:
-    """Run a node in the foreground until a signal stops it.
-
-    `announce` is called with one line for each service that is ready and for each warning about
-    the configuration; `console` gets the log, too. A reader with a `parent` runs beside that node.
-    Raises StartRefused, and the error that ended a
-    running node.
-    """
-    check_imports()
-    sys.setswitchinterval(SWITCH_S)
-    gc.set_threshold(YOUNG_OBJECTS)
-    return_large_allocations()
-    allow_many_files()
-    workspace.prepare()  # the node's folder
-    with workspace.lock():
-        loaded = load_config(workspace.root, os.environ)
-        for warning in loaded.warnings:
-            announce(f"warning: {warning}")
-        report = partial(_report, announce)
-        candidate = _candidate(loaded.config, Role.ACTIVE if parent else role, report)
-        if parent is None:
-            check_ports(loaded.config)
-        announce_added_user(loaded.config, announce)
-        reloader = Reloader(loaded.config, partial(load_config, workspace.root, os.environ))
-        settings = loaded.config.log.settings()
-        with open_logs(workspace.logs, settings):  # the caller prints the error that is raised
-            try:
-                with open_logs(workspace.logs, settings, console=console):
-                    trio.run(_main, workspace, reloader, report, _Start(role, candidate, parent))
-            except BaseExceptionGroup as group:
-                known, unknown = group.split(MnemeshError)
-                if known is None or unknown is not None:
-                    log.critical("the node ended by a fault of its own", exc_info=group)
-                    raise
-                error = first_error(known)
-                log.error("the node ended: %s", error, exc_info=known)
-                raise error from None
+    """The rest of `start.run_node`, which has locked the workspace and may have a `server`."""
+    report = partial(_report, announce)
+    candidate = _candidate(config, Role.ACTIVE if parent else role, report)
+    start = _Start(role, candidate, parent, on_demand, server)
+    reloader = Reloader(config, partial(load_config, workspace.root, os.environ))
+    settings = config.log.settings()
+    with open_logs(workspace.logs, settings):  # the caller prints the error that is raised
+        try:
+            with open_logs(workspace.logs, settings, console=console):
+                trio.run(_main, workspace, reloader, report, start)
+        except BaseExceptionGroup as group:
+            known, unknown = group.split(MnemeshError)
+            if known is None or unknown is not None:
+                log.critical("the node ended by a fault of its own", exc_info=group)
+                raise
+            error = first_error(known)
+            log.error("the node ended: %s", error, exc_info=known)
+            raise error from None
 
 
 def _candidate(config: Config, role: Role, announce: Announce) -> Candidate | None:
@@ -183,28 +154,6 @@ def _candidate(config: Config, role: Role, announce: Announce) -> Candidate | No
     return Candidate(key, is_standby, announce)
 
 
-def announce_added_user(config: Config, announce: Announce) -> None:
-    """Create the system user for the embedded PostgreSQL if needed, and announce it."""
-    if config.database.dsn is None and add_system_user():
-        announce(f"warning: added the system user {SYSTEM_USER} to run PostgreSQL")
-
-
-def return_large_allocations() -> None:
-    """Make malloc return freed allocations of at least MAPPED_BYTES to the OS."""
-    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)  # missing from other C libraries
-    if mallopt is not None:
-        mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES)
-        mallopt(M_TRIM_THRESHOLD, KEPT_BYTES)
-
-
-def allow_many_files() -> None:
-    """Raise the limit of open files to OPEN_FILES, at most to the hard limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-
-
 def _report(announce: Announce, line: str) -> None:
     """Announce a line, which the service manager shows as the status of the node."""
     announce(line)
@@ -219,12 +168,17 @@ async def _main(
         await outer.start(receive_signals, signals)
         async with trio.open_nursery() as watchers:
             outer.start_soon(_limit_stop, signals, watchers.cancel_scope)
-            http = _HttpAccess()
+            http = _HttpAccess(on_first_use=start.on_demand)
             if start.parent is not None:
                 http = _HttpAccess(start.parent.orders.port, start.parent.orders.credential)
                 outer.start_soon(_stop_with, start.parent, signals)
             async with AsyncExitStack() as stack:
                 kept = Handover(stack)
+                if start.server is not None:
+                    server = start.server.result()  # raised here, a failure is logged
+                    kept.server = server.connect_kwargs
+                    stack.push_async_callback(server.aclose)
+                    watchers.start_soon(server.watch)
                 while not signals.stop.is_set():
                     await _run(workspace, reloader, watchers, signals, announce, http, start, kept)
                     reloader = Reloader(reloader.current, reloader.load)
@@ -277,6 +231,8 @@ async def _run_reader(
     http: _HttpAccess,
     start: _Start,
 ) -> None:
+    from node.readers.reader import open_reader, serve_reader
+
     orders = start.parent.orders if start.parent else None
     async with (
         open_reader(workspace, reloader, start.candidate, orders) as follower,
@@ -294,6 +250,8 @@ async def _run_reader(
 
 
 async def _stop_with(parent: Parent, signals: Signals) -> None:
+    from node.readers.reader import wait_for_end
+
     await wait_for_end(parent.orders.pid)
     signals.stop.set()
 
@@ -392,14 +350,16 @@ async def _start_physical(nursery: trio.Nursery, services: Services) -> None:
     name, health = "physical erasure", services.local.health
     with health.attempt(name):
         await services.workers.physical.catch_up()
-    interval, tick = physical_schedule.INTERVAL_S, services.workers.physical.tick
-    nursery.start_soon(partial(every, lambda: interval, tick, name=name, health=health))
+    interval, physical = physical_schedule.INTERVAL_S, services.workers.physical
+    repeat = partial(every, name=name, health=health, activity=services.db.activity)
+    repeat = partial(repeat, resting_s=lambda: interval if physical.has_bytes else REST_S)
+    nursery.start_soon(repeat, lambda: interval, physical.tick)
 
 
 async def _start_http(
     nursery: trio.Nursery, services: Services, announce: Announce, http: _HttpAccess
 ) -> None:
-    url = await nursery.start(serve, services, http.port)
+    url = await nursery.start(partial(serve, on_first_use=http.on_first_use), services, http.port)
     http.port = urlsplit(url).port or 0
     announce(f"http: {url}")
 
@@ -445,21 +405,33 @@ def _become_ready(services: Services, signals: Signals, announce: Announce) -> N
 
 
 def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) -> None:
-    repeat = partial(every, health=services.local.health)
-    nursery.start_soon(
-        partial(repeat, lambda: 1.0, services.workers.clock_reserve.keep, name="clock reserve")
-    )
+    activity = services.db.activity
+    if services.shared is None:  # the processes of a cluster watch each other
+        nursery.start_soon(activity.run, lambda: services.db.fault is None)
+    repeat = partial(every, health=services.local.health, activity=activity)
+    # For checks that need neither the database nor a thread unless they find work.
+    watch = partial(repeat, resting_s=lambda: RECHECK_S)
     own_server = None if services.reloader.current.database.dsn else services.workspace.pg
+    # On an external server, the reserve also tells other machines that this node is running.
+    keep = partial(repeat, name="clock reserve", resting_s=lambda: SEEN_S if own_server else 1.0)
+    nursery.start_soon(keep, lambda: 1.0, services.workers.clock_reserve.keep)
     space = partial(check_free_space, services.db, own_server)
-    nursery.start_soon(partial(repeat, lambda: 1.0, space, name="disk space"))
-    late = partial(notices.replay_fences, services.erasure)  # notice lost or already answered
-    nursery.start_soon(partial(repeat, lambda: LATE_FENCES_S, late, name="late erasures"))
+    nursery.start_soon(partial(watch, lambda: 1.0, space, name="disk space"))
+    if own_server is not None:
+        fit = WalLimit(services.db, own_server).fit
+        nursery.start_soon(partial(repeat, lambda: 5.0, fit, name="log size", first_after=SOON_S))
+    is_alone = len({*services.access.current.nodes()}) <= 1
+    settled_s = SOON_S if is_alone else PEERS_S
+    remembered = partial(every_across_starts, health=services.local.health, db=services.db)
+    remembered = partial(remembered, wall=services.local.wall, first_after=settled_s)
+    late = partial(_erase_late, services)
+    nursery.start_soon(partial(remembered, lambda: LATE_FENCES_S, late, name="late erasures"))
     forgets = partial(_finish_forgets, services)
     nursery.start_soon(partial(repeat, lambda: UNPURGED_S, forgets, name="forgets"))
     agent = services.registry.keep_default  # owns the node's own writes
     nursery.start_soon(partial(repeat, lambda: 1.0, agent, name="default agent"))
     nursery.start_soon(corrections.run, services.memory)
-    nursery.start_soon(services.workers.retention.run)
+    nursery.start_soon(services.workers.retention.run, settled_s)
     nursery.start_soon(services.workers.model_worker.run)
     scan, hourly = partial(statement_scan.scan, services.db), lambda: statement_scan.INTERVAL_S
     nursery.start_soon(partial(repeat, hourly, scan, name="statements", first_after=0.0))
@@ -470,11 +442,9 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     words, wanted = residency.keep_words, partial(residency.load_wanted, services.db)
     # `words` maintains the full-text index; `wanted` loads queued cold memories.
     nursery.start_soon(partial(repeat, lambda: 1.0, words, name="words", first_after=0.0))
-    nursery.start_soon(partial(repeat, lambda: 1.0, wanted, name="cold memories"))
+    nursery.start_soon(partial(watch, lambda: 1.0, wanted, name="cold memories"))
     follow = services.memory.cold.tick
     nursery.start_soon(partial(repeat, lambda: 1.0, follow, name="cold index", first_after=0.0))
-    speed_up = partial(compiler.tick, services.memory)
-    nursery.start_soon(partial(repeat, lambda: compiler.INTERVAL_S, speed_up, name="compiler"))
     trim = heap_trim.HeapTrim().tick
     nursery.start_soon(partial(repeat, lambda: heap_trim.INTERVAL_S, trim, name="heap"))
     nursery.start_soon(services.workers.consolidation.run)  # summarises clusters of memories
@@ -485,17 +455,20 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(services.spool.run, services.local.health)
     sessions = services.sessions
     nursery.start_soon(partial(repeat, lambda: 1.0, sessions.store_contexts, name="context log"))
-    nursery.start_soon(partial(repeat, lambda: 60.0, sessions.end_idle, name="idle sessions"))
+    idle = partial(repeat, name="idle sessions", first_after=PEERS_S)  # after the spooled turns
+    nursery.start_soon(idle, lambda: 60.0, sessions.end_idle)
     nursery.start_soon(partial(repeat, lambda: 5.0, partial(measure, services), name="gauges"))
     nursery.start_soon(
         partial(repeat, lambda: RECIPIENTS_S, services.update_recipients, name="agent interests")
     )
     probe = services.probe_embedders
-    nursery.start_soon(partial(repeat, lambda: PROBE_INTERVAL_S, probe, name="embedder probe"))
+    nursery.start_soon(partial(watch, lambda: PROBE_INTERVAL_S, probe, name="embedder probe"))
     if services.lifecycle.failover is not None:
         nursery.start_soon(failover.watch, services, services.lifecycle.failover)
         prune = partial(_prune_deletions, services, services.lifecycle.failover)
-        nursery.start_soon(partial(repeat, lambda: UNPURGED_S, prune, name="deletion log"))
+        nursery.start_soon(
+            partial(repeat, lambda: UNPURGED_S, prune, name="deletion log", first_after=SOON_S)
+        )
     if services.erasure.keyring is not None:
         upkeep, pause = partial(keyring_start.upkeep, services), lambda: keyring_start.UPKEEP_S
         nursery.start_soon(partial(repeat, pause, upkeep, name="keyring", first_after=0.0))
@@ -515,6 +488,12 @@ def _start_supervision(nursery: trio.Nursery, services: Services, signals: Signa
         beat = partial(service_manager.beat, services.asyncio_thread)
         repeat = partial(every, health=services.local.health)
         nursery.start_soon(partial(repeat, lambda: interval, beat, name="watchdog"))
+
+
+async def _erase_late(services: Services) -> None:
+    """Run the erasures whose notice was lost or already answered."""
+    if services.erasure.answered is None:  # a restored node does so when it has its ledger back
+        await notices.replay_fences(services.erasure)
 
 
 async def _share_files(workspace: Workspace, shared: SealedFiles) -> None:

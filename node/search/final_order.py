@@ -5,16 +5,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import compress
 from typing import NamedTuple
 
 from node.memory.settings import MemorySettings
 from node.search.hits import RecallHit, Source
-from node.search.ranking.context import is_ordered
 from node.search.ranking.echoes import behind_answers
 from node.search.ranking.question import Question
 from node.search.ranking.recency import by_time
+from node.search.ranking.relevance import words_held
 from node.search.ranking.rewordings import folds
 from node.search.ranking.scripts import is_unread, is_vouched
+from storage.row_table import is_ordered
 
 
 class FinalHits(NamedTuple):
@@ -47,10 +49,17 @@ def final_hits(
 
 
 def _vouched(hits: Sequence[RecallHit], question: Question) -> list[RecallHit]:
-    """The hits that words vouch for, and the other turns of their conversations."""
+    """The hits that words vouch for, and the other turns of their conversations.
+
+    Only words can match here, so those that no text has do not count against a hit's coverage.
+    """
+    words = [forms[0] for forms in question.words]
+    held = words_held((hit.memory.content if hit.words else "" for hit in hits), question)
     vouched = [
-        hit.source is Source.GRAPH or is_vouched(hit.coverage, question.topic) for hit in hits
+        hit.source is Source.GRAPH or is_vouched(words, each)
+        for hit, each in zip(hits, held, strict=True)
     ]
+    best = max((hit.coverage for hit in compress(hits, vouched)), default=0.0) or 1.0
 
     def sequence(hit: RecallHit) -> str | None:
         return (
@@ -59,7 +68,7 @@ def _vouched(hits: Sequence[RecallHit], question: Question) -> list[RecallHit]:
 
     sequences = {sequence(hit) for hit, is_so in zip(hits, vouched, strict=True) if is_so} - {None}
     return [
-        replace(hit, is_unread=True)
+        replace(hit, is_unread=True, coverage=min(hit.coverage / best, 1.0))
         for hit, is_so in zip(hits, vouched, strict=True)
         if is_so or sequence(hit) in sequences
     ]

@@ -2,29 +2,23 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
-from typing import Final
-
-import numpy as np
-from numpy.typing import NDArray
+from typing import TYPE_CHECKING, Final
 
 from node.search.ranking.relevance import relevance
-from node.search.ranking.scoring import Pool, Scored
 from storage.model import Memory, MemoryId, NodeId, Resident
-from storage.rows.full_text import WORD_POOL
-from storage.words.best import descending
 from storage.words.terms import text_terms
+
+if TYPE_CHECKING:
+    from storage.kernels.search import Scored
 
 BETWEEN_PARTS: Final = " / "
 """Separator of entity, aspect (topic), group (subtopic) and key (name) in the path of a claim."""
 LEAST_MATCH: Final = 0.2
 """Minimum match between a query and a claim's path, 0 to 1; lower matches are ignored."""
-POOL_ROWS: Final = 125_000
-"""Row count above which `word_pool` grows with its square root."""
 SEARCH_HIT_SHARE: Final = 0.4
 """Fraction of the results reserved for vector and full-text hits, if there are enough."""
 
@@ -74,7 +68,7 @@ class RecallHit:
     signals: Mapping[str, float] = field(default_factory=dict)
     """Each signal's share of the score, by name. The shares add up to the score."""
     context: tuple[float, ...] = ()
-    """Its `context_signals`, with which another node can score it."""
+    """For a turn, its signals `neighbours`, `session`, `reply` and `exact`, for other nodes."""
     coverage: float = 0.0
     """The share of the question's words that it has, weighted by rarity."""
     is_unread: bool = False
@@ -88,40 +82,13 @@ class RecallHit:
         return relevance(self.cosine * (self.coverage if self.is_unread else 1.0), self.coverage)
 
 
-def scored_hit(pool: Pool, scored: Scored, tier: str, coverage: float) -> RecallHit:
-    """The hit for a candidate of a pool."""
-    place, total, signals = scored
-    cosine, words = pool.cosines.item(place), pool.words.item(place)
-    context = () if pool.context is None else tuple(pool.context[place].tolist())
-    source = source_of(cosine, words)
-    memory = pool.memories[place]
+def scored_hit(memory: Resident, scored: Scored, tier: str) -> RecallHit:
+    """The hit for a row that the compiled search has ranked."""
+    _, _, (score, cosine, words, coverage), signals, context = scored
+    source = Source.VECTOR if not words else Source.HYBRID if cosine else Source.TEXT
     return RecallHit(
-        memory, total, source, tier, cosine, words, None, "", (), signals, context, coverage
+        memory, score, source, tier, cosine, words, None, "", (), signals, context, coverage
     )
-
-
-def word_pool(rows: int) -> int:
-    """Full-text candidates to rescore by cosine, per requested hit, for this row count."""
-    return round(WORD_POOL * math.sqrt(max(rows / POOL_ROWS, 1)))
-
-
-def best_matches(
-    cosines: NDArray[np.float32], ranks: NDArray[np.float32], alpha: float, count: int
-) -> NDArray[np.intp]:
-    """The ascending indexes of `count` full-text matches; `ranks` are descending BM25 scores.
-
-    Two thirds are the best by BM25, which neighbours may lift; the rest the best by fused score.
-    """
-    scores = alpha * np.maximum(cosines, 0) + (1 - alpha) * ranks / ranks[0]
-    scores[: 2 * count // 3] = np.inf
-    return np.sort(descending(scores, count))
-
-
-def source_of(cosine: float, words: float) -> Source:
-    """Which parts of a score are above 0."""
-    if words == 0.0:
-        return Source.VECTOR
-    return Source.TEXT if cosine == 0.0 else Source.HYBRID
 
 
 def path_matcher(

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import fields, replace
+from dataclasses import replace
 from datetime import datetime
-from operator import attrgetter
 from typing import TypeAlias
 
 import msgspec
@@ -12,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from node.search.ranking.question import NO_QUESTION, Question
+from storage.cold.parts import BESIDES_USERS
 from storage.filters import NO_FILTERS, Filters, passes, visible
 from storage.hot.access_mask import AccessMask, UserMask
 from storage.hot.residents import SOME_USER
@@ -24,7 +24,6 @@ MAX_MASKS = 256
 
 Rights: TypeAlias = tuple[Viewer, bool, frozenset[AgentId]]
 """What an access mask depends on."""
-_BESIDES_USERS = attrgetter(*(each.name for each in fields(Viewer) if each.name != "users"))
 
 
 class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
@@ -68,7 +67,7 @@ class ResidentFilter:
 
     def __init__(self, search: PreparedQuery, now_ms: int) -> None:
         self._reader = search.viewer
-        self._filters = None if search.filters == NO_FILTERS else search.filters
+        self._filters = None if search.filters is NO_FILTERS else search.filters
         self._superseded = search.superseded
         self._now_ms = now_ms
         self.is_needed = True
@@ -103,7 +102,7 @@ class AccessMasks:
         viewer = search.viewer
         if viewer.user_id is None:
             return self._of(search, viewer)
-        key = _BESIDES_USERS(viewer), viewer.users.general, search.superseded, search.filters.agents
+        key = BESIDES_USERS(viewer), viewer.users.general, search.superseded, search.filters.agents
         pair = self._pairs.get(key)
         if pair is None:
             general = replace(viewer, users=UserView(general=viewer.users.general))
@@ -122,8 +121,3 @@ class AccessMasks:
             plain = msgspec.structs.replace(search, viewer=viewer, filters=filters)
             mask = self._masks[rights] = AccessMask(ResidentFilter(plain, 0))
         return mask
-
-
-def rights_of(search: PreparedQuery) -> Rights:
-    """The cache key of a query's access mask."""
-    return search.viewer, search.superseded, search.filters.agents

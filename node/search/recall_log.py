@@ -11,8 +11,6 @@ from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import Final
 
-import trio
-
 from node.agents.directory import AgentDirectory
 from node.search.recall import RecallResult
 from storage.content import normal_label
@@ -72,7 +70,7 @@ class RecallLog:
     async def run(self) -> None:
         """Store what was collected each second until cancelled."""
         while True:
-            await trio.sleep(1.0)
+            await self._db.activity.pause(1.0)
             # An empty buffer proves nothing, so it clears a failure only once logging is off.
             if self._waiting or not self.is_on():
                 with self._node.health.attempt("recall log"):

@@ -13,9 +13,9 @@ from node.embed.embedder import EmbeddingFailed
 from node.embed.reranker import Reranker
 from node.memory.context import MemoryContext
 from node.search.hits import RecallHit
-from node.search.ranking.context import is_ordered
-from node.search.ranking.scoring import reranker_share
+from node.search.ranking.signals import reranker_share
 from storage.model import NO_DETAILS
+from storage.row_table import is_ordered
 
 LOGITS: Final = 12.0
 """The logits of models trained on MS MARCO lie between minus and plus this. Answers without the

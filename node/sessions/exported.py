@@ -11,8 +11,9 @@ from dataclasses import dataclass
 
 from node.api.inputs import Input, Label, Timestamp
 from node.api.results import Result, Time
+from node.memory.writing.drafts import MAX_LABEL
 from node.sessions.store import Sessions
-from storage.model import Memory, MemoryId, iso_time
+from storage.model import Memory, MemoryId, iso_time, to_ms
 from storage.postgres.pool import Tx
 from storage.rows import sessions
 from storage.rows.sessions import SessionKey
@@ -60,6 +61,18 @@ async def sessions_of(tx: Tx, rows: Sequence[Memory]) -> dict[MemoryId, Exported
         if (one := await sessions.get(tx, key))
     }
     return {memory_id: found[key] for memory_id, key in keys.items() if key in found}
+
+
+async def free_key(tx: Tx, key: SessionKey, given: ImportedSession) -> str:
+    """The key for an imported session: its own, unless another conversation has that.
+
+    The start tells them apart, so a repeated import chooses the same key.
+    """
+    known, start = await sessions.get(tx, key), given.started_at
+    if known is None or start is None or to_ms(known.started_at) == to_ms(start):
+        return key.key
+    suffix = f" {iso_time(start)}"
+    return key.key[: MAX_LABEL - len(suffix)] + suffix
 
 
 async def restore(store: Sessions, imported: Iterable[tuple[Memory, ImportedSession]]) -> None:

@@ -7,8 +7,6 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final, NamedTuple
 
-import msgspec
-
 from node.sessions.entries import Entries
 from node.sessions.packing import Entry, Section
 from node.sessions.small_talk import is_pleasantry, is_trace
@@ -52,6 +50,7 @@ async def read_opening(
     """`hidden` is the session whose turns the model already has."""
     context, agent = entries.context, entries.agent
     now, newest = context.now(), list[Resident]()
+    await standing.reuse_plans(tx)
     if "recent" in sections or filters.repository is not None:
         newest = await _newest(tx, entries, filters)
     if "summary" not in sections:
@@ -101,9 +100,8 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
     if not rows:
         return None
     text = "\n".join(f"{each.who}: {quotation(each.content)}" for each in rows)
-    return Entry(
-        "summary", [each.id for each in rows], text, "excerpts", rows[-1].created_at, start=0
-    )
+    ids, at = [each.id for each in rows], rows[-1].created_at
+    return Entry("summary", ids, text, "excerpts", at, is_excerpt=True)
 
 
 def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
@@ -121,7 +119,7 @@ def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
                 continue
             turns += 1
             if len(text) > LONGEST:
-                entry = msgspec.structs.replace(entry, content=quotation(text), start=0)
+                entry = entry.quoting(quotation(text))
         found.append(entry)
         if len(found) == RECENT:
             break

@@ -23,8 +23,10 @@ from mnemesh.assistants import progress
 from mnemesh.hook import pieces
 from node.agents.directory import AgentDirectory
 from node.memory.context import MemoryContext
+from node.memory.forget import forget_matching
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import Turn
+from node.process.folder_watch import watch_folder
 from node.process.periodic import every
 from node.process.workspace import Workspace
 from node.sessions.store import Sessions, session_key
@@ -37,7 +39,7 @@ from storage.errors import (
     Tombstoned,
     Unavailable,
 )
-from storage.filters import REPOSITORY
+from storage.filters import REPOSITORY, Filters
 from storage.health import Health
 from storage.identity import clock
 from storage.metadata import metadata_text
@@ -47,7 +49,8 @@ from storage.users import check_user_id
 
 log = logging.getLogger(__name__)
 
-INTERVAL_S: Final = 0.25
+REWATCH_S: Final = 60.0
+"""Seconds after which the folder is watched anew, in case it was replaced."""
 CATCH_UP_S: Final = 0.25
 """How long a read waits for events that are not stored yet."""
 KEPT: Final = timedelta(days=30)
@@ -68,12 +71,14 @@ class Owned(msgspec.Struct, frozen=True, kw_only=True):
 class Event(Owned, frozen=True):
     """The content of a file; a `summary` without text only says that the model's window is new."""
 
-    kind: Literal["start", "user", "assistant", "summary", "end"]
+    kind: Literal["start", "user", "script", "assistant", "retract", "summary", "end"]
     session: str
     harness: str
     text: str = ""
     share: bool = False
     repository: str | None = None
+    since_ms: int = 0
+    """A `retract` forgets what the session has stored since this time."""
 
 
 class Spool:
@@ -95,7 +100,18 @@ class Spool:
         repeat = partial(every, health=health, first_after=0.0)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(partial(repeat, lambda: RETRY_S, self.store, name="hook events"))
-            nursery.start_soon(partial(repeat, lambda: INTERVAL_S, self.catch_up, name="spool"))
+            nursery.start_soon(self._follow, health)
+
+    async def _follow(self, health: Health) -> None:
+        while True:
+            with watch_folder(self._folder) as wait:
+                until = trio.current_time() + REWATCH_S
+                while trio.current_time() < until:
+                    with health.attempt("spool"), suppress(OSError):  # `store` reports it
+                        async with self._storing:
+                            await self._store_until(float("inf"))
+                    with trio.move_on_at(until):
+                        await wait()
 
     async def store(self) -> None:
         """Store all events. Raises Unavailable if some have to wait, after trying the others."""
@@ -158,6 +174,10 @@ class Spool:
                 await store.end(key, at)
         elif event.kind == "start":
             await store.start(key, event.harness, at)
+        elif event.kind == "retract":
+            since = EPOCH + timedelta(milliseconds=event.since_ms)
+            exchange = Filters(sequence=key.key, since=since)
+            await forget_matching(self._context, agent, exchange, actor=event.harness)
         elif event.kind == "summary":
             session = await store.start(key, event.harness, at)
             if event.text:

@@ -22,7 +22,7 @@ from node.memory.forget import forget_matching
 from node.memory.writing.drafts import FIELD_DIGEST, MAX_LABEL, Draft
 from node.memory.writing.remember import MAX_BATCH, Turn, remember, remember_conversation
 from node.sessions import summaries
-from node.sessions.history import known_prefix
+from node.sessions.history import Continuation, at_position, by_content
 from storage.content import check_text, normal_label
 from storage.errors import InvalidInput, NotFound
 from storage.filters import REPOSITORY, Filters, repository_of
@@ -45,6 +45,8 @@ SUMMARISED: Final = 1_000
 """The first and the last so many turns are considered for an extractive summary."""
 MAX_WAITING: Final = 1_000
 """Contexts that wait to be recorded; beyond this the oldest records are dropped."""
+MAX_KNOWN: Final = 10_000
+"""Sessions whose rows a context finds in RAM."""
 
 
 class Appended(msgspec.Struct, frozen=True):
@@ -67,6 +69,11 @@ def session_key(agent: AgentProfile, key: str) -> SessionKey:
     return SessionKey(agent.id, agent.project_id, agent.user_id, label)
 
 
+def summary_source(key: str) -> str:
+    """The source id of a session's stored summary."""
+    return sha256(key.encode()).hexdigest()
+
+
 class Sessions:
     """The sessions of one node."""
 
@@ -75,6 +82,8 @@ class Sessions:
         self._locks: WeakValueDictionary[SessionKey, trio.Lock] = WeakValueDictionary()
         self._contexts: deque[LoggedContext] = deque(maxlen=MAX_WAITING)
         self._recording = trio.Lock()
+        self._known: dict[int, Session] = {}
+        """Recent rows by the hash of their key, without anything that names a user."""
         self.on_end: list[Callable[[Session], Awaitable[None]]] = []
         """Called each time that an open session has ended."""
 
@@ -88,6 +97,26 @@ class Sessions:
         if session is None:
             raise NotFound("session not found")
         return session
+
+    def last_known(self, key: SessionKey) -> Session | None:
+        """The row as this process last saw it. The caller checks that its last turn is current."""
+        known = self._known.get(_hash(key))
+        return known and msgspec.structs.replace(known, user_id=key.user_id, key=key.key)
+
+    async def read(self, key: SessionKey, *, keep: bool) -> Session | None:
+        """The row, if there is one. Only the process that writes the rows may `keep` it."""
+        db = self._context.db
+        version = db.changes.version("sessions")
+        session = await db.read_committed(sessions.get, key)
+        if keep and session is not None and version == db.changes.version("sessions"):
+            self._keep(session)
+        return session
+
+    def _keep(self, session: Session) -> None:
+        self._known.pop(number := _hash(session), None)
+        self._known[number] = msgspec.structs.replace(session, user_id=None, key="", harness=None)
+        if len(self._known) > MAX_KNOWN:
+            del self._known[next(iter(self._known))]
 
     async def start(
         self,
@@ -139,10 +168,10 @@ class Sessions:
     ) -> Appended:
         """Store the turns that the session does not have yet, and start it if necessary.
 
-        `draft` has their common fields. With `position`, that of the first turn, nothing is
-        compared: the turns before the session's end are known. Unless they are `imported` on
-        purpose, turns from before an erasure of their user, agent or project are left out. Raises
-        ScopeErased if that leaves none, and as `remember` does.
+        `draft` has their common fields, and `position` is that of the first turn. Stored turns that
+        they abandon are superseded. Unless they are `imported` on purpose, turns from before an
+        erasure of their user, agent or project are left out. Raises ScopeErased if that leaves
+        none, and as `remember` does.
         """
         context = self._context
         turns = [turn for turn in turns if turn.text.strip()]
@@ -151,24 +180,25 @@ class Sessions:
         if not imported:  # an erasure may still overtake the commit
             times = [turn.created_at for turn in turns if turn.created_at]
             draft = replace(draft, captured_at=min(times, default=None))
-        prints = [_fingerprint(turn) for turn in turns] if position is None else []
+        draft = replace(draft, sequence=key.key, abandons=True)
+        prints = [*map(_fingerprint, turns)]
         async with self._lock(key):
-            end, known = await context.db.read(_continuation, key, prints)
-            if position is not None:
-                known, end = min(max(end - position, 0), len(turns)), max(end, position)
+            last, (known, end) = await context.db.read(_continuation, key, prints, position)
             if known == len(turns) and (session := await context.db.read(sessions.get, key)):
                 return Appended(session, (), known, erased)
+            abandoned = await context.db.transact(sessions.rewind, key, end) if end < last else []
             stored: list[Memory] = []
             for first in range(known, len(turns), MAX_BATCH):
                 done = await remember_conversation(
                     context,
-                    replace(draft, sequence=key.key, position=end),
+                    replace(draft, position=end, replaces=tuple(abandoned)),
                     turns[first : first + MAX_BATCH],
                 )
                 stored += done.turns
-                end = done.next_position
+                end, abandoned = done.next_position, []
             at = turns[-1].created_at if turns else None
             session = await context.db.transact(self._open, key, harness, at, end, imported)
+            self._keep(session)
         return Appended(session, stored, known, erased)
 
     async def _count_erased(self, key: SessionKey, turns: Sequence[Turn]) -> int:
@@ -210,7 +240,7 @@ class Sessions:
             type="summary",
             visibility=Visibility.GLOBAL if is_shared else Visibility.PRIVATE,
             source_type=sessions.SUMMARY,
-            source_id=sha256(session.key.encode()).hexdigest(),
+            source_id=summary_source(session.key),
             metadata=metadata_text(
                 {"summary": kind} | ({REPOSITORY: repository} if repository else {})
             ),
@@ -219,7 +249,10 @@ class Sessions:
             actor=actor,
         )
         stored = await remember(context, draft)
-        await context.db.transact(sessions.mark_summarised, session.id)
+        try:
+            await context.db.transact(sessions.mark_summarised, session.id)
+        finally:
+            self._known.pop(_hash(session), None)
         return stored.memory
 
     async def end(self, key: SessionKey, at: datetime | None = None) -> Session:
@@ -277,6 +310,10 @@ class Sessions:
                 raise
 
 
+def _hash(key: SessionKey) -> int:
+    return hash((key.agent_id, key.project_id, key.user_id, key.key))
+
+
 def _captured(key: SessionKey, at: datetime) -> EarlierRow:
     return EarlierRow.captured(key.agent_id, key.project_id, key.user_id, at)
 
@@ -286,11 +323,23 @@ def _fingerprint(turn: Turn) -> Fingerprint:
     return Fingerprint(normal_label(turn.who, "who") or None, digest, turn.created_at)
 
 
-async def _continuation(tx: Tx, key: SessionKey, given: Sequence[Fingerprint]) -> tuple[int, int]:
-    """The position of the next turn, and how many of the given messages are stored already."""
+async def _continuation(
+    tx: Tx, key: SessionKey, given: Sequence[Fingerprint], first: int | None
+) -> tuple[int, Continuation]:
+    """The position after the last turn, and how messages from position `first` relate to it."""
     end = await sessions.next_position(tx, key)
-    if not (end and given):
-        return end, 0
+    if first is None:
+        return end, await _by_content(tx, key, given, end) if end and given else Continuation(
+            0, end
+        )
+    found = await sessions.fingerprints(tx, key, first, first + len(given)) if first < end else {}
+    stored = {at: (each.who, each.digest) for at, each in found.items() if each.digest}
+    return end, at_position(stored, end, [(each.who, each.digest) for each in given], first)
+
+
+async def _by_content(
+    tx: Tx, key: SessionKey, given: Sequence[Fingerprint], end: int
+) -> Continuation:
     is_dated = any(each.said_at for each in given)
 
     def compared(each: Fingerprint) -> object:
@@ -305,12 +354,12 @@ async def _continuation(tx: Tx, key: SessionKey, given: Sequence[Fingerprint]) -
     wanted = [compared(each) for each in given]
     edges = await ends(EDGE)
     if len(edges) == min(end, 2 * EDGE) and set(wanted).isdisjoint(edges.values()):
-        return end, 0
+        return Continuation(0, end)
     count = len(given) + SLACK
     stored = await ends(count)
     if end > 2 * count:  # the turns in between were not read, and must not count as deleted
         stored[count] = stored[end - count - 1] = None
-    return end, known_prefix(stored, end, wanted, is_dated=is_dated)
+    return by_content(stored, end, wanted, is_dated=is_dated)
 
 
 async def _ends(tx: Tx, session: Session, now: datetime) -> list[Memory]:

@@ -46,6 +46,11 @@ def at_least(text: str) -> int:
     return -(-len(text) // CHARACTERS)
 
 
+def estimate(text: str) -> int:
+    """About the tokens of an entry with an English text, with its label and date."""
+    return len(text) // 3 + 8
+
+
 def count_tokens(text: str) -> int:
     """The tokens that a text is taken to have."""
     if (found := _totals.get(hash(text))) is None:

@@ -60,7 +60,7 @@ class HotMetrics:
     rebuild_seconds: Annotated[Histogram, "Duration of a rebuild", LONG_SECONDS]
     snapshots_total: Annotated[Counter, "Snapshots", "result"]
     starts_total: Annotated[Counter, "Starts, by the source of the graph", "source"]
-    degraded: Annotated[Gauge, "1 while the graph is being filled; searches use PostgreSQL"]
+    degraded: Annotated[Gauge, "1 while the graph is being filled after a rejected snapshot"]
     measured_recall: Annotated[
         Gauge, "Recall at 10 of the cold index in self-tests, NaN before one"
     ]

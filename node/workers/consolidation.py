@@ -116,6 +116,7 @@ class Consolidation:
         self._refined = (node.wall(), 0)
         self._one_pass = trio.Lock()
         self._limiter = trio.CapacityLimiter(1)
+        self._had_work = False
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Call `tick` after 1 s and then every minute until cancelled."""
@@ -125,6 +126,8 @@ class Consolidation:
             name="consolidation",
             health=self._node.health,
             first_after=1.0,
+            activity=self._db.activity,
+            resting_s=lambda: INTERVAL_S * (1 if self._had_work else 10),
             task_status=task_status,
         )
 
@@ -143,7 +146,8 @@ class Consolidation:
             if any((recomputed, placed, split, moved)):
                 await self._clusters.refresh(self._db, self._model)
         done = ConsolidationCounts(recomputed, placed, split, moved, texts, parents, beacons)
-        if done != ConsolidationCounts():
+        self._had_work = done != ConsolidationCounts()
+        if self._had_work:
             log.info("consolidation", extra={"data": asdict(done)})
         return done
 

@@ -130,8 +130,8 @@ class MemorySummary:
             with health.attempt("MEMORY.md"):
                 await self.write()
             is_current = self._file.named and not health.has_failed(TaskKind.WORKER, "MEMORY.md")
-            with trio.move_on_after(INTERVAL_S if is_current else FIRST_S):
-                await self._file.due.wait()
+            seconds = INTERVAL_S if is_current else FIRST_S
+            await self._context.db.activity.pause(seconds, INTERVAL_S, self._file.due)
 
     async def write(self) -> None:
         """Write the file from the current memories."""

@@ -1,8 +1,8 @@
 """Retention: removes rows that are no longer needed, in steps with small transactions.
 
-A failed step is named in the report and the others still run, except that the steps about
-soft-deleted memories depend on each other. Live memories are never removed; an expired one is
-soft-deleted.
+A run repeats its steps, a batch at a time, until nothing is due. A failed step is named in the
+report and the others still run, except that the steps about soft-deleted memories depend on each
+other. Live memories are never removed; an expired one is soft-deleted.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import trio
 from node.config.load import Config
 from node.index.residency import Residency
 from node.memory.soft_delete import expire_rows
-from node.process.periodic import every
+from node.process.periodic import SOON_S, every_across_starts
 from node.telemetry.metrics import RetentionMetrics
 from node.workers.settings import RetentionSettings
 from storage.errors import KeyStoreError, MnemeshError
@@ -36,6 +36,9 @@ from storage.rows.privacy import suppressed_texts
 
 log = logging.getLogger(__name__)
 
+TASK: Final = "retention"
+ALL_STEPS: Final = "retention, all steps"
+"""The names under which the last runs are remembered."""
 EXPIRED: Final = "expired_memories"
 EMBEDDINGS: Final = "embeddings"
 SOFT_DELETED: Final = "soft_deleted"
@@ -43,84 +46,58 @@ GRAPH_LINKS: Final = "graph_links"
 TASKS: Final = "tasks"  # entities of the knowledge graph that are tasks
 OF_DELETED: Final = (GRAPH_LINKS, EMBEDDINGS, SOFT_DELETED)
 """Steps about soft-deleted memories; each depends on the preceding ones."""
-LIFECYCLE: Final = (
-    EXPIRED,
-    TASKS,
-    GRAPH_LINKS,
-    EMBEDDINGS,
-    SOFT_DELETED,
-    "unknown_entities",  # of the knowledge graph, which no memory mentions any more
-    "history",
-    "graph_history",
-    "jobs_completed",
-    "jobs_dead",
-    "sessions",  # the records of old contexts, and sessions without a memory
-    "erasure_names",  # names of erased agents
-    "erasure_leaves",  # hashes of erased ids, the leaves of a Merkle tree
-    "registers",  # answered data subject requests and released legal holds
+WITH_DELETED: Final = (*OF_DELETED, "unknown_entities")
+"""Steps that work on the same batch of soft-deleted memories."""
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One kind of rows that retention removes."""
+
+    name: str
+    result: str  # the key of its count in a report
+    category: str | None = None  # of `settings.retention_periods`, if this is its final step
+    every_tick: bool = False  # else once per `lifecycle_interval_ms`
+
+
+STEPS: Final = (
+    Step(EXPIRED, "memoriesExpired", "memories"),
+    Step(TASKS, "tasksPurged", "knowledge graph tasks"),
+    Step(GRAPH_LINKS, "graphLinksPurged"),
+    Step(EMBEDDINGS, "embeddingsPurged"),
+    Step(SOFT_DELETED, "softDeletedPurged", "deleted memories"),
+    Step("unknown_entities", "entitiesOrphaned"),  # those that no memory mentions any more
+    Step("history", "historyPurged", "memory history"),
+    Step("graph_history", "graphHistoryPurged", "knowledge graph log"),
+    Step("jobs_completed", "completedJobsPurged", "finished jobs"),
+    Step("jobs_dead", "deadJobsPurged", "failed jobs"),
+    Step("sessions", "sessionRecordsPurged", "contexts of sessions"),  # and empty sessions
+    Step("erasure_names", "erasureNamesPurged", "names of erased agents"),
+    Step("erasure_leaves", "erasureLeavesPurged", "hashes of erased ids"),
+    Step("registers", "registersPurged", "data subject requests, holds"),
+    Step("diffs", "diffsPurged", "announcements", every_tick=True),
+    Step("deliveries", "deliveriesPurged", "deliveries", every_tick=True),
+    Step("a2a_tasks", "a2aTasksPurged", "A2A tasks", every_tick=True),
+    Step("recall_log", "recallQaPurged", "recall log", every_tick=True),
+    Step("tombstone_records", "tombstoneRecordsPurged", "tombstones", every_tick=True),
+    Step("outbox", "outboxPurged", "sent messages", every_tick=True),
+    Step("suppressed_texts", "suppressedTextsPurged", "hashes of erased texts", every_tick=True),
 )
-"""Steps that run once per `lifecycle_interval_ms`."""
-MESH: Final = (
-    "diffs",  # signed versions of memories, as sent to peers
-    "deliveries",  # records of the memories sent to peers and agents
-    "a2a_tasks",
-    "recall_log",
-    "tombstone_records",
-    "outbox",
-    "suppressed_texts",  # hashes of erased texts, which block storing them again
-)
-"""Steps that run on every tick."""
-ALL: Final = (*LIFECYCLE, *MESH)
-RESULT_NAMES: Final = {
-    GRAPH_LINKS: "graphLinksPurged",
-    "unknown_entities": "entitiesOrphaned",
-    TASKS: "tasksPurged",
-    EMBEDDINGS: "embeddingsPurged",
-    SOFT_DELETED: "softDeletedPurged",
-    "history": "historyPurged",
-    "graph_history": "graphHistoryPurged",
-    "jobs_completed": "completedJobsPurged",
-    "jobs_dead": "deadJobsPurged",
-    "sessions": "sessionRecordsPurged",
-    "erasure_names": "erasureNamesPurged",
-    "erasure_leaves": "erasureLeavesPurged",
-    "registers": "registersPurged",
-    EXPIRED: "memoriesExpired",
-    "diffs": "diffsPurged",
-    "deliveries": "deliveriesPurged",
-    "a2a_tasks": "a2aTasksPurged",
-    "recall_log": "recallQaPurged",
-    "tombstone_records": "tombstoneRecordsPurged",
-    "outbox": "outboxPurged",
-    "suppressed_texts": "suppressedTextsPurged",
-}
+ALL: Final = tuple(step.name for step in STEPS)
+MESH: Final = tuple(step.name for step in STEPS if step.every_tick)
+LIFECYCLE: Final = tuple(step.name for step in STEPS if not step.every_tick)
+RESULT_NAMES: Final = {step.name: step.result for step in STEPS}
+CATEGORIES: Final = {step.category: step.name for step in STEPS if step.category}
 
 EXPIRED_ROWS, OVERWRITTEN_ROWS = 16, 4
 """Memories that are expired, or whose vectors are overwritten, at a time: a few ms of work."""
 DELAY_S: Final = 0.01
 """Sleep after each such slice, like PostgreSQL's `vacuum_cost_delay`."""
-
-CATEGORIES: Final = {
-    "memories": EXPIRED,
-    "deleted memories": SOFT_DELETED,
-    "memory history": "history",
-    "knowledge graph log": "graph_history",
-    "knowledge graph tasks": TASKS,
-    "finished jobs": "jobs_completed",
-    "failed jobs": "jobs_dead",
-    "A2A tasks": "a2a_tasks",
-    "recall log": "recall_log",
-    "contexts of sessions": "sessions",
-    "announcements": "diffs",
-    "deliveries": "deliveries",
-    "tombstones": "tombstone_records",
-    "sent messages": "outbox",
-    "names of erased agents": "erasure_names",
-    "hashes of erased ids": "erasure_leaves",
-    "hashes of erased texts": "suppressed_texts",
-    "data subject requests, holds": "registers",
-}
-"""The final step that deletes each category of `settings.retention_periods`."""
+PAUSE_S: Final = 0.1
+"""Sleep between two batches."""
+PAUSED: Final = "retention removes nothing while the clock is ahead of that of other nodes"
+LONG_RUN: Final = timedelta(minutes=10)
+"""A run that takes longer is reported as a backlog."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +170,7 @@ class StepState(msgspec.Struct, frozen=True):
     held: int
     """Rows under a legal hold, of an agent or project being erased, or needed by other nodes."""
     last_run: datetime | None
-    """None if the step has not succeeded since startup."""
+    """None if the step has never succeeded."""
     next_run: datetime
 
 
@@ -233,6 +210,10 @@ class Retention:
         self._last_lifecycle: datetime | None = None
         self._last_tick = node.wall()
         self._one_run = trio.Lock()
+        self._is_paused = False
+        self._running_since: datetime | None = None
+        self._obstacle: str | None = None
+        """Why the last run has left rows that are due."""
         self._due_ids: list[MemoryId] = []
         self._unlinked: list[bytes] = []
         """Entities whose links to purged memories were removed in this run."""
@@ -262,15 +243,37 @@ class Retention:
             "suppressed_texts": lambda at: self._run(suppressed_texts.drop_expired, at.now),
         }
 
-    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Call `tick` at the configured interval until cancelled."""
-        await every(
+    async def run(self, first_after: float = SOON_S) -> None:
+        """Call `tick` at the configured interval until cancelled, also across starts."""
+        with self._node.health.attempt(TASK):
+            await self._recall_runs()
+        await every_across_starts(
             lambda: self._settings().interval_ms / 1000,
             self._counted_tick,
-            name="retention",
+            name=TASK,
             health=self._node.health,
-            task_status=task_status,
+            db=self._db,
+            wall=self._node.wall,
+            first_after=first_after,
         )
+
+    async def _recall_runs(self) -> None:
+        now = self._node.wall()
+        tick, lifecycle = [await self._db.read(node_state.last_run, x) for x in (TASK, ALL_STEPS)]
+        if tick is not None and tick <= now:
+            self._last_tick = max(tick, now - timedelta(milliseconds=self._settings().interval_ms))
+            self.last_success = dict.fromkeys(MESH, tick) | self.last_success
+        if lifecycle is not None and lifecycle <= now:  # else the clock was set back
+            self._last_lifecycle = self._last_lifecycle or lifecycle
+            self.last_success = dict.fromkeys(LIFECYCLE, lifecycle) | self.last_success
+
+    @property
+    def backlog(self) -> str | None:
+        """Why data is kept for longer than configured, apart from steps that fail."""
+        since = self._running_since
+        if since is not None and self._node.wall() - since > LONG_RUN:
+            return f"retention has been removing overdue rows since {since:%Y-%m-%d %H:%M} UTC"
+        return PAUSED if self._is_paused else self._obstacle
 
     async def _counted_tick(self) -> None:
         try:
@@ -287,7 +290,8 @@ class Retention:
         """
         now = self._last_tick = self._node.wall()
         is_ahead = await self._db.read(node_state.get, node_state.CLOCK_AHEAD)
-        if is_ahead and clock.largest_error_ms() is None:
+        self._is_paused = bool(is_ahead) and clock.largest_error_ms() is None
+        if self._is_paused:
             log.warning("nothing is removed while the clock is ahead of that of other nodes")
             return RetentionReport().as_dict()
         return await self._work(steps_due(self._settings(), now, self._last_lifecycle), now)
@@ -336,22 +340,53 @@ class Retention:
             started = trio.current_time()
             report = RetentionReport()
             at = cutoffs(self._settings(), now)
-            broken = False
+            self._running_since = self._node.wall()
+            try:
+                left = await self._batch(steps, at, report)
+                while left:
+                    await trio.sleep(PAUSE_S)
+                    left = await self._batch(left, at, report)
+            finally:
+                self._running_since = None
             if EMBEDDINGS in steps:
                 self._last_lifecycle = now
-                broken = not await self._select(at, report)
-            for step in steps:
-                if broken and step in OF_DELETED:
-                    continue
-                if not await self._step(step, at, report):
-                    broken = broken or step in OF_DELETED
-            self._due_ids, self._unlinked = [], []
+                if not report.failed:
+                    await self._db.transact(node_state.set_last_run, ALL_STEPS, now)
+                    self._obstacle = await self._left_over(at)
             self._count_run("partial" if report.failed else "ok")
             if self._metrics is not None:
                 self._metrics.seconds.observe(trio.current_time() - started)
             answer = report.as_dict()
             log.info("retention", extra={"data": answer})
             return answer
+
+    async def _batch(self, steps: Sequence[str], at: Cutoffs, report: RetentionReport) -> list[str]:
+        """Run each step once; returns those that may have more to remove."""
+        broken = EMBEDDINGS in steps and not await self._select(at, report)
+        again: set[str] = set()
+        for step in steps:
+            if broken and step in OF_DELETED:
+                continue
+            removed = await self._step(step, at, report)
+            if removed is None:
+                broken = broken or step in OF_DELETED
+            elif step == SOFT_DELETED and removed and len(self._due_ids) >= self._limit:
+                again.update(WITH_DELETED)
+            elif step not in WITH_DELETED and removed >= self._limit:
+                again.add(step)
+        self._due_ids, self._unlinked = [], []
+        return [step for step in steps if step in again]
+
+    async def _left_over(self, at: Cutoffs) -> str | None:
+        """Describe what is still due, if that is at least a batch and nothing holds it."""
+        counts = await self._db.read(retention.count_due, self._node.node_id, asdict(at))
+        left = [
+            f"{category}: {due - held:,}"
+            for category, step in CATEGORIES.items()
+            for due, held in [counts.get(step, (0, 0))]
+            if due - held >= self._limit
+        ]
+        return f"the last run of retention left overdue rows ({', '.join(left)})" if left else None
 
     async def _select(self, at: Cutoffs, report: RetentionReport) -> bool:
         try:
@@ -367,20 +402,15 @@ class Retention:
             return False
         return True
 
-    async def _step(self, step: str, at: Cutoffs, report: RetentionReport) -> bool:
+    async def _step(self, step: str, at: Cutoffs, report: RetentionReport) -> int | None:
+        """The number of removed rows; None after a failure."""
         try:
             with self._node.in_background():
                 removed = await self._steps[step](at)
         except MnemeshError as error:
             self._failed(step, error, report)
-            return False
-        report.removed[step] = removed
-        if removed >= self._limit and step in CATEGORIES.values():
-            log.warning(
-                "a step of retention reached retention.batch_limit, and the rest waits for the "
-                "next run; raise the limit if this repeats",
-                extra={"data": {"step": step}},
-            )
+            return None
+        report.removed[step] = report.removed.get(step, 0) + removed
         self.last_success[step] = self._node.wall()
         self._node.health.succeeded(TaskKind.WORKER, f"retention of {step}")
         if self._metrics is not None:
@@ -388,7 +418,7 @@ class Retention:
             self._metrics.last_success_timestamp_seconds.labels(step).set(
                 self.last_success[step].timestamp()
             )
-        return True
+        return removed
 
     def _failed(self, step: str, error: MnemeshError, report: RetentionReport) -> None:
         log.warning("a step of retention failed: %s", error, extra={"data": {"step": step}})

@@ -31,7 +31,7 @@ class RetentionSettings:
     tombstone_ttl_ms: int = 90 * DAY_MS
     outbox_ttl_ms: int = 7 * DAY_MS
     batch_limit: int = 500
-    """Maximum rows that a step removes per run."""
+    """Maximum rows that a step removes per transaction."""
 
 
 def retention_periods(config: Config) -> list[dict[str, str]]:

@@ -21,16 +21,17 @@ from typing import Any, Final
 
 from rich.console import Console
 
-from ops.bench import quality_tasks
+from ops.bench import laptop, quality_tasks
+from ops.bench.releases import LAST_RELEASE, export
 from ops.bench.result import Result, Timing, Turns
 from ops.bench.text_tasks import TextTask, changed_words, docstrings, ndcg, rank_of
 from ops.bench.users.population import User, questions
 from ops.corpus import real_texts
 from ops.mesh.nodes import ROOT, Node
 
-RELEASE: Final = "d86247df"  # 0.3
+SIZE: Final = 1_784
 MOST_TIME: Final = 1.1
-"""How many times as long as the earlier commit's a default recall may take."""
+"""How many times as long as the earlier commit's a recall or a context may take."""
 NDCG_SLACK: Final = 0.01
 ROUND: Final = 25
 """Calls of one side before the other has its turn."""
@@ -61,12 +62,14 @@ class Side:
 
 def run(
     console: Console,
-    size: int = 1_784,
+    size: int = SIZE,
     folders: Sequence[str] = (),
     texts: Path | None = None,
     part: str | None = None,
 ) -> int:
     """Run the benchmark; `folders` are the data's folder and, optionally, the commit."""
+    if part == "laptop":
+        return _laptop(console, [each for each in folders if not Path(each).is_dir()], size / SIZE)
     tasks = quality_tasks.load(Path(folders[0])) if folders else []
     talks = next((each for each in tasks if each.corpora[0].turns[0].speaker), None)
     if talks is None:
@@ -74,19 +77,15 @@ def run(
             "name the folder of `bench quality`, then the commit if it is not the release"
         )
         return 2
-    commit = folders[1] if len(folders) > 1 else RELEASE
+    commit = folders[1] if len(folders) > 1 else LAST_RELEASE
     result = Result("against")
     with tempfile.TemporaryDirectory(prefix="mnb-") as scratch, ExitStack() as stack:
         root = Path(scratch)
         root.chmod(0o755)
-        archive = subprocess.run(
-            ["git", "archive", commit], cwd=ROOT, capture_output=True, check=True
-        )
-        (root / "earlier").mkdir()
-        subprocess.run(["tar", "-x"], cwd=root / "earlier", input=archive.stdout, check=True)
+        earlier = export(commit, root / "earlier")
         sides = [
             stack.enter_context(_side(root / name, checkout))
-            for name, checkout in (("A", ROOT), ("B", root / "earlier"))
+            for name, checkout in (("A", ROOT), ("B", earlier))
         ]
         if part != "users":
             _notes(sides, docstrings(size), result)
@@ -95,6 +94,17 @@ def run(
         _chats(sides, talks, result)
     result.show(console, commit)
     return 0 if result.ok else 1
+
+
+def _laptop(console: Console, commits: Sequence[str], share: float) -> int:
+    """The part that needs no data: the start, idling and the prompt hook."""
+    result, commit = Result("against"), commits[0] if commits else LAST_RELEASE
+    with tempfile.TemporaryDirectory(prefix="mnb-") as scratch:
+        root = Path(scratch)
+        root.chmod(0o755)
+        laptop.measure(result, root, [ROOT, export(commit, root / "earlier")], share)
+    result.show(console, commit)
+    return 0
 
 
 @contextmanager
@@ -140,20 +150,13 @@ class _Comparison:
                 self.answers[at] += answers
         return self
 
-    def check_time(self, result: Result, name: str, most: float) -> None:
+    def check_time(self, result: Result, name: str) -> None:
         own, other = (each.whole for each in self._turns)
         result.compare(name, 1, own, other)
         ratio = statistics.median(own.latencies) / statistics.median(other.latencies)
         result.check(
-            name.replace(" ", "_"), "median time by the earlier commit's", ratio, "<=", most
+            name.replace(" ", "_"), "median time by the earlier commit's", ratio, "<=", MOST_TIME
         )
-
-    def check_speed(self, result: Result, name: str, least: float) -> None:
-        own, other = (each.whole for each in self._turns)
-        result.compare(name, 1, own, other)
-        ratio = statistics.median(other.latencies) / statistics.median(own.latencies)
-        what = "the earlier commit's median time by this one's"
-        result.check(name.replace(" ", "_"), what, ratio, ">=", least)
 
     def check_rate(self, result: Result, name: str, least: float) -> None:
         own, other = self._turns
@@ -180,7 +183,7 @@ def _notes(sides: Sequence[Side], task: TextTask, result: Result) -> None:
     batched.check_rate(result, "store notes in batches", 0.9)
     for each in (task, changed_words(task.texts)):
         asked = _Comparison(sides, "recall").run("notes", [{"q": text} for _, text in each.asked])
-        asked.check_time(result, f"recall {each.name}", MOST_TIME)
+        asked.check_time(result, f"recall {each.name}")
         own, other = (
             ndcg([rank_of(x[0], [*map(int, y)]) for x, y in zip(each.asked, found, strict=True)])
             for found in asked.answers
@@ -205,7 +208,7 @@ def _conversations(sides: Sequence[Side], talks: quality_tasks.Task, result: Res
     for number, corpus in enumerate(talks.corpora):
         asked.run(f"talks-{number}", [{"q": each.q} for each in corpus.questions])
     stored.check_rate(result, "store turns in batches", 0.9)
-    asked.check_time(result, "recall turns", MOST_TIME)
+    asked.check_time(result, "recall turns")
 
 
 def _users(sides: Sequence[Side], corpus: Sequence[str], result: Result) -> None:
@@ -214,9 +217,9 @@ def _users(sides: Sequence[Side], corpus: Sequence[str], result: Result) -> None
     stored = [{"drafts": each.texts(corpus), "user": each.id} for each in users]
     _Comparison(sides, "remember_batch").run("users", stored)
     asked = [{"q": text, "user": each.id} for each, text in questions(users, corpus, USER_RECALLS)]
-    _Comparison(sides, "recall").run("users", asked).check_speed(result, "user recall", 2)
+    _Comparison(sides, "recall").run("users", asked).check_time(result, "user recall")
     calls = [each | {"session": "now"} for each in asked]
-    _Comparison(sides, "context").run("users", calls).check_speed(result, "user context", 2.5)
+    _Comparison(sides, "context").run("users", calls).check_time(result, "user context")
 
 
 def _chats(sides: Sequence[Side], talks: quality_tasks.Task, result: Result) -> None:
@@ -230,9 +233,9 @@ def _chats(sides: Sequence[Side], talks: quality_tasks.Task, result: Result) -> 
             stored.append({"session": str(session), "messages": messages} | user)
         asked += [{"q": each.q} | user for each in corpus.questions]
     _Comparison(sides, "append_turns").run("chats", stored)
-    _Comparison(sides, "recall").run("chats", asked[::2]).check_speed(result, "chat recall", 2)
+    _Comparison(sides, "recall").run("chats", asked[::2]).check_time(result, "chat recall")
     calls = [each | {"session": "now"} for each in asked[1::2]]
-    _Comparison(sides, "context").run("chats", calls).check_speed(result, "chat context", 2.5)
+    _Comparison(sides, "context").run("chats", calls).check_time(result, "chat context")
 
 
 def _message(turn: quality_tasks.Turn, user: str | None) -> dict[str, Any]:

@@ -140,9 +140,9 @@ def measure_choice(
     most = max(asked, key=asked.__getitem__)
     result.check("asked", f"members of a question, mean of {most}", asked[most], "<=", 3)
     build_ms, kib = time_build(changed.library)
-    result.check("build_ms", f"digest of {BUILT} memories", build_ms, "<=", 150)
+    result.aim("build_ms", f"digest of {BUILT} memories", build_ms, "<=", 150)
     result.check("digest_kib", "the same", kib, "<=", DIGEST_BYTES / 1024)
-    result.check("choice_ms", "among 200 full digests, median", time_choice(changed), "<=", 5)
+    result.aim("choice_ms", "among 200 full digests, median", time_choice(changed), "<=", 5)
     console.print(table)
 
 

@@ -1,18 +1,18 @@
 """Simulated nodes that query each other, using `gossip.cores` and the ranking of a real node.
 
-All texts share one word index and one matrix; a text's `place` is its row. A node is a mask over
-the texts, and the index counts only those, so a search behaves as on a node with only these texts.
+All texts share one table; a text's `place` is its row. A node is a mask over the texts, and the
+ranking counts only those, so a search behaves as on a node with only these texts.
 """
 
 from __future__ import annotations
 
 import heapq
 import random
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from itertools import count, zip_longest
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -34,25 +34,32 @@ from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile
 from gossip.cores.round_trip import RoundTrips
 from node.memory.settings import MemorySettings
-from node.search.mesh.ranking import _pool as merged_pool
-from node.search.ranking.context import REACH, Floats, context_signals
-from node.search.ranking.question import NO_QUESTION
+from node.search.mesh.ranking import _part as merged_part
+from node.search.prepared_query import PreparedQuery
 from node.search.ranking.question import Question as RankedQuestion
-from node.search.ranking.relevance import Balance, WordCoverage, best_matches, words_held
-from node.search.ranking.scoring import Pool, score
-from node.search.recall import OVERFETCH
+from node.search.ranking.reader import Reader, Weigh
 from ops.bench.synthetic import Vectors
-from storage.model import Details, MemoryKind, Resident, Visibility
-from storage.words.terms import query_words
-from storage.words.word_index import Document, WordIndex, word_frequencies
+from storage.filters import NO_FILTERS
+from storage.kernels.scores import Query
+from storage.kernels.search import rank, rank_given
+from storage.kernels.tables import Part, Scope
+from storage.kernels.words import Packed
+from storage.model import Details, MemoryKind, ReadPolicy, Resident, Viewer, Visibility
+from storage.row_table import small_part
+from storage.words.terms import query_words, text_terms
+from storage.words.user_words import packed_terms
+from storage.words.word_index import LANGUAGE_SHARE
+
+if TYPE_CHECKING:
+    from storage.kernels.search import Scored
 
 PROJECT: Final = b"p" * 16
 KEY: Final = digest_key(b"k" * 32, PROJECT)
 MODEL: Final = "bundled"
 ALPHA: Final = 0.5
 TOP: Final = 10
-CANDIDATES: Final = MemorySettings().top_k * OVERFETCH
-"""Candidates that a node takes from its vector search and from its word search."""
+SETTINGS: Final = MemorySettings(alpha=ALPHA)
+VIEWER: Final = Viewer(b"", ReadPolicy.SHARED)
 DEADLINE_MS: Final = 1_000
 ROUND_TRIP_MS: Final = (5, 80)
 
@@ -60,21 +67,12 @@ TextMask = NDArray[np.bool_]
 """Which texts a node has; shape (n,)."""
 
 
-class _AllLive:
-    """Stands in for the hot graph: every text is live, and its label is its row + 1."""
-
-    def __init__(self, size: int) -> None:
-        self.general = size
-
-    def are_live(self, labels: NDArray[np.int64]) -> TextMask:
-        return labels > 0
-
-
 class Found(NamedTuple):
-    """A text with its score."""
+    """A text with its score, and its match by meaning and words, which a digest predicts."""
 
     place: int
-    score: float
+    score: float = 0.0
+    match: float = 0.0
     context: tuple[float, ...] = ()
 
 
@@ -90,14 +88,13 @@ class Corpus:
             Resident(b"", MemoryKind.CELL, b"", None, Visibility.GLOBAL, text, 0, details=each)
             for text, each in zip_longest(texts, details)
         ]
-        self._places = {each: place for place, each in enumerate(order)}
         self.order = order
-        self.words = WordIndex(_AllLive(len(texts)))  # type: ignore[arg-type]
-        self.words.add(
-            [Document(at + 1, at.to_bytes(16, "big"), text) for at, text in enumerate(texts)]
-        )
-        while self.words.merge():
-            pass
+        found = [*map(text_terms, texts)]
+        languages = Counter(each.language for each in found)
+        self._languages = [x for x, n in languages.items() if n >= LANGUAGE_SHARE * len(texts)]
+        self._mean_words = sum(each.words for each in found) / max(len(texts), 1)
+        self._table = small_part(self.memories, np.zeros(len(texts), np.float32), 0.0).table
+        self._words = Packed([*map(packed_terms, texts)], self._mean_words)
 
     def digest(self, places: Iterable[int], node: int, max_bytes: int = DIGEST_BYTES) -> bytes:
         """The digest (summary for choosing members) of a node that owns these texts."""
@@ -106,70 +103,48 @@ class Corpus:
 
     def question(self, text: str, vector: NDArray[np.float32]) -> Question:
         """A query in the form that `KnownDigests.choose` takes."""
-        words = tuple(query_words(text, self.words.languages))
-        return Question(PROJECT, KEY, MODEL, vector, words)
-
-    def read(self, text: str) -> RankedQuestion:
-        """A query in the form that the ranking takes; speakers and dates are not looked for."""
-        return RankedQuestion(text, text, tuple(query_words(text, self.words.languages)))
+        return Question(PROJECT, KEY, MODEL, vector, tuple(query_words(text, self._languages)))
 
     def recall(self, text: str, vector: NDArray[np.float32], held: TextMask) -> list[Found]:
-        """The first 10 hits of a node that has these texts, as `node.search.recall` ranks them."""
-        words = query_words(text, self.words.languages)
-        cosines = self.vectors @ vector
-        near = np.argsort(-np.where(held, cosines, -2.0), kind="stable")[:CANDIDATES]
-        found = self.words.search(
-            words, CANDIDATES, int(held.sum()), lambda labels: held[labels - 1] & (labels > 0)
+        """The first 10 hits of a node that has these texts, by the ranking of a real node."""
+        rows = np.flatnonzero(held).astype(np.int32)
+        self._table.arrays["cosines"][:] = self.vectors @ vector
+        part = Part(
+            self._table, len(held), np.ones(1, np.int8), len(rows), [self._words], rows=rows
         )
-        places = list(dict.fromkeys([*near[held[near]].tolist(), *(found.labels - 1).tolist()]))
-        places = list(dict.fromkeys([*places, *self._around(places, held)]))
-        by_term = found.by_term.of(np.array(places, np.int64) + 1)
-        ranks = by_term.sum(axis=1)
-        best = float(ranks.max(initial=0.0))
-        ranks /= max(best, 1e-9)
-        frequencies = word_frequencies(words, found.rows)
-        read = self.read(text)
-        matches = [
-            self.texts[places[at]] for at in best_matches(ranks.tolist(), range(len(places)))
-        ]
-        coverage = WordCoverage(read, found.weights, frequencies)
-        balance = coverage.balance(ALPHA, partial(words_held, matches, read))
-        alpha = balance.alpha
-        cosines, context = np.maximum(cosines[places], 0.0), None
-        if self.order and places and words:
-            starts = np.cumsum([0, *map(len, words[:-1])])
-            rarity = np.array([found.weights[forms[-1]] for forms in words], np.float32)
-            shares = (np.add.reduceat(by_term, starts, axis=1) > 0) * rarity / rarity.sum()
-            own, no_keys = alpha * cosines + (1 - alpha) * ranks, np.zeros(len(words), np.bool_)
-            memories = [self.memories[place] for place in places]
-            context = context_signals(memories, cosines, own, shares, no_keys, alpha)
-        return self.scored(places, cosines, ranks, context, balance)
+        query = self._query(text, vector, self.memories, TOP)
+        return [_found(hit[1], hit) for hit in rank(Scope([part], 0), query).hits]
 
-    def _around(self, places: Sequence[int], held: TextMask) -> list[int]:
-        ordered = [self.order[place] for place in places] if self.order else []
-        near = [
-            self._places.get((talk, position + offset))
-            for talk, position in ordered
-            for offset in range(-REACH, REACH + 1)
-        ]
-        return [place for place in near if place is not None and held[place]]
-
-    def scored(
-        self,
-        places: Sequence[int],
-        cosines: Floats,
-        words: Floats,
-        context: Floats | None,
-        balance: Balance,
+    def ranked(
+        self, text: str, vector: NDArray[np.float32], merged: Merged, weights: Mapping[str, float]
     ) -> list[Found]:
-        """The top 10 of these candidates."""
-        pool = Pool(
-            [self.memories[place] for place in places], cosines, words, context, balance.scale
-        )
-        return [
-            Found(places[at], total, () if context is None else tuple(context[at].tolist()))
-            for at, total, _ in score(pool, NO_QUESTION, balance.alpha, TOP)
-        ]
+        """All hits of several nodes, the best first; `weights` are those of the query's terms."""
+        places = [int.from_bytes(hit.memory_id, "big") for hit in merged.hits]
+        memories = [self.memories[place] for place in places]
+        words = query_words(text, self._languages)
+        by_term = [weights.get(term, 0.0) for forms in words for term in forms]
+        query = self._query(text, vector, memories, len(places), lambda *_: by_term)
+        scope = Scope([merged_part(merged, memories, self._mean_words)], 0)
+        return [_found(places[hit[1]], hit) for hit in rank_given(scope, query).hits]
+
+    def _query(
+        self,
+        text: str,
+        vector: NDArray[np.float32],
+        memories: Sequence[Resident],
+        limit: int,
+        weigh: Weigh | None = None,
+    ) -> Query:
+        """A query in the form that the ranking takes; speakers and dates are not looked for."""
+        question = RankedQuestion(text, text, tuple(query_words(text, self._languages)))
+        search = PreparedQuery(vector, TOP, VIEWER, NO_FILTERS, False, question)
+        reader = Reader(search, lambda _, row: memories[row])
+        return reader.query(SETTINGS, limit, limit, len(memories), weigh)
+
+
+def _found(place: int, hit: Scored) -> Found:
+    _, _, (score, cosine, words, _), _, context = hit
+    return Found(place, score, ALPHA * cosine + (1 - ALPHA) * words, context)
 
 
 class Answer(NamedTuple):
@@ -223,24 +198,10 @@ class SimulatedMesh:
         choice = self.known.choose(question, others, ALPHA, now, ASKED, self.profiles)
         finish, ms = self._wave(choice, text, vector)
         own = self._hits(self.library.recall(text, vector, self.held[asker]), vector)
-        merged = merge(
-            own, finish.replies, partial(self.library.words.score, weights=choice.weights)
-        )
-        places = [int.from_bytes(hit.memory_id, "big") for hit in merged.hits]
-        read, texts = self.library.read(text), [hit.text for hit in merged.hits]
-        held = words_held(texts, read)
-        coverage = WordCoverage(read, choice.weights, [*map(sum, zip(*held, strict=True))])
-        scores = [self.library.words.score(each, choice.weights) for each in texts]
-
-        def balance_of(among: Iterable[int]) -> Balance:
-            return coverage.balance(ALPHA, lambda: [held[at] for at in best_matches(scores, among)])
-
-        balance = balance_of(range(len(scores)))
-        memories = [self.library.memories[place] for place in places]
-        pool = merged_pool(merged, memories, scores, balance, balance_of)
-        ranked = self.library.scored(places, pool.cosines, pool.words, pool.context, balance)
-        self._learn(finish, merged)
-        return Answer([each.place for each in ranked], len(finish.asked), ms, finish.partial)
+        merged = merge(own, finish.replies)
+        ranked = self.library.ranked(text, vector, merged, choice.weights)
+        self._learn(finish, ranked)
+        return Answer([each.place for each in ranked[:TOP]], len(finish.asked), ms, finish.partial)
 
     def _hits(self, found: Sequence[Found], vector: NDArray[np.float32]) -> tuple[MemberHit, ...]:
         library = self.library
@@ -280,21 +241,17 @@ class SimulatedMesh:
         node = int.from_bytes(member, "big")
         if node in self.liars:
             worst = int((self.library.vectors @ vector).argmin())
-            return self._hits([Found(worst, 0.0)], vector)
+            return self._hits([Found(worst)], vector)
         return self._hits(self.library.recall(text, vector, self.held[node]), vector)
 
-    def _learn(self, finish: Finish, merged: Merged) -> None:
-        now = Moment(self._now_ms, self._now_ms)
+    def _learn(self, finish: Finish, ranked: Sequence[Found]) -> None:
+        now, matches = Moment(self._now_ms, self._now_ms), {x.place: x.match for x in ranked}
+        best = {
+            member: max((matches[int.from_bytes(x.memory_id, "big")] for x in hits), default=0.0)
+            for member, hits in finish.replies
+        }
         for asked in finish.asked:
-            best = max(
-                (
-                    ALPHA * float(merged.cosines[at]) + (1 - ALPHA) * float(merged.words[at])
-                    for at, via in enumerate(merged.via)
-                    if asked.member in via
-                ),
-                default=0.0,
-            )
-            self.known.learn(asked.member, asked.bound, best, now)
+            self.known.learn(asked.member, asked.bound, best.get(asked.member, 0.0), now)
 
 
 def node_id(node: int) -> bytes:

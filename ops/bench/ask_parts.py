@@ -18,6 +18,8 @@ from ops.bench.ask import measure_choice, talks, tasks
 from ops.bench.result import Result
 
 PARTS: Final = ("choice", "large", "team")
+MIN_SIZE: Final = 600
+"""Fewer texts have too few subjects to give the members."""
 
 
 def run(console: Console, size: int = 10_000, part: str | None = None) -> int:
@@ -25,6 +27,8 @@ def run(console: Console, size: int = 10_000, part: str | None = None) -> int:
     if part not in (None, *PARTS):
         console.print(f"--part must be one of {', '.join(PARTS)}", style="bold red")
         return 2
+    if size < MIN_SIZE:
+        raise SystemExit(f"--size must be at least {MIN_SIZE}")
     result, embedder = Result("ask"), load_bundled()
     if part != "team":
         dropped, changed, hard = tasks(embedder, size)
@@ -34,6 +38,5 @@ def run(console: Console, size: int = 10_000, part: str | None = None) -> int:
             ask_large.measure(console, result, hard, trio.run(calibrate, embedder))
     if part in (None, "team"):
         ask_team.measure(console, result)
-    result.notes.append("Times, deadlines and deletions on real nodes: ops/dev bench ask-nodes")
     result.show(console, "")
     return 0 if result.ok else 1

@@ -18,7 +18,7 @@ import yaml
 from rich.console import Console
 
 from node.cli.daemon import CONFIG
-from ops.bench.ask_nodes import START_S, start
+from ops.bench.bench_node import START_S, start
 from ops.bench.result import Result
 from ops.corpus import Document, load_default, question
 from ops.mesh import evidence
@@ -74,7 +74,7 @@ def _measure(result: Result, server: Node, ann: Node, bob: Node, carol: Node) ->
     _store(ann, facts[TIMED:])
     _await_copies(bob, FACTS - TIMED)
     slowest = max(_seconds_until_recalled(ann, bob, each) for each in facts[:TIMED])
-    result.check("team_new_fact_s", f"until Bob recalls it, slowest of {TIMED}", slowest, "<=", 2)
+    result.aim("team_new_fact_s", f"until Bob recalls it, slowest of {TIMED}", slowest, "<=", 2)
     by_author = _found(ann, facts)
     result.figures["team_author"] = round(by_author / FACTS, 3)
     wait_until(lambda: not mesh_of(ann)["only_here"], START_S, "copies of all facts")

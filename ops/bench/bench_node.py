@@ -1,13 +1,15 @@
-"""Runs a benchmark on a new node, which is stopped and deleted afterwards."""
+"""Starts the nodes of a benchmark, reads what they use, and deletes them afterwards."""
 
 from __future__ import annotations
 
+import os
 import resource
 import shutil
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from rich.console import Console
 
@@ -15,8 +17,10 @@ from mnemesh.client import ClientError
 from ops.bench.request_load import HttpFailed
 from ops.bench.result import Result
 from ops.mesh.mesh_run import NotInTime
-from ops.mesh.nodes import Node, NodeFailed, await_exit
+from ops.mesh.nodes import Node, NodeFailed, await_exit, processes_below
 from storage.errors import MnemeshError
+
+START_S: Final = 180.0
 
 
 def on_a_node(
@@ -54,6 +58,32 @@ def on_a_node(
     result.check("processes_left", "processes of the node after its end", len(left), "==", 0)
     result.show(console, peer)
     return 0 if result.ok else 1
+
+
+def start(nodes: Sequence[Node]) -> None:
+    """Start nodes concurrently."""
+    for node in nodes:
+        node.spawn()
+    with ThreadPoolExecutor(len(nodes) or 1) as pool:
+        list(pool.map(lambda node: node.wait_ready(START_S), nodes))
+
+
+def cpu_s(node: Node) -> float:
+    """CPU seconds of the node and its server up to now, those of ended processes included."""
+    assert node.process is not None
+    return cpu_s_of([node.process.pid, *processes_below(node.workspace)])
+
+
+def cpu_s_of(pids: Sequence[int]) -> float:
+    """CPU seconds of these processes up to now, and of their ended children."""
+    ticks = 0
+    for pid in pids:
+        try:
+            fields = Path(f"/proc/{pid}/stat").read_text("utf-8").rpartition(")")[2].split()
+        except (FileNotFoundError, ProcessLookupError):  # it has ended, and counts for its parent
+            continue
+        ticks += sum(map(int, fields[11:15]))  # user and system time, own and of ended children
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def resident_mib(node: Node) -> float:

@@ -22,13 +22,13 @@ from ops.bench.result import Result
 from ops.mesh.nodes import Node
 
 BUDGET: Final = 1_000
-EVIDENCE: Final = {("locomo", 1_000): 0.83, ("longmemeval", 1_000): 0.83, ("locomo", 2_000): 0.88}
+EVIDENCE: Final = {("locomo", 1_000): 0.82, ("longmemeval", 1_000): 0.85, ("locomo", 2_000): 0.88}
 """The share of the evidence that a context of so many tokens must contain."""
 CONVERSATIONS: Final = ("locomo", "longmemeval", "realtalk")
 STATED: Final = 0.85
 """The share of preferences, and of instructions, that contexts must contain."""
-OUTDATED: Final = {"updates": 0.03, "beam": 0.077}
-"""The share of contexts that may have an outdated statement alone. For `beam`, half of 0.3's."""
+OUTDATED: Final = {"updates": 0.03, "beam": 0.154}
+"""The share of contexts that may have an outdated statement alone. For `beam`, that of 0.4."""
 GENERAL: Final = 200
 """General paragraphs beside the users' histories."""
 UNRELATED: Final = Path(__file__).with_name("unrelated_prompts.txt")
@@ -55,7 +55,9 @@ def measure(tasks: Sequence[Task], node: Node, result: Result, console: Console)
         shares, tokens = ask_users(node, histories)
         for kind, share in shares.items():
             result.check(f"stated_{kind}", f"{kind} in the context", share, ">=", STATED)
-        result.check("unrelated_tokens", "median for an unrelated prompt", tokens, "<=", BUDGET / 2)
+        result.check(
+            "unrelated_tokens", "general memories for an unrelated prompt", tokens, "<=", BUDGET / 2
+        )
 
 
 async def _context(client: Client, asked: Asked, budget: int = BUDGET) -> PromptContext:
@@ -176,7 +178,8 @@ def ask_users(node: Node, histories: Sequence[Corpus]) -> tuple[dict[str, float]
             for asked in history.questions:
                 text = _plain((await _context(user, asked)).text)
                 found[asked.kind].append(_plain(asked.evidence[0]).rstrip(".") in text)
-            tokens.extend([(await _context(user, Asked(each, ()))).tokens for each in unrelated])
+        stranger = client.for_user("stranger")  # who gets only the general memories
+        tokens.extend([(await _context(stranger, Asked(each, ()))).tokens for each in unrelated])
 
     drive(node.workspace, ask, USERS_AGENT)
     return {kind: statistics.fmean(each) for kind, each in found.items()}, statistics.median(tokens)

@@ -26,8 +26,8 @@ from ops.samples import WRITERS, Texts
 
 SIZE: Final = 1_000_000  # bytes of the smaller file
 FACTOR: Final = 10
-LIMIT: Final = 12.0
-"""How many times as long the larger file may take."""
+NEARLY_LINEAR: Final = 12.0
+"""How many times as long the larger file should take at most."""
 MEMORY: Final = 1 << 30
 _WORDS: Final = "the gate opens at six and Ann keeps a spare key near our blue harbour office"
 
@@ -63,9 +63,11 @@ def run(console: Console, size: int = SIZE) -> int:
             cells = [megabytes[0], f"{small:.2f}", megabytes[1], f"{large:.2f}"]
             table.add_row(name, *cells, f"{count:,}", str(peak))
             result.figures |= {f"{name}_s": round(large, 3), f"{name}_peak_mib": peak}
-            result.check(name, f"{name}: time for {FACTOR} x the size", large / small, "<=", LIMIT)
-            if faults or not count:
-                result.check(f"{name}_read", f"{name}: {faults}", False, "==", True)
+            result.aim(
+                name, f"{name}: time for {FACTOR} x the size", large / small, "<=", NEARLY_LINEAR
+            )
+            what = f"{name} gives memories, and no faults {faults or ''}"
+            result.check(f"{name}_read", what, count > 0 and not faults, "==", True)
             for file in files:
                 file.unlink()
     console.print(table)

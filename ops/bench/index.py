@@ -19,7 +19,6 @@ from storage.hot.settings import HotSettings
 from storage.hot.state import EF_POWER, EF_RESIDENTS
 from storage.hot.trial import EFS, LEAST_RECALL
 from storage.model import MemoryKind, Resident, Visibility
-from storage.vectors import compiled
 
 ASKED: Final = 200
 ROUND: Final = 20
@@ -38,7 +37,6 @@ def run(
     else:
         corpus = RealCorpus(size, texts)
         asked, vectors = np.array([x.vector for x in corpus.questions[:ASKED]]), corpus.vectors
-    compiled.load()
     least = [float(np.partition(vectors @ each, -TOP)[-TOP]) - TIE for each in asked]
     result, settings = Result("index"), HotSettings(ceiling=2 * len(vectors))
     result.figures |= {"vectors": len(vectors), "dimensions": vectors.shape[1]}

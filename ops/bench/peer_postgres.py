@@ -11,12 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from storage.postgres.data_folder import DATABASE, ROLE
-from storage.postgres.embedded import PORT, allow_login, find_running, run_embedded
-from storage.postgres.migrate import run_script
-from storage.postgres.owner_role import OWNER
+from storage.postgres.embedded import PORT, run_embedded
 from storage.settings import EmbeddedSettings
 
 SETTINGS = EmbeddedSettings(shared_buffers_mb=256, max_wal_mb=1024, max_connections=48)
+FOLDER = "peer"
 BUILD_MEMORY = "1GB"
 """More than an HNSW graph needs; with less, pgvector builds the index by single inserts."""
 
@@ -29,14 +28,6 @@ def conninfo(sockets: Path) -> str:
 @contextmanager
 def baseline_server(folder: Path) -> Iterator[Path]:
     """Run the server for the `with` block; yields the folder of its socket."""
-    place = folder / "peer"
+    place = folder / FOLDER
     with run_embedded(place / "pg", place / "postgresql.log", SETTINGS) as server:
         yield Path(server.connect_kwargs["host"])
-
-
-async def allow_tables(data_dir: Path) -> None:
-    """Let the role of a running node create schemas and tables to compare with. On asyncio."""
-    with allow_login(data_dir, OWNER):
-        for place in (f"DATABASE {DATABASE}", "SCHEMA public"):
-            owner = find_running(data_dir) | {"user": OWNER}
-            await run_script(owner, f"GRANT CREATE ON {place} TO {ROLE}")

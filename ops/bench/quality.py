@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import statistics
 import tempfile
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -20,8 +20,8 @@ from node.embed.calibration import calibrate
 from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
 from node.process.workspace import Workspace
-from node.search.ranking.scoring import SIGNALS
-from ops.bench import context_quality, quality_tasks
+from node.search.ranking.signals import SIGNALS
+from ops.bench import context_quality, conversation_quality, quality_tasks
 from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.quality_tasks import TOP, Corpus, Task
@@ -77,14 +77,16 @@ def run(
     if talks := next((each for each in tasks if each.corpora[0].turns[0].speaker), None):
         tasks += [quality_tasks.mixed(talks), quality_tasks.identifiers(talks)]
     left_out = {*without} if part == "signals" else {*without, "signals"}
-    code = 0 if part == MINILM else _run_model(BUNDLED, {}, tasks, left_out, console)
+    chats = partial(conversation_quality.measure, Path(folders[0]), tasks)
+    code = 0 if part == MINILM else _run_model(BUNDLED, {}, tasks, chats, left_out, console)
     named = [task for task in tasks if task.name in TARGETS[MINILM]]
     if named and part in (None, MINILM):
         with tempfile.TemporaryDirectory(prefix="mnb-") as scratch:
             workspace = Workspace(Path(scratch))
             folder = choose_model(workspace, folders[1] if folders[1:] else MINILM).folder
             embedding = {"provider": "onnx", "model": str(folder)}
-            code |= _run_model(MINILM, embedding, named, {"signals", "cold", "contexts"}, console)
+            left_out = {"signals", "cold", "contexts"}
+            code |= _run_model(MINILM, embedding, named, chats, left_out, console)
     return code
 
 
@@ -92,17 +94,19 @@ def _run_model(
     model: str,
     embedding: Mapping[str, str],
     tasks: Sequence[Task],
+    chats: Callable[[str, Node, Result], None],
     without: Collection[str],
     console: Console,
 ) -> int:
     size = sum(len(corpus.turns) for task in tasks for corpus in task.corpora)
-    measure = partial(_measure, model, tasks, without)
+    measure = partial(_measure, model, tasks, chats, without)
     return on_a_node("quality", "bm25s", size, measure, console, embedding=dict(embedding))
 
 
 def _measure(
     model: str,
     tasks: Sequence[Task],
+    chats: Callable[[str, Node, Result], None],
     without: Collection[str],
     node: Node,
     result: Result,
@@ -117,6 +121,7 @@ def _measure(
     configure(node, {})
     rows["mnemesh"] = {task.name: ask(node, task) for task in tasks}
     _measure_floor(model, [task for task in tasks if task.name in PERSONAL], node, result)
+    chats(model, node, result)
     if "contexts" not in without:
         context_quality.measure(tasks, node, result, console)
     for signal in () if "signals" in without else (x for x in SIGNALS if x != "reranker"):

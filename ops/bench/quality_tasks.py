@@ -49,6 +49,7 @@ class Corpus(msgspec.Struct, frozen=True):
 
     turns: tuple[Turn, ...]
     questions: tuple[Asked, ...]
+    name: str = ""
 
     def positions(self) -> list[int | None]:
         """The position of each turn in its session."""

@@ -5,6 +5,8 @@ Synthetic clusters flatter every index: on real text HNSW and IVF find far fewer
 
 from __future__ import annotations
 
+import hashlib
+import platform
 import random
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -38,6 +40,9 @@ class RealCorpus:
 
     def __init__(self, size: int, path: Path | None) -> None:
         lines, rng = real_texts(path), random.Random(1)
+        digest = hashlib.sha256("\n".join(lines).encode()).hexdigest()[:12]
+        name = path.name if path else f"the manual of Python {platform.python_version()}"
+        self.source = f"{name} ({len(lines):,} usable lines, digest {digest})"
         held_back = min(ASKED, len(lines) // 5)
         asked, lines = lines[:held_back], lines[held_back:]
         texts = dict.fromkeys(lines[:size])
@@ -61,7 +66,8 @@ class RealCorpus:
         """What the corpus is, for a report."""
         pairs = len(self.texts) - self.real
         return (
-            f"{self.real:,} real lines{f' and {pairs:,} pairs of them' if pairs else ''}. "
+            f"{self.real:,} real lines{f' and {pairs:,} pairs of them' if pairs else ''} "
+            f"from {self.source}. "
             f"Questions are other lines without {DROPPED:.0%} of their words."
         )
 

@@ -1,4 +1,8 @@
-"""Results of benchmarks: limits, figures, tables, and a JSON object as the last line."""
+"""Results of benchmarks: limits, ambitions, figures, tables, and a JSON object as the last line.
+
+A benchmark that always fails is not read. So only a wrong result or a loss against the last release
+has a limit, and what we would like to reach is an ambition.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,8 @@ class Timing:
     latencies: tuple[float, ...]  # seconds of each operation
     seconds: float  # elapsed time of all operations
     per: float = 1  # memories per operation
+    server_cpu_s: float = 0.0  # of all operations; 0 if it was not measured
+    client_cpu_s: float = 0.0
 
     @property
     def rate(self) -> float:
@@ -46,6 +52,8 @@ class Turns:
             tuple(each for timing in self.timings for each in timing.latencies),
             sum(timing.seconds for timing in self.timings),
             self.timings[0].per,
+            sum(timing.server_cpu_s for timing in self.timings),
+            sum(timing.client_cpu_s for timing in self.timings),
         )
 
     def by(self, other: Turns) -> float:
@@ -66,14 +74,21 @@ class Result:
     figures: dict[str, Any] = field(default_factory=dict)
     rows: list[tuple[str, int, Timing, Timing | None]] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    ambitions: list[Check] = field(default_factory=list)
 
     def check(
         self, name: str, what: str, value: float | bool, relation: Relation, limit: float | bool
     ) -> None:
-        """Add a figure with a limit."""
-        value = round(value, 3) if isinstance(value, float) else value
-        self.figures[name] = value
-        self.checks.append(Check(name, what, value, relation, limit))
+        """Add a figure with a limit; a miss fails the benchmark."""
+        self.checks.append(Check(name, what, self._figure(name, value), relation, limit))
+
+    def aim(self, name: str, what: str, value: float, relation: Relation, goal: float) -> None:
+        """Add a figure with an ambition; a miss is only printed."""
+        self.ambitions.append(Check(name, what, self._figure(name, value), relation, goal))
+
+    def _figure(self, name: str, value: float | bool) -> float | bool:
+        self.figures[name] = value = round(value, 3) if isinstance(value, float) else value
+        return value
 
     def compare(self, name: str, clients: int, own: Timing, peer: Timing | None) -> None:
         """Add the timings of the node and of the peer for one operation on the same data."""
@@ -95,10 +110,8 @@ class Result:
         """The result for JSON."""
         return {
             "bench": self.name,
-            "bars": [
-                {"name": each.name, "value": each.value, "bar": each.limit_text, "ok": each.ok}
-                for each in self.checks
-            ],
+            "bars": _bars(self.checks),
+            "ambitions": _bars(self.ambitions),
             "figures": self.figures,
         }
 
@@ -108,7 +121,9 @@ class Result:
             console.print(_timings(self.rows, peer))
         for note in self.notes:
             console.print(f"[dim]{note}[/]", highlight=False)
-        console.print(_limits(self.checks))
+        if self.ambitions:
+            console.print(_limits("ambition", self.ambitions, "[yellow]not yet[/]"))
+        console.print(_limits("limit", self.checks, "[bold red]NO[/]"))
         console.print(json.dumps(self.as_dict()), soft_wrap=True, highlight=False, markup=False)
 
 
@@ -127,11 +142,18 @@ def _timings(rows: list[tuple[str, int, Timing, Timing | None]], peer: str) -> T
     return table
 
 
-def _limits(checks: list[Check]) -> Table:
-    table = Table(header_style="bold", title="Limits", title_justify="left")
-    for title in ("figure", "value", "limit", "ok", "meaning"):
+def _bars(checks: list[Check]) -> list[dict[str, Any]]:
+    return [
+        {"name": each.name, "value": each.value, "bar": each.limit_text, "ok": each.ok}
+        for each in checks
+    ]
+
+
+def _limits(kind: str, checks: list[Check], missed: str) -> Table:
+    table = Table(header_style="bold", title=f"{kind.title()}s", title_justify="left")
+    for title in ("figure", "value", kind, "ok", "meaning"):
         table.add_column(title, no_wrap=title != "meaning")
     for check in checks:
-        mark = "[green]ok[/]" if check.ok else "[bold red]NO[/]"
+        mark = "[green]ok[/]" if check.ok else missed
         table.add_row(check.name, shown(check.value), check.limit_text, mark, check.what)
     return table

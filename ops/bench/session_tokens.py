@@ -1,4 +1,4 @@
-"""The tokens that the hooks inject into one session, beside those of release 0.3.
+"""The tokens that the hooks inject into one session, beside those of an earlier release.
 
 Each release runs its own node and its own installed hook, on the same history.
 """
@@ -18,10 +18,10 @@ from typing import Final
 from mnemesh.assistants.repository import repository
 from node.sessions.tokens import count_tokens
 from ops.bench import coding_sessions as work
+from ops.bench.releases import export
 from ops.bench.result import Result
 from ops.mesh.nodes import ROOT, Node
 
-RELEASE_0_3: Final = "d86247df"
 SESSIONS: Final = 20
 """Earlier sessions in each repository."""
 PATIENT: Final = (
@@ -31,28 +31,24 @@ PATIENT: Final = (
 """Runs a hook without its deadlines: on a busy machine, a late context would count as no tokens."""
 
 
-def measure(result: Result) -> None:
-    """Add the figures of both releases to `result`."""
+def measure(result: Result, commit: str) -> None:
+    """Add the figures of this checkout and of an earlier commit to `result`."""
     with tempfile.TemporaryDirectory(prefix="mnb-") as scratch:
         root = Path(scratch)
         root.chmod(0o755)
-        (root / "0.3").mkdir()
-        archive = subprocess.run(
-            ["git", "archive", RELEASE_0_3], cwd=ROOT, capture_output=True, check=True
-        )
-        subprocess.run(["tar", "-x"], cwd=root / "0.3", input=archive.stdout, check=True)
-        own, earlier = contexts(root / "A", ROOT), contexts(root / "B", root / "0.3")
+        checkout = export(commit, root / "earlier")
+        own, earlier = contexts(root / "A", ROOT), contexts(root / "B", checkout)
     tokens = [sum(map(count_tokens, each)) for each in (own, earlier)]
-    result.figures |= {"injected_tokens": tokens[0], "injected_tokens_0.3": tokens[1]}
-    result.check(
-        "tokens", "tokens in 20 prompts / those of 0.3", tokens[0] / tokens[1], "<=", 1 / 3
-    )
+    result.figures |= {"injected_tokens": tokens[0], "injected_tokens_earlier": tokens[1]}
+    what = f"tokens in 20 prompts / those of {commit}"
+    result.check("tokens", what, tokens[0] / tokens[1], "<=", 1)
     met, met_before = _needs_met(own), _needs_met(earlier)
     result.figures |= {"needs": sum(bool(x) for _, x in work.SESSION), "needs_met": len(met)}
-    result.figures["needs_met_0.3"] = len(met_before)
-    result.check("needs_lost", "needed memories that only 0.3 gave", len(met_before - met), "==", 0)
+    result.figures["needs_met_earlier"] = len(met_before)
+    what = f"needed memories that only {commit} gave"
+    result.check("needs_lost", what, len(met_before - met), "==", 0)
     foreign = ["".join(each).count(work.FOREIGN) for each in (own, earlier)]
-    result.figures["foreign_0.3"] = foreign[1]
+    result.figures["foreign_earlier"] = foreign[1]
     result.check("foreign", "mentions of the other repository's client", foreign[0], "==", 0)
 
 

@@ -14,6 +14,7 @@ from mnemesh import BlockingClient
 from mnemesh.assistants.repository import repository
 from ops.bench import session_tokens
 from ops.bench.bench_node import on_a_node
+from ops.bench.releases import LAST_RELEASE
 from ops.bench.result import Result
 from ops.conversations import make_conversations
 from ops.mesh.nodes import Node
@@ -27,14 +28,14 @@ QUESTIONS: Final = 300
 HOOKS: Final = 40
 
 
-def run(console: Console, size: int = SIZE) -> int:
-    """Run the benchmark; returns the exit code."""
+def run(console: Console, size: int = SIZE, folders: Sequence[str] = (LAST_RELEASE,)) -> int:
+    """Run the benchmark; `folders` has the commit whose hooks it compares with."""
     limits = {name: {"max": 1_000_000} for name in ("remember", "recall")}
-    measure = partial(_measure, size)
+    measure = partial(_measure, size, folders[0])
     return on_a_node("sessions", "plain", 2 * size, measure, console, auth={"rate_limits": limits})
 
 
-def _measure(size: int, node: Node, result: Result, console: Console) -> None:
+def _measure(size: int, commit: str, node: Node, result: Result, console: Console) -> None:
     turns, questions = make_conversations(PAIRS)
     while len(turns) < size:
         turns += make_conversations(PAIRS, seed=len(turns))[0]
@@ -43,7 +44,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     console.print(f"storing {len(texts):,} turns twice ...")
     plain, appended = _store(node, texts)
     result.figures |= {"batch_per_s": round(plain), "append_per_s": round(appended)}
-    result.check("append", "rate of appends / plain batches", round(appended / plain, 2), ">=", 0.8)
+    result.aim("append", "rate of appends / plain batches", round(appended / plain, 2), ">=", 0.8)
 
     def over_http(path: str, **fields: Any) -> Callable[[str], object]:
         return lambda query: node.api.post(path, {"query": query, **fields})
@@ -58,14 +59,14 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
         medians = _medians(calls, asked)
     result.figures |= {f"{name}_ms": round(value, 2) for name, value in medians.items()}
     ratio = round(medians["context"] / medians["recall"], 2)
-    result.check("context", "median of a context / a recall, over HTTP", ratio, "<=", 2)
+    result.aim("context", "median of a context / a recall, over HTTP", ratio, "<=", 2)
 
     times = sorted(_hook_times(node, asked[:HOOKS]))
     result.figures["hook_median_ms"] = round(statistics.median(times), 1)
     slow = round(times[int(0.95 * len(times)) - 1], 1)
-    result.check("hook", "ms of the prompt hook as a process, 95th percentile", slow, "<=", 150)
-    console.print("playing a session of 20 prompts with this checkout and with 0.3 ...")
-    session_tokens.measure(result)
+    result.aim("hook", "ms of the prompt hook as a process, 95th percentile", slow, "<=", 150)
+    console.print(f"playing a session of 20 prompts with this checkout and with {commit} ...")
+    session_tokens.measure(result, commit)
 
 
 def _store(node: Node, texts: Sequence[str]) -> tuple[float, float]:

@@ -13,9 +13,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-import numpy as np
-
-from ops.bench import quality_tasks
 from ops.conversations import make_conversations
 from ops.corpus import load_default
 
@@ -95,12 +92,6 @@ def changed(text: str) -> str:
     )
 
 
-def bm25(task: TextTask) -> Ranks:
-    """Ranks by BM25 with English stems and without stop words, computed by the library bm25s."""
-    found = quality_tasks.bm25(task.texts, [question for _, question in task.asked])
-    return [rank_of(place, row) for (place, _), row in zip(task.asked, found, strict=True)]
-
-
 def rank_of(wanted: object, hits: Sequence[object]) -> int | None:
     """The rank of a text, or its index, among the hits, from 1; None if it is absent."""
     return hits.index(wanted) + 1 if wanted in hits else None
@@ -109,18 +100,6 @@ def rank_of(wanted: object, hits: Sequence[object]) -> int | None:
 def ndcg(ranks: Ranks) -> float:
     """nDCG at 10, with one relevant document for each query."""
     return sum(1 / math.log2(rank + 1) for rank in ranks if rank) / len(ranks)
-
-
-def least_gain(pairs: Sequence[tuple[Ranks, Ranks]]) -> float:
-    """The lower end of the 95 % bootstrap interval of the mean gain in nDCG over some tasks.
-
-    Each pair has two rankings for the same questions; the gain is that of the first.
-    """
-    rng, means = np.random.default_rng(0), []
-    for pair in pairs:
-        gains = [ndcg([one]) - ndcg([other]) for one, other in zip(*pair, strict=True)]
-        means.append(rng.choice(gains, (2_000, len(gains))).mean(axis=1))
-    return float(np.quantile(np.mean(means, axis=0), 0.025))
 
 
 def within(ranks: Ranks, top: int) -> float:

@@ -21,7 +21,7 @@ from ops.chaos.chaos_run import run
 from ops.mesh import report
 from ops.mesh.__main__ import FAULTS, WIDTH, stop_nodes
 from ops.mesh.mesh_run import MeshRun
-from ops.mesh.nodes import create_nodes
+from ops.mesh.nodes import compile_kernels, create_nodes
 
 NODES: Final = range(2, 8)
 CEILING: Final = 500
@@ -70,6 +70,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     nodes = create_nodes(root, names, CEILING)
     if options.mixed:
         nodes[-1].root = options.mixed.resolve()
+        compile_kernels(nodes[-1].root)
     for node in nodes:
         node.config["gossip"]["tau"] = -1  # no similarity threshold: accept all memories
         node.write_config()

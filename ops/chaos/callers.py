@@ -13,7 +13,7 @@ from typing import Final
 from mnemesh.client import BlockingClient, ClientError, MemoryDraft, Refused
 from ops.chaos import plan
 from ops.chaos.journal import Act, Call, Journal, Result
-from ops.mesh.nodes import ROOT, Node, NodeFailed
+from ops.mesh.nodes import Node, NodeFailed
 
 TIMEOUT_S: Final = 60.0
 """How long a call is retried while its node is down."""
@@ -68,7 +68,7 @@ class Caller:
     def correct(self, client: BlockingClient, key: str, choice: float) -> None:
         """Store a memory that replaces a colleague's, which may not have arrived or may be gone."""
         candidates = self.journal.correctable(self.agent, self.project)
-        if not candidates or self.node.root != ROOT:  # an older node cannot
+        if not candidates or not self.node.applies_corrections:
             return
         wrong, wrong_id = candidates[int(choice * len(candidates))]
         began = self.journal.now()

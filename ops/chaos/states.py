@@ -31,7 +31,7 @@ def listed(node: Node, agents: Iterable[str]) -> NodeState:
             if cursor is None:
                 break
     ids = {key: frozenset(found) for key, found in copies.items()}
-    return NodeState(ids, bool(mesh_of(node)["quarantined"]), node.root != ROOT)
+    return NodeState(ids, bool(mesh_of(node)["quarantined"]), not node.applies_corrections)
 
 
 def recalled(node: Node, agents: Iterable[str], keys: Sequence[str]) -> dict[str, frozenset[str]]:

@@ -30,6 +30,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="ops/dev fuzz", description=f"Targets: {listed}.")
     parser.add_argument("target", choices=TARGETS, metavar="TARGET")
     parser.add_argument("--seconds", type=int, default=600, help="how long to run (default: 600)")
+    parser.add_argument("--seed", type=int, default=0, help="of the mutations (default: random)")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="run one saved input")
     options = parser.parse_args()
     if options.replay:
@@ -48,6 +49,7 @@ def main() -> int:
         (corpus / f"seed-{number}").write_bytes(seed)
     flags = {
         "max_total_time": options.seconds,
+        "seed": options.seed,
         "timeout": HANG_S,
         "max_len": MAX_INPUT,
         "rss_limit_mb": 1024,

@@ -54,6 +54,12 @@ def free_port() -> int:
                 return port
 
 
+def compile_kernels(checkout: Path, python: str = sys.executable) -> None:
+    """Let the nodes of another checkout start with that Python; releases up to 0.4 have none."""
+    if (checkout / "storage" / "kernels" / "__init__.py").exists():
+        subprocess.run([python, checkout / "hatch_build.py"], check=True)
+
+
 def settings(gossip_port: int, ceiling: int, *, tuned: bool = True) -> dict[str, Any]:
     """Configuration of a node on loopback addresses, with high limits on requests.
 
@@ -95,6 +101,11 @@ class Node:
     root: Path = ROOT
     """The checkout whose code it runs."""
     _api: Api | None = None
+
+    @property
+    def applies_corrections(self) -> bool:
+        """False for a release before 0.4."""
+        return (self.root / "storage/postgres/migrations/0065_pre_corrections.sql").is_file()
 
     @property
     def address(self) -> str:

@@ -1,1 +1,1 @@
-"""Real nodes on hosts that are network namespaces, for tests and benchmarks."""
+"""Real nodes on hosts that are network namespaces, for tests."""

@@ -21,7 +21,7 @@ from typing import Any, Final, TypeVar
 import yaml
 
 from ops.mesh.api import Api
-from ops.mesh.nodes import COMMAND, ROOT, NodeFailed, await_exit, processes_below
+from ops.mesh.nodes import COMMAND, ROOT, NodeFailed, await_exit, compile_kernels, processes_below
 from ops.network.namespaces import Namespace, check_support
 
 T = TypeVar("T")
@@ -198,6 +198,7 @@ class Network:
             archive = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True)
             folder.mkdir()
             subprocess.run(["tar", "-x"], cwd=folder, input=archive.stdout, check=True)
+            compile_kernels(folder)
         return folder
 
     def close(self) -> None:

@@ -1,6 +1,6 @@
 // Run by `npm pack`: generates the types from the Python code of this checkout, and compiles.
 import { spawnSync } from "node:child_process";
-import { existsSync, rmSync } from "node:fs";
+import { copyFileSync, existsSync, rmSync } from "node:fs";
 import { resolve } from "node:path";
 
 const root = resolve("../..");
@@ -27,5 +27,6 @@ run(
   "The build needs a Python with mnemesh installed: activate its environment, or set PYTHON.",
   root,
 );
+copyFileSync(`${root}/LICENSE`, "LICENSE");
 rmSync("dist", { recursive: true, force: true });
 run(process.execPath, ["node_modules/typescript/bin/tsc"], "The package does not compile.");

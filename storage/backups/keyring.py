@@ -2,8 +2,9 @@
 
 Keys are random, because a derived key cannot be destroyed. They are in a table that only grows at
 its end, so SQLite never moves one, and a destroyed key is overwritten where it is. The file uses a
-rollback journal that is emptied at each commit: a write-ahead log would keep old keys, and does not
-work on a shared volume. The node and `mnemesh backup` write to the file at the same time.
+rollback journal, since a write-ahead log would keep old keys and does not work on a shared volume.
+That file gets copies of keys, so it is overwritten after each change of them, and never shortened:
+that would leave the copies in free blocks. The node and `mnemesh backup` write at the same time.
 
 The journal is the log of deletions, with checksums and a copy of the ledger. Nothing here is a text
 or a name, apart from the folders of backups.
@@ -12,6 +13,7 @@ or a name, apart from the folders of backups.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import secrets
 import sqlite3
@@ -21,10 +23,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import IO, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
+from mnemesh import disk
 from storage.backups.owners import Owner, Owners
 from storage.durable_files import sync_folder
 from storage.errors import StartRefused, Unavailable
@@ -42,8 +45,10 @@ COMMON_KEY: Final = 0
 BUSY_S: Final = 30.0
 LEDGER_PAGE: Final = 500
 _DESTROYED: Final = bytes(KEY_BYTES)
+_NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EMLINK)
+"""How file systems without hard links refuse one."""
 _OPTIONS: Final = """
-PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = FULL; PRAGMA secure_delete = ON;
+PRAGMA journal_mode = PERSIST; PRAGMA synchronous = FULL; PRAGMA secure_delete = ON;
 PRAGMA temp_store = MEMORY
 """
 _TABLES: Final = f"""
@@ -119,6 +124,12 @@ class Keyring(DeletionLog):
         while rows := self.ledger_after(size):
             size = rows[-1].seq
 
+    def check_writable(self) -> None:
+        """Try a change and undo it. An open file can still be read when its volume is gone."""
+        with self._transaction() as file:
+            file.execute("UPDATE facts SET created_at = created_at + 1")
+            file.rollback()
+
     # Keys
 
     def secret(self, number: int) -> bytes | None:
@@ -130,7 +141,7 @@ class Keyring(DeletionLog):
 
     def keys_for(self, owners: Sequence[Owner], backup: Begun) -> list[Key | None]:
         """The key of each owner, made if needed; None for one who was erased during the backup."""
-        with self._transaction() as file:
+        with self._changing_keys() as file:
             since = _erasures(file, "number > ?", backup.erasures)
             keys: list[Key | None] = []
             for owner in owners:
@@ -149,7 +160,7 @@ class Keyring(DeletionLog):
 
         Later backups use new keys. A repetition does nothing, so it spares a person who returned.
         """
-        with self._transaction() as file:
+        with self._changing_keys() as file:
             values = (erasure_id, _packed(covered), at.timestamp() if at else None)
             query = "INSERT OR IGNORE INTO erasures VALUES (NULL, ?, ?, ?)"
             if not file.execute(query, values).rowcount:
@@ -167,7 +178,7 @@ class Keyring(DeletionLog):
 
     def release(self, erasure_id: str, at: datetime) -> None:
         """Destroy the keys that were kept for an erasure, unless another one still needs them."""
-        with self._transaction() as file:
+        with self._changing_keys() as file:
             query = "UPDATE erasures SET destroyed_at = ? WHERE id = ? AND destroyed_at IS NULL"
             file.execute(query, (at.timestamp(), erasure_id))
             needed = [covered for covered, _ in _erasures(file, "destroyed_at IS NULL")]
@@ -205,11 +216,18 @@ class Keyring(DeletionLog):
         query = "SELECT folder FROM backups WHERE digest IS NOT NULL ORDER BY at DESC LIMIT 1"
         return next((Path(os.fsdecode(row[0])) for row in self._run(query)), None)
 
-    def last_plain_backup(self, before: datetime) -> datetime | None:
-        """When the last backup began that the keys of this keyring do not protect."""
-        query = "SELECT max(at) FROM backups WHERE NOT is_encrypted AND at <= ?"
-        ((at,),) = self._run(query, before.timestamp())
+    def last_backup(self, before: datetime, *, is_encrypted: bool) -> datetime | None:
+        """When the last encrypted backup began, or the last that these keys do not protect."""
+        query = "SELECT max(at) FROM backups WHERE is_encrypted = ? AND at <= ?"
+        ((at,),) = self._run(query, is_encrypted, before.timestamp())
         return None if at is None else _time(at)
+
+    def note_unrecorded_backup(self, at: datetime) -> None:
+        """Record when a plain backup may have been made without a trace. Idempotent."""
+        name = f"until {at.timestamp()}"
+        self._run(
+            "INSERT OR IGNORE INTO backups VALUES (?, ?, 0, NULL, NULL)", name, at.timestamp()
+        )
 
     def token_mark(self) -> bytes | None:
         """A hash of the secret that signs tokens; replacing that secret revokes all of them."""
@@ -242,6 +260,16 @@ class Keyring(DeletionLog):
     def after(self, number: int, limit: int) -> list[tuple[int, list[Step]]]:
         query = "SELECT number, steps FROM entries WHERE number > ? ORDER BY number LIMIT ?"
         return [(x, self._unpacked(y, list[Step])) for x, y in self._run(query, number, limit)]
+
+    def steps_of(self, kind: str) -> list[tuple[datetime, Any]]:
+        """The values of all steps of a kind, with the times of their entries."""
+        query = "SELECT at, steps FROM entries WHERE instr(steps, ?)"
+        return [
+            (_time(at), value)
+            for at, steps in self._run(query, msgspec.msgpack.encode(kind))
+            for each, value in self._unpacked(steps, list[Step])
+            if each == kind
+        ]
 
     def prune(self, keep_s: float) -> None:
         before = time.time() - keep_s
@@ -312,6 +340,16 @@ class Keyring(DeletionLog):
             self._file.execute("BEGIN IMMEDIATE")
             yield self._file
 
+    @contextmanager
+    def _changing_keys(self) -> Iterator[sqlite3.Connection]:
+        """A transaction, after which SQLite's journal is overwritten while no process needs it."""
+        try:
+            with self._transaction() as file:
+                yield file
+        finally:
+            with self._transaction(), _sqlite_journal(self._path) as journal:
+                _wipe(journal)
+
     def _unpacked(self, data: object, form: type[T]) -> T:
         if not isinstance(data, bytes) or data[:4] != zlib.crc32(data[4:]).to_bytes(4, "big"):
             raise self._damaged()
@@ -342,7 +380,7 @@ def create_keyring(path: Path, node_id: str, now: datetime, last_backup: datetim
                     earlier = (last_backup.timestamp(),)
                     file.execute("INSERT INTO backups VALUES ('', ?, 0, NULL, NULL)", earlier)
                 file.commit()
-            os.link(draft, path)  # unlike a rename, it replaces no keyring
+            _publish(draft, path)
             sync_folder(path.parent)
         finally:
             draft.unlink(missing_ok=True)
@@ -356,13 +394,44 @@ def open_keyring(path: Path) -> Iterator[Keyring]:
             raise KeyringRefused(f"the keyring {path} is missing")
         address = f"{path.absolute().as_uri()}?mode=rw"
         file = sqlite3.connect(
-            address, BUSY_S, uri=True, isolation_level=None, check_same_thread=False
+            address, timeout=BUSY_S, uri=True, isolation_level=None, check_same_thread=False
         )
     with closing(file):
-        keyring = Keyring(path, file)  # first, so that the options change no other kind of file
-        with _named_errors(path):
+        with _named_errors(path), _sqlite_journal(path) as journal:
+            keyring = Keyring(path, file)  # first, so that the options change no other kind of file
             file.executescript(_OPTIONS)
+            if journal is not None and not os.fstat(journal.fileno()).st_nlink:
+                _wipe(journal)  # SQLite has undone a crashed transaction, and deleted the file
         yield keyring
+
+
+def _publish(draft: Path, path: Path) -> None:
+    """Give a file its name without replacing another."""
+    try:
+        os.link(draft, path)
+    except OSError as error:
+        if error.errno not in _NO_LINKS or os.path.lexists(path):
+            raise
+        draft.rename(path)  # the lock of the workspace or the database keeps other creators out
+
+
+@contextmanager
+def _sqlite_journal(path: Path) -> Iterator[IO[bytes] | None]:
+    """The rollback journal, open for writing; None without one, or on a read-only volume."""
+    journal = f"{path.resolve()}-journal"
+    if not os.access(journal, os.W_OK):
+        yield None
+        return
+    with open(journal, "r+b") as file:  # noqa: PTH123
+        yield file
+
+
+def _wipe(file: IO[bytes] | None) -> None:
+    if file is not None and (data := file.read()).strip(b"\0"):
+        file.seek(0)
+        file.write(bytes(len(data)))
+        file.flush()
+        disk.sync(file.fileno())
 
 
 def _key_of(file: sqlite3.Connection, owner: Owner, *, is_held: bool) -> Key:

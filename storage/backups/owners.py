@@ -1,9 +1,9 @@
-"""Whose rows each table has, which decides the key that encrypts them in a backup.
+"""The rules for whose a row is, which decides the key that encrypts it in a backup.
 
 An owner is an agent, a project and a user, of which each may be absent. Every erasure of an agent,
 a project or a user covers whole owners, so it can destroy their keys and no others. A row that
-describes a memory belongs to the owner of that memory. Every table must be listed here: a backup
-refuses one that is not.
+describes a memory belongs to the owner of that memory. `storage.table_registry` gives each table
+its rule. Whatever gives a row another owner must log that, as `rows.revisions` does.
 """
 
 from __future__ import annotations
@@ -11,10 +11,9 @@ from __future__ import annotations
 import hmac
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from storage.model import ID_BYTES, ProjectId, Scope
+from storage.model import ID_BYTES, AgentId, ProjectId, Scope
 from storage.user_scope import UserScope
 
 NOBODY: Final = b"::"
@@ -59,11 +58,15 @@ def data_of(scope: Scope, tag_key: bytes) -> Owners:
     return Owners(scope.agent_id, scope.project_id)
 
 
-def tokens_of(user: UserScope, project: ProjectId | None, tag_key: bytes) -> list[Owners]:
-    """The owners of the tokens that a user's erasure ends; `project` is that of their agent."""
-    tag = _tag(tag_key, TOKEN + user.digest.hex())
-    wider = [Owners(b"", each, tag) for each in {b"", project or b""}]
-    return [Owners(user.owner.agent_id, user.owner.project_id, tag), *wider]
+def tokens_of(
+    user: UserScope, agents: Mapping[AgentId, ProjectId | None], tag_key: bytes
+) -> list[Owners]:
+    """The owners of the tokens that a user's erasure ends; `agents` have their present projects."""
+    tag, owner = _tag(tag_key, TOKEN + user.digest.hex()), user.owner
+    wider = [Owners(b"", each, tag) for each in {b"", agents.get(owner.id) or b""}]
+    # A backup may be from before an agent joined the project.
+    members = [Owners(each, None, tag) for each, project in agents.items() if project == owner.id]
+    return [Owners(owner.agent_id, owner.project_id, tag), *wider, *members]
 
 
 def _tag(tag_key: bytes, user: str) -> bytes:
@@ -96,19 +99,14 @@ def _label_of(row: str) -> str:
 
 _SUMMARIES: Final = "('l1', 'l2', 'beacon')"
 _OF_AGENT: Final = _label("t.agent_id", "t.project_id")
-_ITS_OWN: Final = Ownership(_label_of("t"))
-_OF_GRAPH: Final = Ownership(_label_of("g"), "JOIN graphs g ON g.graph_id = t.graph_id")
 
 
-def _of_memory(
-    otherwise: str = _OF_AGENT, row: str = "t", joins: str = "", cleared: tuple[str, ...] = ()
-) -> Ownership:
+def _of_memory(otherwise: str = _OF_AGENT, row: str = "t", joins: str = "") -> Ownership:
     """The owner of the memory that `row` names, or `otherwise` if this node lacks the memory."""
     return Ownership(
         f"CASE WHEN m.id IS NULL THEN {otherwise} ELSE {_label_of('m')} END",
         f"{joins} LEFT JOIN memories m ON m.id = {row}.memory_id",
         f"m.id IS NULL OR m.kind NOT IN {_SUMMARIES}",
-        cleared,
     )
 
 
@@ -135,67 +133,33 @@ _TOKEN: Final = _label(
     f"'{TOKEN}' || {_user('t.user_id')}",
 )
 
-OWNED: Final[Mapping[str, Ownership]] = MappingProxyType(
-    {
-        "memories": Ownership(_label_of("t"), condition=f"t.kind NOT IN {_SUMMARIES}"),
-        "embeddings": _of_memory(cleared=("cluster_id",)),
-        "memory_history": _of_memory(_label_of("t")),
-        "memory_accesses": _of_memory(_label()),
-        "memory_jobs": _of_memory(),
-        "diffs": _of_memory(),
-        "diff_marks": _of_memory(
-            _label("d.agent_id", "d.project_id"), "d", "LEFT JOIN diffs d ON d.diff_id = t.diff_id"
-        ),
-        "withdrawals": _of_memory(),
-        "deliveries": _of_memory(_label()),
-        **dict.fromkeys(("recall_log", "a2a_tasks", "sessions", "graphs"), _ITS_OWN),
-        "session_contexts": Ownership(_label_of("s"), "JOIN sessions s ON s.id = t.session_id"),
-        "session_memories": Ownership(
-            _label_of("s"),
-            "JOIN session_contexts c ON c.id = t.context_id JOIN sessions s ON s.id = c.session_id",
-        ),
-        **dict.fromkeys(
-            (
-                *("derived_memories", "entities", "entity_aliases", "entity_aspects"),
-                *("entity_attributes", "entity_communities", "entity_comparisons"),
-                *("entity_dependencies", "entity_dependency_history", "epistemic_assertions"),
-                *("memory_entity_mentions", "memory_hints", "ontology_contradictions"),
-                *("ontology_proposals", "task_meta"),
-            ),
-            _OF_GRAPH,
-        ),
-        "agents": Ownership(_label("t.agent_id")),  # the erasure of its project leaves an agent
-        "agent_cards": Ownership(_OF_AGENT),
-        "scopes": Ownership(
-            _USER_SCOPE,
-            "LEFT JOIN agents a ON a.agent_id = t.owner_id",
-            anonymous={
-                **dict.fromkeys(("ext_id", "user_digest", "owner_kind", "owner_id"), NULL),
-                "restricted": b"f",
-            },
-        ),
-        # A token without a record would be valid, and could not be revoked.
-        "issued_tokens": Ownership(
-            _TOKEN,
-            "LEFT JOIN scopes s ON s.scope_id = t.scope_id"
-            " LEFT JOIN agents a ON a.agent_id = s.ext_id",
-            anonymous={"label": b"", "user_id": NULL, "revoked_at": b"now"},
-        ),
-    }
+ITS_OWN: Final = Ownership(_label_of("t"))
+OF_GRAPH: Final = Ownership(_label_of("g"), "JOIN graphs g ON g.graph_id = t.graph_id")
+OF_MEMORY: Final = _of_memory()
+OF_MEMORY_OR_NOBODY: Final = _of_memory(_label())
+OF_MEMORY_OR_ITS_OWN: Final = _of_memory(_label_of("t"))
+OF_DIFF: Final = _of_memory(
+    _label("d.agent_id", "d.project_id"), "d", "LEFT JOIN diffs d ON d.diff_id = t.diff_id"
 )
-
-REBUILT: Final = frozenset({"clusters", "profiles"})
-"""Tables whose rows mix owners. They are left out, as are the summaries among the memories."""
-
-UNOWNED: Final = frozenset(
-    {
-        *("changed_topics", "deleted_memories", "erasure_batches", "erasure_documents"),
-        *("erasure_holds", "erasure_items", "erasure_leaves", "erasure_recipients"),
-        *("erasure_requests", "erasures", "fences", "followers", "generations", "gossip_floors"),
-        *("holders", "ledger", "ledger_copies", "ledger_forks", "ledger_head", "members"),
-        *("model_usage", "node_files", "node_lease", "node_state", "outbox", "peers", "projects"),
-        *("providers", "reembeddings", "schema_migrations", "seen", "selected_memories"),
-        *("subject_requests", "suppressed_texts", "sync_marks", "tombstones", "witnessed_heads"),
-    }
+OF_SESSION: Final = Ownership(_label_of("s"), "JOIN sessions s ON s.id = t.session_id")
+OF_CONTEXT: Final = Ownership(
+    _label_of("s"),
+    "JOIN session_contexts c ON c.id = t.context_id JOIN sessions s ON s.id = c.session_id",
 )
-"""Tables with the node's own state, ids and evidence, but no text of an agent or a user."""
+OF_AGENT: Final = Ownership(_label("t.agent_id"))
+OF_AGENT_IN_PROJECT: Final = Ownership(_OF_AGENT)
+UNLESS_SUMMARY: Final = Ownership(_label_of("t"), condition=f"t.kind NOT IN {_SUMMARIES}")
+OF_USER_SCOPE: Final = Ownership(
+    _USER_SCOPE,
+    "LEFT JOIN agents a ON a.agent_id = t.owner_id",
+    anonymous={
+        **dict.fromkeys(("ext_id", "user_digest", "owner_kind", "owner_id"), NULL),
+        "restricted": b"f",
+    },
+)
+# A token without a record would be valid, and could not be revoked.
+OF_TOKEN: Final = Ownership(
+    _TOKEN,
+    "LEFT JOIN scopes s ON s.scope_id = t.scope_id LEFT JOIN agents a ON a.agent_id = s.ext_id",
+    anonymous={"label": b"", "user_id": NULL, "revoked_at": b"now"},
+)

@@ -1,30 +1,37 @@
-"""Writes a database to a sealed file with its rows grouped by owner, and loads it again.
+"""Writes a database to a sealed file with its rows grouped by owner; loads such files and dumps.
 
 pg_dump supplies the schema. Rows travel in the text form of COPY, which every version of PostgreSQL
 reads, and the server sorts them, so this process holds one record at a time. Loading is a single
-transaction that creates constraints and triggers last, as pg_restore does.
+transaction that creates constraints and triggers last, as pg_restore does. That program does not
+connect itself, since its statements suit neither older servers nor an ordinary role.
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
+import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
-from typing import Final
+from pathlib import Path
+from typing import IO, Final
 
 import asyncpg
 import msgspec
 
-from storage.backups.owners import NOBODY, OWNED, REBUILT, UNOWNED, Ownership
+from storage.backups.owners import NOBODY, Ownership
 from storage.backups.sealed_file import RECORD_BYTES, Record, SealedReader, SealedWriter
 from storage.postgres import dump
 from storage.postgres.connector import Target, connect
 from storage.postgres.database_errors import DRIVER_ERRORS, DatabaseError, translate
+from storage.postgres.dump_script import Script, is_own, own_script
+from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.postgres.server_check import missing_rights, read_server
 from storage.settings import DatabaseSettings
+from storage.table_registry import OWNED, REBUILT, TABLES
 
 SQL = load("backups")
 OUTLINE: Final = "outline"
@@ -36,6 +43,10 @@ SET bytea_output = hex; SET search_path = public; SET work_mem = '32MB'; SET jit
 """
 _DISK_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EROFS)
 """Errors of the backup's file; other errors of the system are those of the connection."""
+_COPY: Final = re.compile(rb"COPY (.+?) (?:\((.*)\) )?FROM stdin;\n")
+_SETVAL: Final = re.compile(r"^SELECT pg_catalog\.setval\('(.+)', (-?\d+)(?:, (\w+))?\);$", re.M)
+_NAMED: Final = re.compile(r'public\."?([^" ]+)')
+_ENCODING: Final = re.compile(rb"^SET client_encoding = '(\w+)';$", re.M)
 _ERASED: Final = "erased_memories"
 _REMOVE_TRACES: Final = f"""
 DELETE FROM public.recall_log WHERE id IN (
@@ -51,7 +62,7 @@ class Table(msgspec.Struct, frozen=True):
     """A table; `name` is quoted and has its schema."""
 
     name: str
-    own_name: str | None  # None for a table of the operator's, in another schema
+    own_name: str | None  # None for a table in another schema, which 0.4 backed up
     columns: list[str]
     schema_name: str
     table_name: str
@@ -68,34 +79,40 @@ class Outline(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class LeftOut:
-    """What a restore could not decrypt."""
+    """What a restore could not decrypt, and the objects of the backup that are not mnemesh's."""
 
+    objects: list[str] = field(default_factory=list)
     keys: set[int] = field(default_factory=set)
     memories: int = 0
 
 
-async def write_tables(
-    target: Target, snapshot: str, writer: SealedWriter, tick: Callable[[], None]
-) -> None:
-    """Write the database as of an exported snapshot. In the asyncio thread; raises DumpFailed."""
-    async with _connection(target) as connection:
+async def own_part(tx: Tx, target: Target, snapshot: str, *, is_newer: bool) -> dump.Source:
+    """The database without its operator's schemas and tables; `is_newer` is as in `own_script`."""
+    others = [row["name"] for row in await tx.fetch(SQL.relations) if not is_own(row["own_name"])]
+    schemas = [row[0] for row in await tx.fetch(SQL.other_schemas)]
+    return dump.Source(target, snapshot, schemas, [] if is_newer else others)
+
+
+async def write_tables(source: dump.Source, writer: SealedWriter, tick: Callable[[], None]) -> None:
+    """Write the database. In the asyncio thread; raises DumpFailed."""
+    async with _connection(source.target) as connection:
         await connection.execute(
             "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "
-            f"SET TRANSACTION SNAPSHOT '{snapshot}'"
+            f"SET TRANSACTION SNAPSHOT '{source.snapshot}'"
         )
         tables = [Table(**dict(row)) for row in await connection.fetch(SQL.tables.text)]
-        if unknown := {each.own_name or "" for each in tables} - {"", *OWNED, *REBUILT, *UNOWNED}:
+        tables = [each for each in tables if each.name not in source.other_tables]
+        declared = {each.name for each in TABLES}
+        if unknown := {each.own_name for each in tables if each.own_name} - declared:
             raise dump.DumpFailed(
-                f"nothing tells whose data these tables have: {', '.join(sorted(unknown))}; move "
-                "them out of the schema public"
+                f"nothing tells whose data these tables have: {', '.join(sorted(unknown))}"
             )
         sequences = [row[0] for row in await connection.fetch(SQL.sequence_values.text)]
         outline = Outline(
-            await asyncio.to_thread(dump.schema, target, snapshot, "pre-data", tick),
+            await asyncio.to_thread(dump.schema, source, "pre-data", tick),
             tables,
             [row[0] for row in await connection.fetch(SQL.orphan_removals.text)],
-            await asyncio.to_thread(dump.schema, target, snapshot, "post-data", tick)
-            + "\n".join(sequences),
+            await asyncio.to_thread(dump.schema, source, "post-data", tick) + "\n".join(sequences),
         )
         writer.write(OUTLINE, [(NOBODY, msgspec.msgpack.encode(outline), b"")])
         for table in tables:
@@ -103,18 +120,54 @@ async def write_tables(
                 await _write_rows(connection, table, writer, tick)
 
 
-async def load_tables(target: Target, reader: SealedReader) -> LeftOut:
-    """Fill an empty database, atomically. In the asyncio thread; raises BackupRefused."""
-    records, left_out = reader.records(), LeftOut()
+async def load_dump(target: Target, file: Path, *, is_newer: bool) -> LeftOut:
+    """`load_tables` for a file of pg_dump. Raises DumpFailed."""
+    sections = [await asyncio.to_thread(_section, file, each) for each in ("pre-data", "post-data")]
+    found = _ENCODING.search(sections[0])
+    encoding = "UTF8" if not found or found[1] == b"SQL_ASCII" else found[1].decode()
+    async with _connection(target) as connection:
+        convert = "SELECT convert_from($1, $2)"
+        before, after = [await connection.fetchval(convert, each, encoding) for each in sections]
+        script = await _begin(connection, before, after, is_newer=is_newer)
+        with dump.section_of(file, "data") as data:
+            for line in data:
+                if not (copy := _COPY.fullmatch(line)):
+                    await _set_sequences(connection, line.decode("utf-8", "replace"))
+                    continue
+                name, columns = (each.decode("utf-8", "replace") for each in copy.groups(b""))
+                if (table := name.removeprefix("public.").strip('"')) in script.tables:
+                    await connection.copy_to_table(
+                        table,
+                        schema_name="public",
+                        columns=[each.strip('"') for each in columns.split(", ")],
+                        source=_copied_rows(data),
+                        encoding=encoding,
+                    )
+                else:
+                    async for _ in _copied_rows(data):
+                        pass
+        await connection.execute(f"{script.after}\n; COMMIT")
+    return LeftOut(script.left_out)
+
+
+async def load_tables(target: Target, reader: SealedReader, *, is_newer: bool) -> LeftOut:
+    """Fill an empty database, atomically. In the asyncio thread; raises BackupRefused.
+
+    `is_newer` is as in `own_script`.
+    """
+    records = reader.records()
     (first,) = next(records).pieces
     outline = msgspec.msgpack.decode(reader.open(OUTLINE, first) or b"", type=Outline)
     tables = {each.name: each for each in outline.tables}
     async with _connection(target) as connection:
-        await connection.execute(
-            f"BEGIN; {outline.before}; SET search_path = public; CREATE TABLE {_ERASED} (id bytea)"
-        )
+        after = _SETVAL.sub("", outline.after)
+        script = await _begin(connection, outline.before, after, is_newer=is_newer)
+        left_out = LeftOut(script.left_out)
+        await connection.execute(f"SET search_path = public; CREATE TABLE {_ERASED} (id bytea)")
         for record in records:
-            table, (rows, erased) = tables[record.subject], _decrypt(record, reader, left_out)
+            if (table := tables[record.subject]).own_name not in script.tables:
+                continue
+            rows, erased = _decrypt(record, reader, left_out)
             await connection.copy_to_table(
                 table.table_name,
                 schema_name=table.schema_name,
@@ -124,11 +177,59 @@ async def load_tables(target: Target, reader: SealedReader) -> LeftOut:
             if erased:
                 await connection.copy_to_table(_ERASED, source=memoryview(erased))
         await connection.execute(_REMOVE_TRACES)
+        removals = [x for x in outline.orphan_removals if {*_NAMED.findall(x)} <= script.tables]
         changed = True
         while changed:  # rows of one owner can refer to an erased owner's, or to a summary
-            changed = any([_count(await connection.execute(x)) for x in outline.orphan_removals])
-        await connection.execute(f"{outline.after}; COMMIT")
+            changed = any([_count(await connection.execute(x)) for x in removals])
+        await _set_sequences(connection, outline.after)
+        await connection.execute(f"{script.after}\n; COMMIT")
     return left_out
+
+
+async def _begin(
+    connection: asyncpg.Connection, before: str, after: str, *, is_newer: bool
+) -> Script:
+    """Begin the transaction of a restore, and create the tables."""
+    server = await read_server(connection)
+    try:
+        await connection.execute("BEGIN; CREATE EXTENSION IF NOT EXISTS vector SCHEMA public")
+        vector_schema = await connection.fetchval(SQL.vector_schema.text)
+        script = own_script(before, after, vector_schema, is_newer=is_newer)
+        await connection.execute(script.before)
+    except asyncpg.InsufficientPrivilegeError:
+        raise dump.DumpFailed(missing_rights(server)) from None
+    return script
+
+
+async def _set_sequences(connection: asyncpg.Connection, statements: str) -> None:
+    """Run the calls of `setval` among these statements, for the sequences that were restored."""
+    for name, value, is_called in _SETVAL.findall(statements):
+        values = {"name": name, "value": int(value), "is_called": is_called != "false"}
+        await Tx(connection).execute(SQL.set_sequence, **values)
+
+
+def _section(file: Path, name: str) -> bytes:
+    with dump.section_of(file, name) as script:
+        return script.read()
+
+
+async def _copied_rows(data: IO[bytes]) -> AsyncIterator[bytes]:
+    """The lines up to the end of a COPY, in large pieces."""
+
+    def read() -> tuple[bytes, bool]:
+        rows = bytearray()
+        for line in data:
+            if line == b"\\.\n":
+                break
+            rows += line
+            if len(rows) >= RECORD_BYTES:
+                return bytes(rows), True
+        return bytes(rows), False
+
+    has_more = True
+    while has_more:
+        rows, has_more = await asyncio.to_thread(read)
+        yield rows
 
 
 async def _write_rows(

@@ -17,13 +17,13 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.cold.segment import NEVER, Segment, Sizes, key_of_id, keys_of_ids
+from storage import row_table
+from storage.cold.segment import Segment, Sizes, key_of_id, keys_of_ids
 from storage.filters import Filters
-from storage.hot.timeline import sequence_label
 from storage.metadata import required_values, scalar_values
-from storage.model import AgentId, MemoryId, MemoryKind, ProjectId
+from storage.model import AgentId, Details, MemoryId, MemoryKind, ProjectId, Resident, Visibility
 from storage.words import terms
-from storage.words.segment import MAX_WEIGHT, impacts
+from storage.words.bm25 import MAX_WEIGHT, impacts
 
 GLOBAL, SUPERSEDED, EXPIRES, PERSONAL = 1, 2, 4, 8
 """The flags of an access class; PERSONAL is for users' memories."""
@@ -75,18 +75,6 @@ def user_label(user_id: str) -> int:
     return terms.key_of(f"user {user_id}")
 
 
-def speaker_label(who: str) -> int:
-    """The label of what a speaker said."""
-    return _label("who", who)
-
-
-def _sequence_label(entry: Entry) -> int:
-    """The label of the parts of one sequence, whose name others may use, too; 0 for a note."""
-    if entry.sequence is None or entry.position is None:
-        return 0
-    return sequence_label((entry.agent_id, entry.user_id, entry.sequence))
-
-
 def required_labels(filters: Filters) -> list[list[int]]:
     """Groups of labels; a memory that passes the filters has at least one of each group."""
     groups = [[_label("tag", tag)] for tag in filters.tags]
@@ -107,8 +95,6 @@ def _labels(entry: Entry) -> set[int]:
     found.update(_label(*pair) for pair in _given(entry, ("type", "who", *_TEXT_FIELDS)))
     if entry.kind != MemoryKind.CELL:
         found.add(_label("kind", entry.kind))
-    if sequence := _sequence_label(entry):
-        found.add(sequence)
     if entry.pinned:
         found.add(_label("pinned", ""))
     if entry.metadata is not None:
@@ -149,17 +135,28 @@ def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> 
     segment.keys[:] = keys[order]
     segment.ids[:] = np.frombuffer(b"".join(x.id for x in entries), np.uint64).reshape(-1, 2)
     segment.classes[:] = [numbers[owner] for owner in owners]
-    segment.created[:] = [each.created_ms for each in entries]
-    segment.expires[:] = [NEVER if each.expires_ms is None else each.expires_ms for each in entries]
     segment.importance[:] = [each.importance for each in entries]
-    segment.speakers[:] = [0 if x.who is None else speaker_label(x.who) for x in entries]
-    segment.sequences[:] = [*map(_sequence_label, entries)]
-    segment.positions[:] = [each.position or 0 for each in entries]
-    segment.asks[:] = [each.position is not None and "?" in each.text for each in entries]
+    described = row_table.describe([*map(_record, entries)])
+    for name in row_table.COLUMNS:
+        getattr(segment, name)[:] = described[name]
     _put_vectors(segment, entries)
     segment.put_postings(distinct, counts, by_term, lengths, made)
     segment.seal()
     return segment
+
+
+def _record(entry: Entry) -> Resident:
+    """An entry as a record, with the fields that `row_table.describe` reads."""
+    place = entry.source_type, None, entry.sequence, entry.position, entry.metadata
+    details = Details(
+        *place,
+        who=entry.who,
+        pinned=entry.pinned,
+        expires_ms=entry.expires_ms,
+        user_id=entry.user_id,
+    )
+    owner = MemoryKind(entry.kind), entry.agent_id, entry.project_id, Visibility.PRIVATE
+    return Resident(entry.id, *owner, entry.text, entry.created_ms, details=details)
 
 
 def _owner(entry: Entry) -> tuple[AgentId, ProjectId | None, int]:

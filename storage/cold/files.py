@@ -27,13 +27,14 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from mnemesh import disk
 from storage.cold.entries import TextTotals
 from storage.cold.segment import Damaged, Segment, Sizes
 from storage.durable_files import sync_folder, write_file
 
 MANIFEST: Final = "manifest"
 SUFFIX: Final = ".segment"
-MAGIC: Final = b"mnemesh cold 3\n\0"
+MAGIC: Final = b"mnemesh cold 4\n\0"
 """Files with another number are rebuilt. Raise it when the arrays, labels or manifest change."""
 _HEADER: Final = struct.Struct("<16s5q")
 ALIGNMENT: Final = 64
@@ -129,7 +130,7 @@ class SegmentFile(Segment):
     def sync(self) -> None:
         """Write the changes to the disk."""
         with self.path.open("rb") as file:
-            os.fsync(file.fileno())  # `flush` holds the GIL, but some systems need it
+            disk.sync(file.fileno())  # `flush` holds the GIL, but some systems need it
         self._map.flush()
         self._map.madvise(mmap.MADV_NORMAL)
         self._stamp, self.is_dirty = (*self._stamp[:2], _stamp(self.path)[2]), False

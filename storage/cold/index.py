@@ -3,6 +3,9 @@
 It covers all memories that can be hits, resident or not, so eviction and loading do not change it.
 The files are page cache rather than the node's own memory, and only a copy: the manifest records
 how far they have followed the database, and whatever a crash loses is read from there again.
+
+Vectors are scanned, because clusters route queries badly on real text. An HNSW index in PostgreSQL
+would slow every insert, keep links to erased rows and lose results under filters.
 """
 
 from __future__ import annotations
@@ -20,7 +23,6 @@ import numpy as np
 from msgspec import structs
 
 from storage.cold.entries import Entry, TextTotals, segment_of
-from storage.cold.extract import Extract
 from storage.cold.files import MANIFEST, SUFFIX, ColdFolder, Manifest, Progress, SegmentFile
 from storage.cold.merge import Merge
 from storage.cold.segment import Damaged, Keys, Segment, key_of_id, keys_of_ids
@@ -60,8 +62,6 @@ class ColdIndex:
         self.folder = ColdFolder(path)
         self.model, self.dimension = model, dimension
         self.segments: tuple[Segment, ...] = ()
-        self.extract: Extract | None = None
-        """A copy of the rows of cold memories; removals and erasures apply to it, too."""
         self.totals = TextTotals()
         self.progress: Progress | None = None
         """How far `segments` have followed the database at least; the caller sets it."""
@@ -128,64 +128,34 @@ class ColdIndex:
         """Drop all segments and delete the files."""
         with self._interrupting(), self._lock:
             self.segments, self.totals = (), TextTotals()
-            self.progress = self.saved = self.extract = None
+            self.progress = self.saved = None
             self.folder.keep_only(())
 
     def revert(self) -> None:
         """Drop the segments in memory, as a crash would."""
         with self._interrupting(), self._lock:
-            self.segments, self.progress, self.extract = tuple(self.files), self.saved, None
+            self.segments, self.progress = tuple(self.files), self.saved
 
     def apply(self, removed: Keys, added: Sequence[Entry]) -> None:
         """Hide the rows with these keys, then add entries. From one thread at a time."""
         made = segment_of(added, self.dimension, self.totals) if added else None
         with self._lock:
             self._hide(removed)
-            if self.extract is not None:
-                self.extract.unsorted.update(each.id for each in added)
             if made is not None:
                 new = [made, *filter(self._is_new, self.segments)]
                 if chosen := _similar(new):
                     made = Merge(chosen if made in chosen else [*chosen, made]).run(Segment)
                 self.segments = (*(each for each in self.segments if each not in chosen), made)
 
-    def extract_cold(
-        self, moved: Collection[bytes] | None, is_resident: Callable[[bytes], bool]
-    ) -> None:
-        """Update `extract` for memories that have entered or left RAM; None means any."""
-        with self._lock:
-            try:
-                if moved is None or self.extract is None:
-                    self.extract = None  # its RAM is free for the new one
-                    self.extract = Extract(self.readable(), is_resident)
-                else:
-                    self.extract.sort(self.readable(), moved)
-            except BaseException as error:
-                self.extract = None
-                if isinstance(error, IndexError):
-                    raise Damaged("the arrays do not fit together") from error
-                raise
-
-    def drop_extract(self) -> None:
-        """Free the extract."""
-        with self._lock:
-            self.extract = None
-
     @property
     def unsaved_segments(self) -> list[Segment]:
-        """The segments that are only in memory, including those of the extract."""
-        every = (*self.segments, *self._extracted)
-        return [each for each in every if not isinstance(each, SegmentFile)]
-
-    @property
-    def _extracted(self) -> tuple[Segment, ...]:
-        extract = self.extract
-        return () if extract is None else extract.segments
+        """The segments that are only in memory."""
+        return [each for each in self.segments if not isinstance(each, SegmentFile)]
 
     def holds(self, ids: Sequence[bytes], owner: bytes | None = None) -> set[bytes]:
         """Those of these memories that have a row, and all of an agent or project."""
         keys, found = keys_of_ids(ids), set()
-        for segment in (*self.readable(), *self._extracted):
+        for segment in self.readable():
             found.update(segment.memory_ids(segment.find(keys)[1]))
             if owner is not None:
                 is_theirs = (segment.owners[:, :2] == key_of_id(owner)).any(axis=1)
@@ -261,7 +231,7 @@ class ColdIndex:
         if not len(keys):
             return
         keys, _ = np.unique(keys, return_counts=True)
-        for segment in (*self._extracted, *self.readable()):
+        for segment in self.readable():
             _, rows = segment.find(keys)
             if len(rows):
                 if isinstance(segment, SegmentFile):
@@ -271,7 +241,7 @@ class ColdIndex:
                 segment.hide(rows)
 
     def _wipe(self) -> None:
-        for segment in (*self._extracted, *self.readable()):
+        for segment in self.readable():
             if segment.unwiped:
                 if isinstance(segment, SegmentFile):
                     segment.is_dirty = True

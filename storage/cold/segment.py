@@ -12,15 +12,17 @@ leaves a valid segment, and `check` finishes the job.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping
+from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from storage import row_table
+from storage.kernels.tables import Table
+from storage.kernels.words import Forward, Lists
 from storage.vectors import signs
-from storage.vectors.codes import estimate_cosines
-from storage.words.best import spans
 
 Rows = NDArray[np.intp]
 Keys = NDArray[np.int64]
@@ -28,15 +30,11 @@ Layout = dict[str, tuple[str, tuple[int, ...]]]
 """The type and shape of each array."""
 
 LOWEST: Final = np.iinfo(np.int64).min
-NEVER: Final = np.iinfo(np.int64).max
 HIDDEN: Final = np.uint64(0xDEADDEADDEADDEAE)
 """The checksum of a removed row. Real ones are odd, and a zeroed page has neither."""
 BLOCK_BYTES: Final = 480 << 10
 """Size of the temporary arrays of a step; larger ones need fresh pages from the system."""
-COLUMNS: Final = (
-    *("created", "expires", "importance", "scales"),
-    *("speakers", "sequences", "positions", "asks"),
-)
+COLUMNS: Final = (*row_table.COLUMNS, "importance", "scales")
 """The arrays with one value of each memory, which merges copy and removals zero."""
 _MIX: Final = 0x9E3779B97F4A7C15
 
@@ -64,14 +62,9 @@ class Sizes(NamedTuple):
             "ids": ("<u8", (rows, 2)),
             "checks": ("<u8", (rows,)),
             "classes": ("<i4", (rows,)),
-            "created": ("<i8", (rows,)),
-            "expires": ("<i8", (rows,)),
+            **{name: (row_table.ROW[name].str, (rows,)) for name in row_table.COLUMNS},
             "importance": ("<f4", (rows,)),
             "scales": ("<f4", (rows,)),
-            "speakers": ("<i8", (rows,)),
-            "sequences": ("<i8", (rows,)),
-            "positions": ("<i4", (rows,)),
-            "asks": ("u1", (rows,)),
             "signs": ("<u8", (words, rows)),
             "codes": ("i1", (rows, signs.WORD * words)),
             "starts": ("<i8", (rows + 1,)),
@@ -91,6 +84,16 @@ def key_of_id(raw: bytes) -> int:
 def keys_of_ids(ids: Any) -> Keys:
     """`key_of_id` of each id of an iterable."""
     return np.frombuffer(b"".join([sha256(raw).digest()[:8] for raw in ids]), ">i8").astype("<i8")
+
+
+@dataclass(slots=True)
+class Marks:
+    """Which rows of a segment are not resident; see `cold_marks.py`."""
+
+    is_cold: NDArray[np.bool_] = field(default_factory=lambda: np.zeros(0, np.bool_))
+    known: int = 0
+    """The number of leading rows that have been looked up."""
+    epoch: int = 0
 
 
 class Segment:
@@ -115,12 +118,10 @@ class Segment:
         self.scales: NDArray[np.float32] = arrays["scales"]
         """A vector is its int8 code times its scale; 0 for a row without a vector."""
         self.speakers: Keys = arrays["speakers"]
-        """The label of the speaker; 0 without one."""
         self.sequences: Keys = arrays["sequences"]
-        """The label that the parts of one sequence share; 0 for a row without a position in one."""
         self.positions: NDArray[np.int32] = arrays["positions"]
-        self.asks: NDArray[np.uint8] = arrays["asks"]
-        """1 for a part of a sequence whose text has a question mark."""
+        self.traits: NDArray[np.uint64] = arrays["traits"]
+        self.wordings: NDArray[np.uint64] = arrays["wordings"]
         self.signs: NDArray[np.uint64] = arrays["signs"]
         self.codes: NDArray[np.int8] = arrays["codes"]
         self.starts: NDArray[np.int64] = arrays["starts"]
@@ -136,20 +137,18 @@ class Segment:
         """Rows by class."""
         self.unwiped: list[Rows] = []
         """Rows that are hidden, and whose bytes remain."""
-        self.views: dict[Hashable, tuple[NDArray[np.bool_], int]] = {}
-        """The classes and number of rows that recent viewers of most rows may see."""
-        self._filled: dict[str, bool] = {}
+        self.views: dict[Hashable, Any] = {}
+        """What recent viewers see of it; see `parts.py`."""
+        self.marks = Marks()
+        has_signs = self.size > 2 * signs.CENTRE_ROWS and sizes.dimension >= signs.MIN_DIMENSION
+        self.table = Table({**arrays, "signs": self.signs if has_signs else None})
+        self.by_term = Lists(self.terms, self.offsets, self.documents, self.impacts)
+        self.by_row = Forward(self.by_term, self.starts, self.places)
 
     @property
     def live(self) -> int:
         """The number of rows that were not removed."""
         return self.size - int(self.counts[0])
-
-    def may_have(self, column: str) -> bool:
-        """False only if all rows have 0 in this column. For a sealed segment."""
-        if column not in self._filled:
-            self._filled[column] = bool(getattr(self, column).any())
-        return self._filled[column]
 
     def find(self, keys: Keys) -> tuple[Rows, Rows]:
         """The positions of those keys that have a live row, and these rows."""
@@ -162,10 +161,6 @@ class Segment:
         ids: list[bytes] = np.frombuffer(self.ids[rows].tobytes(), "V16").tolist()
         return ids
 
-    def spans(self, terms: Keys) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """Where the postings of each term begin and end; an unknown term has none."""
-        return spans(self.terms, self.offsets, terms)
-
     def forward(self, rows: Rows) -> tuple[Rows, NDArray[np.int64]]:
         """The indexes in `places` of these rows' postings, and the number for each row."""
         starts = self.starts[rows]
@@ -174,10 +169,6 @@ class Segment:
         at = np.repeat(starts - ends + lengths, lengths)
         at += np.arange(len(at))
         return at, lengths
-
-    def cosines(self, rows: Rows, unit: NDArray[np.float32]) -> NDArray[np.float32]:
-        """Cosines, within 0.01, to a unit vector that is padded like the codes."""
-        return estimate_cosines(self.codes, self.scales, rows, unit)
 
     def vectors(self, rows: slice) -> NDArray[np.float32]:
         """The approximate vectors of these rows."""
@@ -212,11 +203,6 @@ class Segment:
             for part in blocks(self.size, 4 * len(self.centre)):
                 self.signs[:, part] = signs.encode(self.vectors(part), self.centre)
         self.counts = np.bincount(self.classes, minlength=self.sizes.classes)
-
-    @property
-    def has_signs(self) -> bool:
-        """Whether a scan of the sign bits is better than comparing all codes."""
-        return self.size > 2 * signs.CENTRE_ROWS and self.sizes.dimension >= signs.MIN_DIMENSION
 
     def write_checks(self) -> None:
         """Set the checksums of a sealed segment."""

@@ -8,18 +8,13 @@ instead of its record.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.hot.residents import AccessClass, AccessClasses
+from storage.hot.residents import AccessClasses
 from storage.model import Resident
 from storage.users import UserId
-
-HIDDEN: Final = 0
-VISIBLE: Final = 1
-UNTIL_EXPIRY: Final = 2
 
 
 class AccessMask:
@@ -33,16 +28,10 @@ class AccessMask:
         self._is_visible = is_visible
         self._epoch = 0  # changes when the list of classes is compacted
         self._seen = 0
-        self._some_expire = False
         self._mask: NDArray[np.int8] = np.zeros(0, np.int8)
 
-    @property
-    def some_expire(self) -> bool:
-        """Whether any class may be UNTIL_EXPIRY."""
-        return self._some_expire
-
     def of(self, classes: AccessClasses) -> NDArray[np.int8]:
-        """HIDDEN, VISIBLE or UNTIL_EXPIRY by class number; evaluates new classes first."""
+        """Whether the viewer sees each class, by its number; evaluates new classes first."""
         if self._epoch != classes.epoch:
             self._epoch, self._seen = classes.epoch, 0
         if self._seen < len(classes.added):
@@ -53,34 +42,22 @@ class AccessMask:
             for number in classes.added[self._seen :]:
                 access_class = classes.by_number[number]
                 if access_class is not None:
-                    self._mask[number] = self._value(access_class)
+                    self._mask[number] = self._is_visible(access_class.unexpired())
             self._seen = len(classes.added)
         return self._mask
-
-    def _value(self, access_class: AccessClass) -> int:
-        if not self._is_visible(access_class.unexpired()):
-            return HIDDEN
-        if not access_class.expires:
-            return VISIBLE
-        self._some_expire = True
-        return UNTIL_EXPIRY
 
 
 class UserMask(AccessMask):
     """What a viewer may see for one user. Cheap to create, since all users share both masks.
 
     `of` covers only the general memories, so code that knows no users never shows one's.
-    `personal` has the values for the rows of this user, which `ResidentLookup` knows.
+    `personal` has the values for the rows of this user, which `Searcher` lists.
     """
 
     def __init__(self, general: AccessMask, personal: AccessMask, user_id: UserId) -> None:
         self._general = general
         self.personal = personal
         self.user_id = user_id
-
-    @property
-    def some_expire(self) -> bool:
-        return self._general.some_expire or self.personal.some_expire
 
     def of(self, classes: AccessClasses) -> NDArray[np.int8]:
         return self._general.of(classes)

@@ -1,4 +1,4 @@
-"""Fixed-size columns by row: label, heat, last access and int8 code of each resident.
+"""Fixed-size columns by row: label, heat, int8 code and what a search reads of each resident.
 
 A label contains its row: the low ROW_BITS are the row, the bits above a serial number that rises
 with every write. A label is therefore never used twice, and no map from label to row is needed.
@@ -8,10 +8,10 @@ Heat scores recency and frequency by forward decay (Cormode, Shkapenyuk, Srivast
 of the sum is kept. The order of two memories changes only by accesses, so nothing is recomputed as
 time passes.
 
-Int8 codes store each vector with one scale per row, in a quarter of the bytes of float32. An exact
-search compares the query with them, and then the best candidates with their float32 vectors from
-the HNSW index, where reading many vectors is slow. This is symmetric scalar quantisation: a
-component is its code times the scale of the row, off by at most half a scale.
+Int8 codes store each vector with one scale per row, in a quarter of the bytes of float32. Searches
+compare the query with them, since reading many vectors of the HNSW index is slow. This is symmetric
+scalar quantisation: a component is its code times the scale of the row, off by at most half a
+scale.
 """
 
 from __future__ import annotations
@@ -25,10 +25,11 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from storage import row_table
 from storage.hot.settings import MAX_CEILING
+from storage.kernels import vectors
+from storage.kernels.tables import Table
 from storage.vectors import signs
-from storage.vectors.codes import estimate_cosines
-from storage.words.best import descending
 
 ROW_BITS: Final = (MAX_CEILING - 1).bit_length()  # ceiling: the limit on residents
 ROW_MASK: Final = (1 << ROW_BITS) - 1
@@ -37,35 +38,27 @@ FREE: Final = 0
 
 MAX_CODE: Final = 127  # largest int8 component
 BLOCK_BYTES: Final = 480 << 10
-"""Size of the float32 codes that an exact search compares while the lock is held.
-
-A larger array needs a new mmap each time (MAPPED_BYTES in `run.py`), which takes longer than
-the search.
-"""
-SCAN_ROWS: Final = BLOCK_BYTES // 2
-"""Rows that get one short list, so that their distances fit into BLOCK_BYTES."""
+"""Size of a temporary array; a larger one needs a new mmap (MAPPED_BYTES in `run.py`)."""
 CENTRE_GROWTH: Final = 3
 LAST_CENTRE: Final = 50_000
 """The medians of the sign bits are estimated again whenever the rows have tripled, up to this
 many: the first memories may all be about one subject."""
-SIGMAS: Final = 6.0
-"""Standard deviations of a cosine's rounding error that `max_error` covers. The errors of the
-components are uniform and independent, so their sum is nearly normal."""
 ROUNDING: Final = 1e-6
 """Error of float32 in a cosine and in a component."""
 
-ROW: Final = np.dtype(
-    {
-        "names": ["label", "heat", "last_ms", "class", "accesses", "place", "evictable"],
-        "formats": [np.int64, np.float64, np.int64, np.int32, np.uint32, np.int32, np.bool_],
-        "itemsize": 40,
-    },
-)
-"""One row of the table. The fields that a search reads share a cache line."""
 
+COLUMNS: Final[dict[str, np.dtype[Any]]] = {
+    "labels": np.dtype(np.int64),
+    "heat": np.dtype(np.float64),
+    "last_ms": np.dtype(np.int64),
+    "classes": np.dtype(np.int32),
+    "accesses": np.dtype(np.uint32),
+    "places": np.dtype(np.int32),
+    "evictable": np.dtype(np.bool_),
+    **{name: row_table.ROW[name] for name in row_table.COLUMNS},
+}
 
 _SCALE: Final = np.dtype(np.float32)
-_NO_ROWS: Final = np.empty(0, ROW)
 _NO_CODES: Final = np.empty((0, 0), np.int8)
 _NO_SCALES: Final = np.empty(0, np.float32)
 
@@ -86,8 +79,9 @@ class Rows:
 
     def __init__(self, dim: int, capacity: int) -> None:
         self.codes = Int8Codes(dim, capacity)
-        self._pages = LazyPages(capacity * ROW.itemsize)
-        self._use_table(self._pages.as_array(ROW))
+        self._table: Table | None = None
+        self._pages = {name: LazyPages(capacity * x.itemsize) for name, x in COLUMNS.items()}
+        self._use_pages()
         self.used = 0
         self._free = array("i")
 
@@ -99,7 +93,7 @@ class Rows:
     @property
     def nbytes(self) -> int:
         """Allocated bytes."""
-        return self.codes.nbytes + self.table.nbytes
+        return self.codes.nbytes + sum(each.nbytes for each in self.columns.values())
 
     def next_free(self, count: int) -> list[int]:
         """The rows that the next `put` of `count` vectors fills; grows the table for them."""
@@ -120,6 +114,26 @@ class Rows:
         self.codes.put(rows, units)
         self.labels[rows] = added
 
+    def describe(self, rows: NDArray[np.int64], described: row_table.Described) -> None:
+        """Set the columns of `row_table`."""
+        for name in row_table.COLUMNS:
+            self.columns[name][rows] = described[name]
+
+    @property
+    def table(self) -> Table:
+        """The rows as a search reads them."""
+        if self._table is None:
+            codes = self.codes
+            coded: dict[str, NDArray[Any] | None] = {"codes": codes.codes, "scales": codes.scales}
+            self._table = Table(
+                {**self.columns, **coded, "signs": codes.signs, "centre": codes.centre}
+            )
+        return self._table
+
+    def cosines(self, unit: NDArray[np.float32], rows: NDArray[np.integer]) -> NDArray[np.float32]:
+        """The cosines of these rows to a unit vector, within 0.01."""
+        return vectors.cosines(self.table, rows, unit)
+
     def restore(self, labels: NDArray[np.int64]) -> None:
         """Set the labels of an empty table."""
         rows = labels & ROW_MASK
@@ -128,10 +142,10 @@ class Rows:
         self._free = array("i", np.flatnonzero(self.labels[: self.used] == FREE).tolist())
 
     def clear(self, row: int) -> None:
-        """Free a row and zero its code."""
+        """Free a row and zero all of it."""
         self.codes.clear(row)
-        self.labels[row] = FREE
-        self.evictable[row] = False
+        for column in self.columns.values():
+            column[row] = 0
         self._free.append(row)
 
     def live_labels(self) -> NDArray[np.int64]:
@@ -147,67 +161,46 @@ class Rows:
 
     def labels_at(self, rows: NDArray[np.int64]) -> NDArray[np.int64]:
         """The labels of these rows; a row beyond the capacity has the label of the last row."""
-        found: NDArray[np.int64] = self.table.take(rows, mode="clip")["label"]
+        found: NDArray[np.int64] = self.labels.take(rows, mode="clip")
         return found
 
-    def compare(
-        self, query: NDArray[np.float32], rows: slice | NDArray[np.intp]
-    ) -> tuple[NDArray[np.int64], NDArray[np.float32], NDArray[np.float32]]:
-        """Labels, approximate cosines and their largest errors of the used rows among these."""
-        labels = self.labels[rows]
-        used = labels != FREE
-        cosines, errors = self.codes.cosines(query, rows)
-        return labels[used], cosines[used], errors[used]
-
     def prepare_scan(self) -> None:
-        """Compute the sign bits, unless they are current."""
+        """Compute the sign bits, unless they are current. A search without them reads all codes."""
         codes = self.codes
         if codes.signs is None or CENTRE_GROWTH * codes.centred <= min(
             self.used - len(self._free), LAST_CENTRE
         ):
             codes.add_signs(self.live_labels() & ROW_MASK)
-
-    def scan(
-        self, query: NDArray[np.float32], count: int
-    ) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
-        """Labels and int8 cosines of up to `count` residents near a unit vector, nearest first."""
-        codes = self.codes
-        self.prepare_scan()
-        assert codes.signs is not None
-        probe, lists = signs.probe(query, codes.centre), []
-        for start in range(0, self.used, SCAN_ROWS):
-            block = codes.signs[:, start : min(start + SCAN_ROWS, self.used)]
-            size = signs.short_list_size(block.shape[1], count)
-            lists.append(start + signs.nearest(signs.distances(block, probe), size))
-        near = np.concatenate(lists)
-        if self._free:
-            near = near[codes.scales.take(near) > 0]
-        cosines = codes.estimates(query, near)
-        best = descending(cosines, count)
-        return self.labels[near[best]], cosines[best]
+            self._table = None
 
     def grow(self, capacity: int) -> None:
         """Make room for `capacity` rows, within a millisecond."""
+        self._use({name: np.empty(0, kind) for name, kind in COLUMNS.items()})
         self.codes.grow(capacity)
-        self._use_table(_NO_ROWS)
-        self._pages.grow(capacity * ROW.itemsize)
-        self._use_table(self._pages.as_array(ROW))
+        for name, kind in COLUMNS.items():
+            self._pages[name].grow(capacity * kind.itemsize)
+        self._use_pages()
 
     def release(self, start: int, stop: int) -> None:
         """Return the memory of these rows to the system if all are free."""
         if not self.labels[start:stop].any():
-            self._pages.release(start * ROW.itemsize, stop * ROW.itemsize)
+            for name, kind in COLUMNS.items():
+                self._pages[name].release(start * kind.itemsize, stop * kind.itemsize)
             self.codes.release(start, stop)
 
-    def _use_table(self, table: NDArray[np.void]) -> None:
-        self.table = table
-        self.labels: NDArray[np.int64] = table["label"]
-        self.heat: NDArray[np.float64] = table["heat"]
-        self.last_ms: NDArray[np.int64] = table["last_ms"]
-        self.classes: NDArray[np.int32] = table["class"]
-        self.accesses: NDArray[np.uint32] = table["accesses"]
-        self.places: NDArray[np.int32] = table["place"]
-        self.evictable: NDArray[np.bool_] = table["evictable"]
+    def _use_pages(self) -> None:
+        self._use({name: self._pages[name].as_array(kind) for name, kind in COLUMNS.items()})
+
+    def _use(self, columns: dict[str, NDArray[Any]]) -> None:
+        self.columns = columns
+        self._table = None
+        self.labels: NDArray[np.int64] = columns["labels"]
+        self.heat: NDArray[np.float64] = columns["heat"]
+        self.last_ms: NDArray[np.int64] = columns["last_ms"]
+        self.classes: NDArray[np.int32] = columns["classes"]
+        self.accesses: NDArray[np.uint32] = columns["accesses"]
+        self.places: NDArray[np.int32] = columns["places"]
+        self.evictable: NDArray[np.bool_] = columns["evictable"]
 
 
 class Int8Codes:
@@ -244,8 +237,8 @@ class Int8Codes:
         step = max(1, BLOCK_BYTES // (4 * self._dim))
         for start in range(0, len(rows), step):
             part = rows[start : start + step]
-            vectors = self.codes[part] * self.scales[part, np.newaxis]
-            self.signs[:, part] = signs.encode(vectors, self.centre)
+            units = self.codes[part] * self.scales[part, np.newaxis]
+            self.signs[:, part] = signs.encode(units, self.centre)
 
     def put(self, rows: NDArray[np.intp], units: NDArray[np.float32]) -> None:
         """Encode vectors of shape (n, dim) into these rows; a zero vector has the scale 0."""
@@ -263,21 +256,6 @@ class Int8Codes:
         self.scales[row] = 0
         if self.signs is not None:
             self.signs[:, row] = 0
-
-    def cosines(
-        self, query: NDArray[np.float32], rows: slice | NDArray[np.intp]
-    ) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
-        """Approximate cosines of these rows to a unit query, and their largest errors."""
-        errors = self.scales[rows] * np.float32(max_error(query)) + np.float32(ROUNDING)
-        return self.estimates(query, rows), errors
-
-    def estimates(
-        self, query: NDArray[np.float32], rows: slice | NDArray[np.intp]
-    ) -> NDArray[np.float32]:
-        """`cosines` without the errors."""
-        if isinstance(rows, slice):
-            rows = np.arange(*rows.indices(len(self.scales)))
-        return estimate_cosines(self.codes, self.scales, rows, query)
 
     def matches(self, row: int, vector: NDArray[np.float32]) -> bool:
         """Whether this row holds the code of this vector of shape (dim,)."""
@@ -336,16 +314,6 @@ def _mapped(size: int) -> mmap.mmap:
     return mmap.mmap(-1, size, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
 
 
-def max_error(query: NDArray[np.float32]) -> float:
-    """Largest error of an approximate cosine to this query, in scales of the row.
-
-    The smaller of the worst case (half a scale in every component) and SIGMAS standard deviations
-    of the summed error, which one row in 500 million exceeds.
-    """
-    worst = 0.5 * float(np.abs(query).sum())
-    return min(worst, SIGMAS / math.sqrt(12) * float(np.linalg.norm(query)))
-
-
 def first_heat(now_ms: int, half_life_ms: int) -> float:
     """Heat after the first access."""
     return now_ms / half_life_ms
@@ -353,14 +321,8 @@ def first_heat(now_ms: int, half_life_ms: int) -> float:
 
 def heat_after_access(heat: float, now_ms: int, half_life_ms: int) -> float:
     """Heat after one more access."""
-    return float(np.logaddexp2(heat, now_ms / half_life_ms))
-
-
-def heats_after_accesses(
-    heat: NDArray[np.float64], accesses: NDArray[np.intp], now_ms: int, half_life_ms: int
-) -> NDArray[np.float64]:
-    """Heats after `accesses` more accesses each."""
-    return np.logaddexp2(heat, now_ms / half_life_ms + np.log2(accesses))
+    now = now_ms / half_life_ms
+    return max(heat, now) + math.log2(1 + 2 ** -abs(heat - now))
 
 
 def plan_eviction(

@@ -66,7 +66,7 @@ class FieldIndex:
             else:
                 del self._rows[key]
 
-    def rows(self, filters: Filters, most: int) -> NDArray[np.intp] | None:
+    def rows(self, filters: Filters, most: int) -> NDArray[np.int32] | None:
         """The rows that can pass the most selective filter; None if there are more than `most`."""
         options: list[tuple[Collection[int], ...]] = []
         if filters.scope_label is not None:
@@ -77,7 +77,7 @@ class FieldIndex:
         best = min(options, key=lambda parts: sum(map(len, parts)), default=None)
         if best is None or sum(map(len, best)) > most:
             return None
-        return np.fromiter(set().union(*best), np.intp)
+        return np.fromiter(set().union(*best), np.int32)
 
     def _of(self, key: int) -> Collection[int]:
         rows = self._rows.get(key, ())

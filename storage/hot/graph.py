@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from itertools import compress
 from typing import Final
 
 import numpy as np
@@ -17,8 +18,7 @@ from storage.errors import InvalidInput
 from storage.foreground import pause
 from storage.hot import forked_child
 from storage.hot.columns import ROW_MASK, Rows
-from storage.hot.fast_search import FastSearcher
-from storage.hot.image import BadImage, Image, Listing, vectors_of, zero_dead_slots
+from storage.hot.image import BadImage, Image, vectors_of, zero_dead_slots
 from storage.hot.lookup import ResidentLookup
 from storage.hot.purge import Purger
 from storage.hot.rebuild import Rebuilder
@@ -29,6 +29,7 @@ from storage.hot.settings import HotSettings, resident_bytes
 from storage.hot.state import START_CAPACITY, HotState
 from storage.hot.writer import Writer
 from storage.model import Resident
+from storage.row_table import describe, described_rows
 from storage.vectors.flat_index import FlatIndex
 from storage.vectors.linked_index import LabelIndex, unit_rows
 from storage.vectors.unlinked import UnlinkedVectors
@@ -39,13 +40,13 @@ CHECK_ROWS: Final = 32
 LISTED_ROWS: Final = 2_048
 """Records listed per lock acquisition, less than 1 ms."""
 IMAGE_BYTES: Final = 512 << 20
-"""RAM of the residents above which an image only lists them; a start would wait too long for it."""
+"""RAM of the residents above which no snapshot is written; a start would wait too long for it."""
 
 
 class HotGraph:
     """Residents of one embedding model, at most `settings.ceiling` at any time.
 
-    Thread-safe. `search`, `search_many` and `touch` are those of `Searcher`; the writes are those
+    Thread-safe. `search` and `touch` are those of `Searcher`; the writes are those
     of `Writer` and `Purger`, `rebuild` and `needs_rebuild` those of `Rebuilder`. Does no IO, checks
     no permissions.
     """
@@ -55,10 +56,9 @@ class HotGraph:
             raise InvalidInput(f"dim must be between 1 and {MAX_DIM}")
         self._state = HotState(dim, settings, now_ms)
         self.lookup = ResidentLookup(self._state)
-        searcher = Searcher(self._state)
-        self.search = searcher.search
-        self.search_many = searcher.search_many
-        self.touch = searcher.touch
+        self.searcher = Searcher(self._state)
+        self.search = self.searcher.search
+        self.touch = self.searcher.touch
         rebuilder = Rebuilder(self._state)
         self.rebuild = rebuilder.rebuild
         self.needs_rebuild = rebuilder.needs_rebuild
@@ -155,38 +155,13 @@ class HotGraph:
         """Whether another thread has the lock, so that a call may wait for up to 4 ms."""
         return self._state.lock.is_held
 
-    def fast_searcher(self, cache_bytes: int) -> FastSearcher:
-        """A searcher for encoded records with a cache of this size, for the graph's lifetime."""
-        return FastSearcher(self._state, cache_bytes)
-
     def take_accesses(self) -> dict[bytes, int]:
         """Accesses by memory id since the last call, including those of non-residents."""
         with self._state.lock:
             return self._state.residents.take_accesses()
 
-    @property
-    def removals(self) -> int:
-        """A counter that rises whenever a memory leaves the graph."""
-        return self._state.removals
-
-    @property
-    def moved(self) -> int | None:
-        """How many memories `take_moved` would return."""
-        moved = self._state.moved
-        return None if moved is None else len(moved)
-
-    def take_moved(self, *, goes_on: bool = True) -> tuple[set[bytes] | None, int]:
-        """The memories that have entered or left since the last call, and `removals` now.
-
-        None if they were too many, or unless that call asked to go on listing them.
-        """
-        state = self._state
-        with state.lock:
-            moved, state.moved = state.moved, set() if goes_on else None
-            return moved, state.removals
-
     def faulty(self, ids: Iterable[bytes]) -> list[bytes]:
-        """Those residents whose vector is missing in the index or differs from their int8 code.
+        """Those residents whose row differs from their record or vector, or that have no vector.
 
         Reading vectors holds the GIL: call it from a worker thread.
         """
@@ -194,13 +169,16 @@ class HotGraph:
         found: list[bytes] = []
         for start in range(0, len(chosen), CHECK_ROWS):
             with state.lock:
-                for memory_id in chosen[start : start + CHECK_ROWS]:
-                    entry = state.residents.get(memory_id)
-                    if entry is None:
-                        continue
-                    vector = state.index.vector(entry.label)
-                    if vector is None or not state.rows.codes.matches(entry.row, vector):
-                        found.append(memory_id)
+                entries = [
+                    *filter(None, map(state.residents.get, chosen[start : start + CHECK_ROWS]))
+                ]
+                held = described_rows(state.rows.table, np.array([x.row for x in entries], np.intp))
+                are_sound = np.zeros(len(entries), np.bool_)
+                for at, entry in enumerate(entries):
+                    if (vector := state.index.vector(entry.label)) is not None:
+                        are_sound[at] = state.rows.codes.matches(entry.row, vector)
+            are_sound &= held == describe([each.resident for each in entries])
+            found += [each.resident.id for each in compress(entries, ~are_sound)]
         return found
 
     def orphaned_labels(self, *, drop: bool) -> int:
@@ -258,19 +236,9 @@ class HotGraph:
         finally:
             self._state.expected = 0
 
-    def restore_heat(self, listing: Listing) -> None:
-        """Give the listed residents the heat and the last access that they had."""
-        ids, state = listing.memory_ids(), self._state
-        with state.lock:
-            rows = [state.residents.row_of(each) for each in ids]
-            found = [at for at, row in enumerate(rows) if row is not None]
-            own = [row for row in rows if row is not None]
-            state.rows.heat[own] = listing.heat[found]
-            state.rows.last_ms[own] = listing.last_ms[found]
-
     @property
-    def is_listed(self) -> bool:
-        """Whether the graph is so large that its image is only a `Listing`."""
+    def is_too_large_to_save(self) -> bool:
+        """Whether restoring its image would delay a start for too long."""
         return len(self) * resident_bytes(self._state.dim) > IMAGE_BYTES
 
     def in_child(self, work: Callable[[Image], None]) -> forked_child.Child:
@@ -320,6 +288,7 @@ class HotGraph:
                 flat.add(labels[~personal].tolist(), units[~personal])
         if state.scans(len(used) - len(unlinked)):
             rows.codes.add_signs(used)
+        rows.describe(used, image.described)
         residents = Residents(rows)
         residents.restore(image.residents, image.labels)
         # Heat is the decaying access count by which eviction ranks residents.
@@ -330,18 +299,9 @@ class HotGraph:
             state.rows, state.residents, state.index = rows, residents, index
             state.next_serial = image.next_serial  # serial number of the next index label
             state.has_erased_slots, state.moved = True, None
-        self.adopt_trial(image)
-
-    def adopt_trial(self, image: Image) -> None:
-        """Keep the choice between graph and scan until the residents have doubled or halved.
-
-        A listing has no links, so after a win of the graph it is loaded flat and tried again.
-        """
-        state = self._state
-        if not (image.listing and image.winning_ef):
-            with state.lock:
-                state.tried_at = image.tried_at
-                state.measured_ef = (image.winning_ef, image.tried_at) if image.winning_ef else None
+            # The choice between graph and scan holds until the residents have doubled or halved.
+            state.tried_at = image.tried_at
+            state.measured_ef = (image.winning_ef, image.tried_at) if image.winning_ef else None
 
     def _image(self) -> Image:
         state = self._state
@@ -351,14 +311,6 @@ class HotGraph:
         ef, tried_at = state.measured_ef or (0, state.tried_at)
         if index.is_flat and ef:  # `search.index: scan` has dropped the links since
             ef = tried_at = 0
-        if self.is_listed:
-            classes = [each for each in state.residents.classes.by_number if each is not None]
-            owners = {one for each in classes for one in (each.agent_id, each.project_id) if one}
-            ids = b"".join([*(each.id for each in state.residents), *owners])
-            empty = LabelIndex(state.dim, 1, state.settings).state()
-            listing = Listing(np.frombuffer(ids, np.uint8), heat, last_ms)
-            none = labels[:0], heat[:0], last_ms[:0]
-            return Image([], *none, 1, empty, listing=listing, tried_at=tried_at, winning_ef=ef)
         return Image(
             residents=list(state.residents),
             labels=labels,
@@ -369,6 +321,7 @@ class HotGraph:
             unlinked=index.vectors(
                 (labels if index.is_flat else index.unlinked.labels()).tolist()
             ).ravel(),
+            described=described_rows(state.rows.table, rows),
             is_flat=index.is_flat,
             tried_at=tried_at,
             winning_ef=ef,

@@ -19,7 +19,8 @@ from numpy.typing import NDArray
 from storage.errors import MnemeshError
 from storage.hot.columns import ROW_BITS, ROW_MASK
 from storage.hot.settings import HotSettings
-from storage.model import EXEMPT_KINDS, ID_BYTES, Resident
+from storage.model import EXEMPT_KINDS, Resident
+from storage.row_table import ROW, Described
 from storage.words.saved_words import SavedWords
 
 INDEX_COLUMNS: Final[dict[str, np.dtype[Any]]] = {
@@ -75,35 +76,6 @@ class BadImage(MnemeshError):
 
 
 @dataclass(slots=True)
-class Listing:
-    """Which memories are resident, in place of a graph that would take too long to restore."""
-
-    ids: Column = field(default_factory=lambda: np.empty(0, np.uint8))
-    """The id of each resident, then those of all their agents and projects; 16 bytes each."""
-    heat: NDArray[np.float64] = field(default_factory=lambda: np.empty(0, np.float64))
-    last_ms: NDArray[np.int64] = field(default_factory=lambda: np.empty(0, np.int64))
-
-    def __len__(self) -> int:
-        return len(self.heat)
-
-    def hottest(self, count: int) -> Listing:
-        """Up to `count` of the residents, the hottest first."""
-        order = np.argsort(-self.heat, kind="stable")[:count]
-        ids = self.ids.reshape(-1, ID_BYTES)[order].ravel()
-        return Listing(ids, self.heat[order], self.last_ms[order])
-
-    def part(self, start: int, stop: int) -> Listing:
-        """The residents between two positions."""
-        ids = self.ids[start * ID_BYTES : stop * ID_BYTES]
-        return Listing(ids, self.heat[start:stop], self.last_ms[start:stop])
-
-    def memory_ids(self) -> list[bytes]:
-        """The ids of the residents."""
-        ids: list[bytes] = self.ids[: len(self) * ID_BYTES].view(f"V{ID_BYTES}").tolist()
-        return ids
-
-
-@dataclass(slots=True)
 class Image:
     """The arrays of a graph; the first four have one entry for each resident, in the same order."""
 
@@ -121,10 +93,10 @@ class Image:
     """The full-text index of the residents, as far as they were indexed."""
     unlinked: NDArray[np.float32] = field(default_factory=lambda: np.empty(0, np.float32))
     """The vectors that `index` lacks, in the order of their residents, flattened."""
+    described: Described = field(default_factory=lambda: np.empty(0, ROW))
+    """The columns that a search reads, for each resident."""
     is_flat: bool = False
     """Whether `unlinked` has all vectors, and not only those of users."""
-    listing: Listing = field(default_factory=Listing)
-    """Unless it is empty, all other arrays are."""
     tried_at: int = 0
     """The size at which graph and scan were compared, so that a start need not repeat that."""
     winning_ef: int = 0

@@ -18,6 +18,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from storage.hot.searcher import Searcher
 from storage.hot.shadow_index import ShadowIndex
 from storage.hot.state import START_CAPACITY, HotState
 from storage.hot.trial import WANTED, Labels, Trial
@@ -29,8 +30,8 @@ ERASED_SHARE: Final = 0.05
 A snapshot has its dead slots erased (zeroed). Searches do not pass through those, so with many of
 them recall falls.
 """
-RELEASED_ROWS: Final = 512
-"""Adjacent free rows whose memory is returned together: five pages of their table."""
+RELEASED_ROWS: Final = 1_024
+"""Adjacent free rows whose memory is returned together: at least a page of most columns."""
 SAMPLE_ROWS: Final = 16_000
 """Vectors of the small graph that tells whether linking all of them is worth a try."""
 SAMPLE_POWER: Final = 0.25
@@ -94,7 +95,7 @@ class Rebuilder:
             return
         pairs = np.random.default_rng(state.settings.seed).choice(labels, (RECALL_PROBES, 2))
         trial = Trial(state, labels, pairs, check)
-        (found,) = trial.measure(partial(state.nearest, count=WANTED, ef=state.ef))
+        (found,) = trial.measure(partial(Searcher(state).general, count=WANTED))
         self._recall = found.recall, is_scan, len(labels)
 
     def _choose(self, check: Callable[[], object]) -> None:

@@ -16,15 +16,15 @@ import itertools
 from array import array
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.hot.columns import FREE, ROW_MASK, Rows, heats_after_accesses, plan_eviction
+from storage.hot.columns import FREE, ROW_MASK, Rows, heat_after_access, plan_eviction
 from storage.hot.field_index import FieldIndex
-from storage.hot.timeline import Timeline
+from storage.hot.speakers import Speakers
 from storage.model import (
     EXEMPT_KINDS,
     AgentId,
@@ -34,6 +34,7 @@ from storage.model import (
     Resident,
     Visibility,
 )
+from storage.row_table import Described
 from storage.users import UserId
 from storage.vectors.linked_index import LabelIndex
 
@@ -198,12 +199,14 @@ class Residents:
         self.exempt = 0
         """Residents of EXEMPT_KINDS (summaries of summaries, agent descriptions), never evicted."""
         self.classes = AccessClasses()
-        self.timeline = Timeline()
+        self.speakers = Speakers()
         self.fields = FieldIndex()
         self.long_characters = 0
         """Characters of all long texts."""
         self._long_rows: set[int] = set()
-        self._records: list[Resident | None] = []
+        self.by_row: list[Resident | None] = []
+        self.terms: list[bytes | None] = []
+        """Those of each record; see `storage/words/user_words.py`."""
         self._rows_by_id: dict[bytes, int] = {}
         self._agents: dict[bytes, _AgentRows] = {}
         self._users: dict[UserId, array[int]] = {}
@@ -222,7 +225,7 @@ class Residents:
         return memory_id in self._rows_by_id
 
     def __iter__(self) -> Iterator[Resident]:
-        return filter(None, self._records)
+        return filter(None, self.by_row)
 
     def row_of(self, memory_id: bytes) -> int | None:
         """The row of a resident memory, else None."""
@@ -233,7 +236,7 @@ class Residents:
         row = self._rows_by_id.get(memory_id)
         if row is None:
             return None
-        record = self._records[row]
+        record = self.by_row[row]
         assert record is not None
         return ResidentEntry(record, int(self.rows.labels[row]), row)
 
@@ -242,11 +245,13 @@ class Residents:
         residents: Sequence[Resident],
         labels: Sequence[int],
         units: NDArray[np.float32],
+        described: Described,
         heats: Sequence[float],
         now_ms: int,
     ) -> None:
         """Add non-residents with their unit vectors, in the rows of `Rows.next_free`."""
         self.rows.put(labels, units)
+        self.rows.describe(np.asarray(labels, np.int64) & ROW_MASK, described)
         for resident, label, resident_heat in zip(residents, labels, heats, strict=True):
             row = label & ROW_MASK
             self.rows.heat[row] = resident_heat
@@ -260,7 +265,7 @@ class Residents:
         """
         table = self.rows
         table.restore(labels)
-        records = self._records
+        records = self.by_row
         records.extend([None] * table.used)
         by_class: defaultdict[tuple[object, ...], list[int]] = defaultdict(list)
         for resident, row in zip(residents, (labels & ROW_MASK).tolist(), strict=True):
@@ -271,12 +276,13 @@ class Residents:
                     continue
             records[row], self._rows_by_id[resident.id] = resident, row
             alike.append(row)
+        self.terms = [each.details.terms if each and each.details else None for each in records]
         for first, *others in by_class.values():
             self._link_alike(first, others)
 
     def _link_alike(self, first: int, others: list[int]) -> None:
         """`_link` for rows with short texts and the class of a linked row."""
-        table, record, rows = self.rows, self._records[first], np.array(others, np.intp)
+        table, record, rows = self.rows, self.by_row[first], np.array(others, np.intp)
         assert record is not None
         self.exempt += len(others) * (record.kind in EXEMPT_KINDS)
         table.evictable[rows], table.classes[rows] = table.evictable[first], table.classes[first]
@@ -288,8 +294,8 @@ class Residents:
             self.general += len(others)
         access_class = int(table.classes[first])
         for row in others:
-            if (other := self._records[row]) is not None:
-                self.timeline.add(other, row, access_class)
+            if (other := self.by_row[row]) is not None:
+                self.speakers.add(other, access_class)
                 self.fields.add(other, row)
                 if other.user_id is not None:
                     self._list(other, row, agent)
@@ -300,34 +306,27 @@ class Residents:
 
     def remove(self, row: int) -> None:
         """Remove the resident of this row and zero the row; its access count is kept."""
-        record = self._records[row]
+        record = self.by_row[row]
         assert record is not None
         self._unlink(record, row)
         if self.rows.accesses[row]:
             self._other_accesses[record.id] += int(self.rows.accesses[row])
-            self.rows.accesses[row] = 0
         self.rows.clear(row)
-        self._records[row] = None
+        self.by_row[row] = self.terms[row] = None
         del self._rows_by_id[record.id]
 
     def touch(self, ids: Iterable[bytes], now_ms: int, half_life_ms: int) -> None:
         """Count one access for each id, repeated ones too; the least used are evicted first."""
-        by_id = self._rows_by_id
-        rows = [by_id.get(each, each) for each in ids]
-        resident = [row for row in rows if isinstance(row, int)]
-        self._touch_rows(np.array(resident, np.intp), now_ms, half_life_ms)
-        self._other_accesses.update(each for each in rows if isinstance(each, bytes))
-
-    def touch_labels(self, labels: NDArray[np.int64], now_ms: int, half_life_ms: int) -> None:
-        """Count one access for each label, repeated ones too; removed labels are ignored."""
-        self._touch_rows(labels[self.rows.are_live(labels)] & ROW_MASK, now_ms, half_life_ms)
-
-    def _touch_rows(self, touched: NDArray[np.intp], now_ms: int, half_life_ms: int) -> None:
-        rows = self.rows
-        touched, counts = _count_equal(touched)
-        rows.heat[touched] = heats_after_accesses(rows.heat[touched], counts, now_ms, half_life_ms)
-        rows.last_ms[touched] = np.maximum(rows.last_ms[touched], now_ms)
-        rows.accesses[touched] += counts.astype(np.uint32)
+        # A memoryview reads and writes single values several times as fast as an array.
+        heat: Any = self.rows.heat.data
+        last_ms, accesses = self.rows.last_ms.data, self.rows.accesses.data
+        for memory_id in ids:
+            if (row := self._rows_by_id.get(memory_id)) is None:
+                self._other_accesses[memory_id] += 1
+                continue
+            heat[row] = heat_after_access(heat[row], now_ms, half_life_ms)
+            last_ms[row] = max(last_ms[row], now_ms)
+            accesses[row] += 1
 
     def take_accesses(self) -> dict[bytes, int]:
         """Accesses by memory id since the last call, including those of non-residents."""
@@ -335,7 +334,7 @@ class Residents:
         rows = np.flatnonzero(accesses)
         taken, self._other_accesses = self._other_accesses, Counter()
         for row, count in zip(rows.tolist(), accesses[rows].tolist(), strict=True):
-            record = self._records[row]
+            record = self.by_row[row]
             assert record is not None
             taken[record.id] += count
         accesses[rows] = 0
@@ -379,7 +378,7 @@ class Residents:
     def coldest_long(self) -> bytes:
         """The id of the coldest resident with a long text; there must be one."""
         row = min(self._long_rows, key=lambda each: float(self.rows.heat[each]))
-        record = self._records[row]
+        record = self.by_row[row]
         assert record is not None
         return record.id
 
@@ -390,7 +389,7 @@ class Residents:
     def records(self, labels: NDArray[np.int64]) -> list[Resident | None]:
         """The record of each label of shape (n,); None for a removed label."""
         if len(labels) <= FEW_LABELS:
-            label_at, records = self.rows.labels.item, self._records
+            label_at, records = self.rows.labels.item, self.by_row
             return [
                 records[label & ROW_MASK] if label_at(label & ROW_MASK) == label else None
                 for label in labels.tolist()
@@ -398,7 +397,7 @@ class Residents:
         rows = labels & ROW_MASK
         current = self.rows.labels_at(rows)
         return [
-            self._records[row] if is_live else None
+            self.by_row[row] if is_live else None
             for row, is_live in zip(rows.tolist(), (current == labels).tolist(), strict=True)
         ]
 
@@ -406,14 +405,9 @@ class Residents:
         """The labels of the residents of the wanted access classes."""
         classes = enumerate(self.classes.by_number)
         numbers = [number for number, each in classes if each is not None and is_wanted(each)]
-        table = self.rows.table[: self.rows.used if numbers else 0]
-        wanted = np.isin(table["class"], numbers) & (table["label"] != FREE)
-        labels: NDArray[np.int64] = table["label"][wanted]
-        return labels
-
-    def record_at(self, row: int) -> Resident | None:
-        """The record of a row; None for a free one."""
-        return self._records[row] if row < len(self._records) else None
+        used = self.rows.used if numbers else 0
+        labels = self.rows.labels[:used]
+        return labels.compress(np.isin(self.rows.classes[:used], numbers) & (labels != FREE))
 
     def vectors(
         self, labels: NDArray[np.int64], index: LabelIndex
@@ -422,33 +416,20 @@ class Residents:
         live = labels[self.rows.are_live(labels)].tolist()
         return live, index.vectors(live)
 
-    def rows_of_agents(self, agents: Iterable[bytes]) -> NDArray[np.intp]:
+    def rows_of_agents(self, agents: Iterable[bytes]) -> NDArray[np.int32]:
         """The rows of the general residents of these agents, unordered."""
         found = [self._agents[agent] for agent in agents if agent in self._agents]
         parts = [np.frombuffer(each.rows, np.int32) for each in found]
-        return np.concatenate([np.empty(0, np.int32), *parts]).astype(np.intp)
+        return np.concatenate([np.empty(0, np.int32), *parts])
 
     def count_of_agents(self, agents: Iterable[bytes]) -> int:
         """The number of general residents of these agents."""
         known = self._agents
         return sum(len(known[agent].rows) for agent in agents if agent in known)
 
-    def rows_of_user(self, user_id: UserId) -> NDArray[np.intp]:
+    def rows_of_user(self, user_id: UserId) -> NDArray[np.int32]:
         """The rows of the residents of a user, unordered."""
-        return np.array(self._users.get(user_id, ()), np.intp)
-
-    def count_of_user(self, user_id: UserId) -> int:
-        """The number of residents of a user."""
-        return len(self._users.get(user_id, ()))
-
-    def are_of_user(self, rows: NDArray[np.int64], user_id: UserId) -> NDArray[np.bool_]:
-        """Which rows belong to a user; the time does not depend on how many the user has."""
-        if user_id not in self._users:
-            return np.zeros(len(rows), np.bool_)
-        places = self.rows.table.take(rows, mode="clip")["place"]
-        own = np.frombuffer(self._users[user_id], np.int32)
-        found: NDArray[np.bool_] = own.take(places, mode="clip") == rows
-        return found
+        return np.array(self._users.get(user_id, ()), np.int32)
 
     def _list(self, resident: Resident, row: int, agent: _AgentRows) -> None:
         """Add a row to those of its user, or else of its agent."""
@@ -463,12 +444,10 @@ class Residents:
 
     def _put_record(self, resident: Resident, row: int) -> None:
         record = self._link(resident, row)
-        records = self._records
-        if row == len(records):
-            records.append(record)
-        else:
-            records.extend([None] * (row + 1 - len(records)))
-            records[row] = record
+        records = self.by_row
+        records.extend([None] * (row + 1 - len(records)))
+        self.terms.extend([None] * (row + 1 - len(self.terms)))
+        records[row], self.terms[row] = record, record.details.terms if record.details else None
         self._rows_by_id[record.id] = row
 
     def _link(self, resident: Resident, row: int) -> Resident:
@@ -480,7 +459,7 @@ class Residents:
             self.long_characters += len(resident.content)
         self.rows.evictable[row] = not exempt
         self.rows.classes[row] = access_class = self.classes.add(resident)
-        self.timeline.add(resident, row, access_class)
+        self.speakers.add(resident, access_class)
         self.fields.add(resident, row)
         agent = self._agents.get(resident.agent_id)
         if agent is None:
@@ -501,7 +480,7 @@ class Residents:
             self.long_characters -= len(record.content)
         access_class = int(self.rows.classes[row])
         self.classes.remove(access_class)
-        self.timeline.remove(record, row, access_class)
+        self.speakers.remove(record, access_class)
         self.fields.remove(record, row)
         agent = self._agents[record.agent_id]
         if (user_id := record.user_id) is None:
@@ -518,15 +497,3 @@ class Residents:
             self.rows.places[last] = place
         if not (agent.rows or agent.of_users):
             del self._agents[record.agent_id]
-
-
-def _count_equal(rows: NDArray[np.intp]) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
-    """Distinct rows and their counts; faster than `np.unique` for tens of rows."""
-    rows = np.sort(rows)
-    first = np.empty(len(rows), np.bool_)
-    first[:1] = True
-    np.not_equal(rows[1:], rows[:-1], out=first[1:])
-    places = first.nonzero()[0]
-    if len(places) == len(rows):
-        return rows, np.ones(len(rows), np.intp)
-    return rows[places], np.diff(places, append=len(rows))

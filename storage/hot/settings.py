@@ -62,7 +62,7 @@ class HotSettings:
     dead_share: float = 1 / 3
     """Share of dead (deleted) slots above which the index is rebuilt."""
     threads: int = 2
-    """Threads that share a batch of searches or inserts."""
+    """Threads that share a batch of inserts."""
     seed: int = 100
     """Seed of HNSW's random level assignment."""
     index: IndexChoice = "auto"

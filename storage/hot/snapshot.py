@@ -7,8 +7,7 @@ The header is a MessagePack map with the owner, the stamp, and names and sizes i
 columns. The file is replaced atomically. It is a cache: a file with any defect is refused, and the
 graph is filled from PostgreSQL.
 
-An image is the graph as arrays. That of a large graph only lists its residents, which the node then
-reads from PostgreSQL while it serves.
+It is always written whole, because each insert changes the links of some forty other vectors.
 """
 
 from __future__ import annotations
@@ -33,6 +32,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from mnemesh import disk
 from storage.durable_files import sync_folder
 from storage.errors import InvalidInput, MnemeshError
 from storage.foreground import pause
@@ -43,7 +43,6 @@ from storage.hot.image import (
     RESIDENT_COLUMNS,
     BadImage,
     Image,
-    Listing,
     columns_of,
     has_any,
     index_scalars,
@@ -51,13 +50,15 @@ from storage.hot.image import (
     whole_index,
 )
 from storage.identity import records
-from storage.model import ID_BYTES, NodeId
+from storage.model import NodeId
+from storage.row_table import ROW
 from storage.words import saved_words
 from storage.words.saved_words import WORD_COLUMNS
 from storage.words.word_index import WordIndex
 
 MAGIC: Final = b"MNEMEHOT"
-FORMAT: Final = 10  # version of the file format
+FORMAT: Final = 11
+"""The version of the file format. Raise it when `row_table.describe` gives other values, too."""
 NAME: Final = "graph.snapshot"
 NEW_FILE: Final = "graph.snapshot.new"
 REFUSED: Final = "graph.snapshot.refused"
@@ -68,7 +69,6 @@ TRAILER_BYTES: Final = MARK_BYTES + 4
 MAX_HEADER: Final = 1 << 16  # bytes
 CHUNK: Final = 4 << 20
 """Bytes that are read or written per batch."""
-LISTED_BYTES: Final = 8_192 * ID_BYTES
 SYNCED: Final = 16 * CHUNK
 """Bytes between calls of fdatasync, which bounds the delay of a commit on the same disk."""
 TIMEOUT_S: Final = 300.0
@@ -84,9 +84,7 @@ _TYPES: Final[dict[str, np.dtype[Any]]] = {
     **_ROWS,
     **INDEX_COLUMNS,
     "unlinked": np.dtype("<f4"),
-    "listed_ids": np.dtype("u1"),
-    "listed_heat": _ROWS["heat"],
-    "listed_last_ms": _ROWS["last_ms"],
+    "described": ROW,
     **WORD_COLUMNS,
 }
 
@@ -95,6 +93,10 @@ class SnapshotRefused(MnemeshError):
     """The file cannot be used; the message says why."""
 
     code = "snapshot_refused"
+
+
+class SnapshotOutdated(SnapshotRefused):
+    """Another release has written the file, as is usual after an upgrade."""
 
 
 class SnapshotFailed(MnemeshError):
@@ -189,7 +191,7 @@ class SnapshotFolder:
                 fresh.unlink(missing_ok=True)
 
                 def write(image: Image) -> None:
-                    if words is not None and not image.listing:
+                    if words is not None:
                         image.words = words.saved(image.labels, in_place=forked_child.IS_SAFE)
                     write_image(fresh, image, self._owner, stamp)
 
@@ -222,6 +224,14 @@ class SnapshotFolder:
         """The image in the file, None without a file. Raises SnapshotRefused."""
         with self._lock:
             return read_image(self.path, self._owner)
+
+    def clear(self) -> None:
+        """Delete all files of the folder. Raises SnapshotFailed."""
+        try:
+            if names := self.file_names():
+                self.remove(names)
+        except OSError as error:
+            raise SnapshotFailed(f"the old snapshot cannot be deleted: {_kind(error)}") from error
 
     def set_aside(self) -> None:
         """Rename a refused file, for inspection; the next write deletes it."""
@@ -278,9 +288,7 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
     columns = columns_of(image.residents)
     columns |= {"labels": image.labels, "heat": image.heat, "last_ms": image.last_ms}
     columns |= {name: image.index[name] for name in INDEX_COLUMNS}
-    columns["unlinked"] = image.unlinked
-    columns["listed_ids"], columns["listed_heat"] = image.listing.ids, image.listing.heat
-    columns["listed_last_ms"] = image.listing.last_ms
+    columns["unlinked"], columns["described"] = image.unlinked, image.described
     columns |= saved_words.columns_of(image.words)
     header = {
         "format": FORMAT,
@@ -291,7 +299,7 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         "space": "ip",
         "schema": owner.schema,
         "stamp": {name: getattr(stamp, name) for name in SnapshotStamp.__slots__ if name != "mark"},
-        "residents": len(image.residents) + len(image.listing),
+        "residents": len(image.residents),
         "flat": image.is_flat,
         "tried_at": image.tried_at,
         "winning_ef": image.winning_ef,
@@ -312,7 +320,7 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         for part in parts:
             _write_all(file, part, digest)
         _write_all(file, digest.digest() + _trailer(stamp.mark), None)
-        os.fsync(file.fileno())
+        disk.sync(file.fileno())
 
 
 def _trailer(mark: bytes) -> bytes:
@@ -323,7 +331,7 @@ def _replace_mark(path: Path, mark: bytes) -> None:
     with path.open("r+b", buffering=0) as file:
         file.seek(-TRAILER_BYTES, os.SEEK_END)
         _write_all(file, _trailer(mark), None)
-        os.fsync(file.fileno())
+        disk.sync(file.fileno())
 
 
 def _read_mark(file: BinaryIO) -> bytes:
@@ -351,10 +359,10 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
             index=whole_index(header["index"], {name: columns[name] for name in INDEX_COLUMNS}),
             words=saved_words.saved_words(columns, header["words"]),
             unlinked=columns["unlinked"],
+            described=columns["described"],
             is_flat=header["flat"],
             tried_at=int(header.get("tried_at", 0)),
             winning_ef=int(header.get("winning_ef", 0)),
-            listing=Listing(*(columns[f"listed_{name}"] for name in ("ids", "heat", "last_ms"))),
         )
         stamp = SnapshotStamp(**header["stamp"], mark=mark)
     except BadImage as error:
@@ -363,11 +371,8 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
         raise SnapshotRefused("inconsistent: the header is incomplete") from error
     except ValueError as error:
         raise SnapshotRefused(f"inconsistent: {error}") from error
-    listing, count = image.listing, header["residents"] - len(image.listing)
-    listed, rest = divmod(len(listing.ids), ID_BYTES)
-    if rest or listed < len(listing) or len(listing.last_ms) != len(listing):
-        raise SnapshotRefused("inconsistent: columns of different lengths")
-    if {len(image.residents), len(image.labels), len(image.heat), len(image.last_ms)} != {count}:
+    by_resident = image.labels, image.heat, image.last_ms, image.described
+    if {len(image.residents), *map(len, by_resident)} != {header["residents"]}:
         raise SnapshotRefused("inconsistent: columns of different lengths")
     return image, stamp
 
@@ -427,12 +432,12 @@ def _read_header(file: BinaryIO) -> tuple[dict[str, Any], bytes, int]:
     head = file.read(length)
     try:
         header = records.unpack_map(head, max_bytes=MAX_HEADER)
+        if header["format"] != FORMAT:
+            raise SnapshotOutdated(f"not in format {FORMAT}")
         sizes = [size for _, size in header["columns"]]
         whole = len(start) + length + sum(sizes) + DIGEST_BYTES + TRAILER_BYTES
     except (InvalidInput, KeyError, TypeError, ValueError) as error:
         raise SnapshotRefused("corrupt: the header does not decode") from error
-    if header.get("format") != FORMAT:
-        raise SnapshotRefused(f"not in format {FORMAT}")
     if min(sizes, default=0) < 0 or whole != on_disk:
         raise SnapshotRefused("truncated, or longer than its header says")
     return header, start + head, on_disk
@@ -466,11 +471,12 @@ def _check_owner(header: Mapping[str, Any], owner: SnapshotOwner) -> None:
         "model": owner.model,
         "dim": owner.dim,
         "space": "ip",
-        "schema": owner.schema,
     }
     for name, value in wanted.items():
         if header.get(name) != value:
             raise SnapshotRefused(f"foreign: {name} differs")
+    if header.get("schema") != owner.schema:
+        raise SnapshotOutdated("foreign: schema differs")
 
 
 def _peek(path: Path) -> tuple[dict[str, Any], int]:
@@ -494,12 +500,6 @@ def _has_any(file: BinaryIO, ids: Set[bytes]) -> bool:
     header, head, _ = _read_header(file)
     lengths = dict(header["columns"])
     starts = dict(zip(lengths, accumulate(lengths.values(), initial=len(head)), strict=False))
-    for at in range(0, lengths["listed_ids"], LISTED_BYTES):
-        pause()
-        size = min(LISTED_BYTES, lengths["listed_ids"] - at)
-        listed = os.pread(file.fileno(), size, starts["listed_ids"] + at)
-        if not ids.isdisjoint(np.frombuffer(listed, f"V{ID_BYTES}").tolist()):
-            return True
     return any(has_any(each, ids) for each in _record_chunks(file, starts, lengths))
 
 

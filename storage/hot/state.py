@@ -9,12 +9,10 @@ marked deleted.
 
 from __future__ import annotations
 
-import math
 import threading
-import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import compress
-from types import TracebackType
 from typing import Final
 
 import numpy as np
@@ -25,18 +23,13 @@ from storage.hot.residents import Residents
 from storage.hot.settings import HotSettings
 from storage.hot.shadow_index import ShadowIndex
 from storage.model import Resident
+from storage.row_table import Described
 from storage.vectors.flat_index import FlatIndex
-from storage.vectors.linked_index import LabelIndex, clipped
+from storage.vectors.linked_index import LabelIndex
 from storage.vectors.signs import MIN_DIMENSION
 
 START_CAPACITY: Final = 1_024
 """Slots of a new index."""
-FETCH_LIMIT: Final = 2_048
-"""Above this many candidates an exact comparison is as fast as the graph."""
-FETCH_MARGIN: Final = 1.5
-"""Factor by which a search takes more candidates than its filter is expected to need."""
-FEW_CANDIDATES: Final = 256
-"""Candidates in a graph of up to `exact_limit` residents, which find nearly all neighbours."""
 EF_RESIDENTS: Final = 40_000
 """Number of residents up to which a search uses `settings.ef` unscaled."""
 EF_POWER: Final = 2 / 3
@@ -44,10 +37,6 @@ EF_POWER: Final = 2 / 3
 SCAN_RESIDENTS: Final = 4_000
 """Residents from which a scan of sign bits is faster than a graph search that finds 98 % of the
 neighbours in real text."""
-ALMOST_SAME: Final = 0.98
-"""Above this int8 cosine a vector may equal the query, which only floats can tell."""
-SPARE_SCANNED: Final = 4
-"""Further neighbours whose vectors a scan compares, since int8 codes are rounded."""
 TRIAL_COMPONENTS: Final = 50_000_000
 """Residents times dimensions from which the graph may beat the scan, so that `auto` tries it."""
 MOST_MOVED: Final = 20_000
@@ -76,13 +65,17 @@ class FairLock:
         with self._queue:
             self._lock.acquire()
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *exception: object) -> None:
         self._lock.release()
+
+    @contextmanager
+    def released(self) -> Iterator[None]:
+        """Let other threads have the lock, which the caller holds."""
+        self._lock.release()
+        try:
+            yield
+        finally:
+            self.__enter__()
 
 
 class HotState:
@@ -109,11 +102,8 @@ class HotState:
         """Whether the dead slots came zeroed from a snapshot."""
         self.expected = 0
         """Residents that a running load will reach."""
-        self.row_listeners: list[Callable[[int], None]] = []
-        """Called with the row of each removed resident, under the lock."""
         self.moved: set[bytes] | None = None
-        """The memories that were added or removed since `HotGraph.take_moved`; None if unknown."""
-        self.removals = 0
+        """The memories that were added or removed since `Searcher.take_moved`; None if unknown."""
         self.measured_ef: tuple[int, int] | None = None
         """The `ef` at which the graph was accurate and faster than the scan, and its size then."""
         self.tried_at = 0
@@ -124,31 +114,9 @@ class HotState:
         self.on_search: Callable[[float], None] | None = None
         self.on_rebuild: Callable[[float], None] | None = None
 
-    def nearest(
-        self,
-        units: NDArray[np.float32],
-        count: int,
-        ef: int,
-        threads: int = 1,
-        *,
-        rough: bool = False,
-    ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
-        """`LabelIndex.nearest`, timed; among many residents by a scan instead.
-
-        With `rough`, cosines within 0.01 are enough.
-        """
-        begun = time.perf_counter()
-        if self.is_scanned:
-            found = self.scan(units, count, rough)
-        else:
-            found = self.index.nearest(units, count, ef, threads)
-        if self.on_search is not None:
-            self.on_search(time.perf_counter() - begun)
-        return found
-
     @property
     def is_scanned(self) -> bool:
-        """Whether `nearest` scans, and so may return estimates; the graph's cosines are exact."""
+        """Whether searches scan the sign bits instead of following the links."""
         may_scan = self.index.is_flat or not self._keeps_links
         return may_scan and self.scans(self._weighed(self.index.live))
 
@@ -186,24 +154,6 @@ class HotState:
         """A flat index is scanned down to fewer residents, or it would be linked time and again."""
         return residents + residents // 4 * self.index.is_flat
 
-    def scan(
-        self, units: NDArray[np.float32], count: int, rough: bool
-    ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
-        """`nearest` by the sign bits, whether or not the vectors are linked."""
-        labels = np.empty((len(units), count), np.int64)
-        cosines = np.empty((len(units), count), np.float32)
-        for at, unit in enumerate(units):
-            near, estimates = self.rows.scan(unit, count + SPARE_SCANNED)
-            if len(near) < count:
-                return None
-            if rough and estimates[0] <= ALMOST_SAME:
-                labels[at], cosines[at] = near[:count], estimates[:count]
-                continue
-            exact = clipped(self.index.vectors(near.tolist()) @ unit)
-            best = np.argsort(-exact, kind="stable")[:count]
-            labels[at], cosines[at] = near[best], exact[best]
-        return labels, cosines
-
     @property
     def ef(self) -> int:
         """The `ef` of a search; it grows with the number of residents to maintain recall."""
@@ -215,6 +165,7 @@ class HotState:
         self,
         residents: Sequence[Resident],
         units: NDArray[np.float32],
+        described: Described,
         heats: Sequence[float],
         now_ms: int,
     ) -> list[int]:
@@ -232,9 +183,9 @@ class HotState:
         self.index.add(linked, units[is_general], self.settings.threads)
         if len(linked) < len(labels):
             self.index.unlinked.add([*compress(labels, ~is_general)], units[~is_general])
-        self.residents.add(residents, labels, units, heats, now_ms)
+        self.residents.add(residents, labels, units, described, heats, now_ms)
         self._note_moved(each.id for each in residents)
-        if self.is_scanned and self.scans(self.index.live):  # not in a search
+        if self.scans(self.index.live):  # also beside the graph, for the searches that it fails
             self.rows.prepare_scan()
         if self.shadow is not None:
             self.shadow.note_added(linked)
@@ -245,10 +196,7 @@ class HotState:
         entry = self.residents.get(memory_id)
         if entry is None:
             return False
-        for listener in self.row_listeners:
-            listener(entry.row)
         self.changes += 1
-        self.removals += 1
         self._note_moved([memory_id])
         self.index.mark_deleted(entry.label, memory_id)
         self.residents.remove(entry.row)
@@ -278,42 +226,3 @@ class HotState:
             self.remove(evicted[-1])
         self.evicted += len(evicted)
         return evicted
-
-    def fetch_counts(
-        self, k: int, agents: frozenset[bytes] | None, filtered: bool, *, general: bool = False
-    ) -> list[int] | None:
-        """`fetch_counts` for the current residents; None when no resident can match.
-
-        With `agents` or `general`, the residents of users need not be found.
-        """
-        general = general or agents is not None
-        live = self.index.live if general else len(self.residents)
-        scope = None if agents is None else self.residents.count_of_agents(agents)
-        if live == 0 or scope == 0:
-            return None
-        if self.index.unlinked and not general:  # the graph lacks the users' residents
-            return []
-        return fetch_counts(k, live, scope, filtered, self.settings.exact_limit)
-
-
-def fetch_counts(
-    k: int, live: int, scope: int | None, filtered: bool, exact_limit: int
-) -> list[int]:
-    """How many neighbours to fetch from the graph for `k` hits, attempt by attempt.
-
-    `scope` counts the residents of the wanted agents, None for all agents. Empty when an exact
-    comparison is cheaper; the caller also compares exactly after the last attempt. hnswlib's own
-    filter callback takes the GIL for each visited node, which costs 100 times a search.
-    """
-    pool = live if scope is None else scope
-    if pool <= exact_limit or 2 * k >= pool:
-        return []
-    if scope is None and not filtered:
-        return [k]
-    wanted = math.ceil(k * FETCH_MARGIN * live / pool) + k
-    limit = min(FETCH_LIMIT, live // 2)
-    counts = []
-    while wanted <= limit:
-        counts.append(wanted)
-        wanted *= 2
-    return counts

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from storage.foreground import pause
 from storage.hot.columns import ROW_MASK
+from storage.hot.searcher import Searcher
 from storage.hot.state import HotState
 from storage.vectors.linked_index import LabelIndex
 
@@ -34,10 +35,8 @@ MIXTURE: Final = np.array([1, 0.4], np.float32)
 stored vector is too easy, and the point halfway between two takes a graph three times as long."""
 
 Labels: TypeAlias = NDArray[np.int64]
-Search: TypeAlias = Callable[
-    [NDArray[np.float32]], tuple[NDArray[np.int64], NDArray[np.float32]] | None
-]
-"""The WANTED neighbours of unit vectors of shape (1, dim). Needs the lock."""
+Search: TypeAlias = Callable[[NDArray[np.float32]], Labels]
+"""The WANTED neighbours of a unit vector. Needs the lock."""
 
 
 class Measured(NamedTuple):
@@ -79,9 +78,9 @@ class Trial:
 
     def fastest_ef(self, index: LabelIndex, share: float) -> int | None:
         """The least `ef` at which a graph reaches LEAST_RECALL in this share of the scan's time."""
-        scan = partial(self._state.scan, count=WANTED, rough=False)
+        scan = partial(Searcher(self._state).general, count=WANTED, by_scan=True)
         for ef in EFS:
-            found, other = self.measure(partial(index.nearest, count=WANTED, ef=ef), scan)
+            found, other = self.measure(partial(_by_links, index, ef), scan)
             if found.seconds >= share * other.seconds:
                 break
             if found.recall >= LEAST_RECALL + SAMPLING_ERROR:
@@ -91,11 +90,9 @@ class Trial:
     def _run(self, search: Search, probe: NDArray[np.float32], least: float) -> Measured:
         """Needs the lock."""
         begun = time.thread_time()
-        found = search(probe[np.newaxis])
+        found = search(probe)
         seconds = time.thread_time() - begun
-        if found is None:
-            return Measured(0.0, seconds)
-        cosines = self._state.rows.codes.estimates(probe, found[0][0] & ROW_MASK)
+        cosines = self._state.rows.cosines(probe, found & ROW_MASK)
         return Measured(int(np.count_nonzero(cosines >= least)) / WANTED, seconds)
 
     def _vector(self, labels: Labels) -> NDArray[np.float32]:
@@ -113,5 +110,10 @@ class Trial:
         for start in range(0, len(rows), COMPARED_ROWS):
             with self._state.lock:
                 part = rows[start : start + COMPARED_ROWS]
-                cosines.append(self._state.rows.codes.estimates(probe, part))
+                cosines.append(self._state.rows.cosines(probe, part))
         return float(np.partition(np.concatenate(cosines), -WANTED)[-WANTED])
+
+
+def _by_links(index: LabelIndex, ef: int, unit: NDArray[np.float32]) -> Labels:
+    found = index.nearest(unit, WANTED, ef)
+    return np.empty(0, np.int64) if found is None else found

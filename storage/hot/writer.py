@@ -21,6 +21,7 @@ from storage.hot.reports import InsertReport, LimitsReport
 from storage.hot.settings import RELOADABLE, HotSettings
 from storage.hot.state import HotState
 from storage.model import EXEMPT_KINDS, Resident
+from storage.row_table import ROW, describe
 from storage.vectors.linked_index import unit_rows
 
 REMOVE_ROWS: Final = 64
@@ -37,7 +38,7 @@ IDLE_S: Final = 0.004
 BUSY_S: Final = 0.001
 """Target seconds of holding the lock while searches run."""
 
-_Batch: TypeAlias = Sequence[tuple[Resident, NDArray[np.float32]]]
+_Batch: TypeAlias = Sequence[tuple[Resident, NDArray[np.float32], np.void]]
 
 
 class SliceSize:
@@ -105,7 +106,8 @@ class Writer:
         if len(residents) != len(units):
             raise InvalidInput(f"vectors has {len(units)} rows for {len(residents)} residents")
         last = {resident.id: position for position, resident in enumerate(residents)}
-        batch = [(residents[position], units[position]) for position in last.values()]
+        described = describe(residents)
+        batch = [(residents[at], units[at], described[at]) for at in last.values()]
         tally = _Tally()
         done = 0
         while done < len(batch):
@@ -257,9 +259,10 @@ class Writer:
         half = state.settings.ceiling // 2
         residents: list[Resident] = []
         units: list[NDArray[np.float32]] = []
+        described: list[np.void] = []
         heats: list[float] = []
         updated = exempt = 0
-        for resident, unit in part:
+        for resident, unit, columns in part:
             new_heat = first_heat(now_ms, half_life)
             row = state.residents.row_of(resident.id)
             if row is not None:
@@ -273,16 +276,17 @@ class Writer:
             updated += row is not None
             residents.append(resident)
             units.append(unit)
+            described.append(columns)
             heats.append(new_heat)
         coming = sum(
             each.kind not in EXEMPT_KINDS and each.id not in state.residents
-            for each, _ in following
+            for each, *_ in following
         )
         excess = len(residents) + coming - max(state.settings.ceiling - len(state.residents), 0)
         if excess > 0:
             tally.evicted += state.evict_coldest(excess + state.settings.ceiling // SPARE_DIVISOR)
         if residents:
-            labels = state.add(residents, np.array(units), heats, now_ms)
+            labels = state.add(residents, np.array(units), np.array(described, ROW), heats, now_ms)
             tally.labels.update(zip((each.id for each in residents), labels, strict=True))
             tally.evicted += state.evict_long_texts()
         state.changes += len(residents)

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from storage.durable_files import sync_folder, write_file
 from storage.errors import KeyStoreError, NotActive
+from storage.paths import exists, is_folder
 
 MAX_KEY_FILE = 16 * 1024  # bytes
 
@@ -34,10 +35,10 @@ class FolderKeys:
     """
 
     def exists(self, path: Path) -> bool:
-        return path.exists()
+        return exists(path)
 
     def names(self, folder: Path) -> list[str]:
-        return [each.name for each in folder.iterdir()] if folder.is_dir() else []
+        return [each.name for each in folder.iterdir()] if is_folder(folder) else []
 
     def read(self, path: Path, limit: int = MAX_KEY_FILE) -> bytes:
         try:

@@ -142,7 +142,7 @@ class DiffBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     content_ref: ContentRef | None = None
     meta: DiffMeta
     enc: Literal[0] = 0  # encryption of the content; 0 is none
-    # the memories of other agents that a cell corrects; nodes before 0.4 ignore them
+    # the memories that a cell replaces; nodes before 0.4 ignore them
     parents: Annotated[tuple[Id16, ...], Meta(max_length=MAX_CORRECTED)] = ()
     e0_milli: Annotated[int, Meta(ge=0, le=10**9)]  # energy of the walk, thousandths
     ttl_ms: Annotated[int, Meta(gt=0, le=86_400_000)]  # lifetime of the diff

@@ -6,6 +6,8 @@ about 0.3 ms, so callers send whole transactions, not single queries.
 Nothing is queued or retried here. When the loop ends unexpectedly, all waiting callers get
 `AsyncioThreadClosed` and the body of `open_asyncio_thread` fails. Context variables are copied from
 trio to the loop, but not back: pass what a trio function needs as arguments of `to_trio`.
+
+Trio's guest mode would be slightly faster, but one slow callback would then stall both loops.
 """
 
 from __future__ import annotations

@@ -25,6 +25,7 @@ from pathlib import Path
 
 import msgspec
 
+from mnemesh import disk
 from storage.durable_files import sync_folder
 from storage.errors import StartRefused
 from storage.postgres.install import MAJOR, Account, account_name
@@ -191,20 +192,26 @@ def _run(command: list[str], folder: ServerFolder, account: Account, stdin: str 
 
 def write_access_rules(data_dir: Path, *others: str) -> None:
     """Write pg_hba.conf and pg_ident.conf: only the node's user, locally, as ROLE or `others`."""
-    folder = data_dir.stat()
     user = account_name(os.geteuid()).replace('"', '""')
     rules = {
         "pg_hba.conf": "local all all peer map=node\n",
         "pg_ident.conf": "".join(f'node "{user}" {role}\n' for role in (ROLE, *others)),
     }
-    for name, text in rules.items():
+    write_configuration(data_dir, rules)
+
+
+def write_configuration(data_dir: Path, files: dict[str, str]) -> None:
+    """Replace files of the server, given by name."""
+    folder = data_dir.stat()
+    for name, text in files.items():
         fresh = data_dir / f"{name}.new"
-        with fresh.open("w", encoding="utf-8") as file:
+        fresh.unlink(missing_ok=True)
+        with fresh.open("x", encoding="utf-8") as file:
             os.fchmod(file.fileno(), 0o600)
             if os.geteuid() == 0:
                 os.fchown(file.fileno(), folder.st_uid, folder.st_gid)
             file.write(text)
             file.flush()
-            os.fsync(file.fileno())
+            disk.sync(file.fileno())
         fresh.replace(data_dir / name)
     sync_folder(data_dir)

@@ -1,4 +1,4 @@
-"""Dumps and restores a database with pg_dump and pg_restore.
+"""Dumps a database with pg_dump, and has pg_restore turn such a file into SQL.
 
 The tools of the embedded server are tried first. They have no TLS, and refuse a server with a newer
 major version; for an external server the tools on PATH are tried next. A password is passed in the
@@ -8,13 +8,14 @@ environment, since other users can read arguments.
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from io import BufferedReader
 from pathlib import Path
-from typing import Final
+from typing import IO, Final, NamedTuple
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from storage.errors import MnemeshError, StartRefused
@@ -23,10 +24,11 @@ from storage.postgres.data_folder import SERVER_ENV
 from storage.postgres.install import find_programs
 
 TICK_S: Final = 0.5
-OWN_OBJECTS: Final = ("--no-owner", "--no-privileges", "--no-comments")
-"""The restoring role owns all objects, and need not own the pgvector extension."""
-_NOT_PORTABLE: Final = re.compile(r"^(\\(un)?restrict \w+|SET transaction_timeout = 0;)$", re.M)
-"""Commands of psql, and a setting that servers before version 17 refuse."""
+OWN_OBJECTS: Final = (
+    *("--no-owner", "--no-privileges", "--no-comments", "--no-security-labels", "--no-tablespaces"),
+    *("--no-publications", "--no-subscriptions", "--no-blobs", "--extension=vector"),
+)
+"""Leaves out what belongs to the server or its operator. The restoring role owns all objects."""
 
 
 class DumpFailed(MnemeshError):
@@ -35,26 +37,68 @@ class DumpFailed(MnemeshError):
     code = "dump_failed"
 
 
-def dump(target: Target, snapshot: str, file: Path, tick: Callable[[], None]) -> None:
-    """Write the database as of an exported snapshot to `file`. Blocking; raises DumpFailed.
+class Source(NamedTuple):
+    """A database as of an exported snapshot."""
 
-    `tick` is called twice a second.
-    """
-    options = (*OWN_OBJECTS, "--format=custom", f"--snapshot={snapshot}", f"--file={file}")
-    _run("pg_dump", target, options, tick)
+    target: Target
+    snapshot: str
+    other_schemas: Sequence[str] = ()  # to leave out; names are quoted if need be
+    other_tables: Sequence[str] = ()  # likewise, with their schema
+
+    @property
+    def options(self) -> list[str]:
+        return [
+            *OWN_OBJECTS,
+            f"--snapshot={self.snapshot}",
+            *(f"--exclude-schema={each}" for each in self.other_schemas),
+            *(f"--exclude-table={each}" for each in self.other_tables),
+        ]
 
 
-def schema(target: Target, snapshot: str, section: str, tick: Callable[[], None]) -> str:
+def dump(source: Source, file: Path, tick: Callable[[], None]) -> None:
+    """Write the database to `file`. Blocking; raises DumpFailed. Calls `tick` twice a second."""
+    _run(source.target, (*source.options, "--format=custom", f"--file={file}"), tick)
+
+
+def schema(source: Source, section: str, tick: Callable[[], None]) -> str:
     """The statements that come before (`pre-data`) or after (`post-data`) the rows. As `dump`."""
     with tempfile.NamedTemporaryFile("r", encoding="utf-8", newline="") as file:
-        what = (f"--section={section}", "--encoding=UTF8", f"--snapshot={snapshot}")
-        _run("pg_dump", target, (*OWN_OBJECTS, *what, f"--file={file.name}"), tick)
-        return _NOT_PORTABLE.sub("", file.read())
+        what = (f"--section={section}", "--encoding=UTF8", f"--file={file.name}")
+        _run(source.target, (*source.options, *what), tick)
+        return file.read()
 
 
-def restore(target: Target, file: Path, tick: Callable[[], None]) -> None:
-    """Restore a dump into an empty database, atomically. Blocks, ticks and raises as `dump`."""
-    _run("pg_restore", target, (*OWN_OBJECTS, "--single-transaction", str(file)), tick)
+@contextmanager
+def section_of(file: Path, section: str) -> Iterator[IO[bytes]]:
+    """The SQL of a section of a dump, in the encoding of its database. Raises DumpFailed."""
+    options = ["--no-owner", "--no-privileges", f"--section={section}", "--file=-", str(file)]
+    reasons = []
+    for program in _programs("pg_restore", external=True):  # a newer pg_dump may have made the file
+        with (
+            tempfile.TemporaryFile() as errors,
+            subprocess.Popen(
+                [program, *options],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                env=SERVER_ENV,
+            ) as process,
+        ):
+            assert isinstance(process.stdout, BufferedReader)
+            if is_readable := bool(process.stdout.peek(1)):
+                try:
+                    yield process.stdout
+                except BaseException:
+                    process.kill()
+                    raise
+                if process.wait() == 0:
+                    return
+            process.wait()
+            errors.seek(0)
+            reasons.append(_first_error(errors.read().decode("utf-8", "replace")))
+            if is_readable:
+                break
+    raise DumpFailed(f"pg_restore: {_joined(reasons)}")
 
 
 def connection_options(target: Target) -> tuple[str, dict[str, str]]:
@@ -75,10 +119,10 @@ def connection_options(target: Target) -> tuple[str, dict[str, str]]:
     return f"--dbname={address}", {"PGPASSWORD": secret} if secret else {}
 
 
-def _run(tool: str, target: Target, options: Sequence[str], tick: Callable[[], None]) -> None:
+def _run(target: Target, options: Sequence[str], tick: Callable[[], None]) -> None:
     database, password = connection_options(target)
     reasons = []
-    for program in _programs(tool, external=isinstance(target, str)):
+    for program in _programs("pg_dump", external=isinstance(target, str)):
         with tempfile.TemporaryFile() as errors:
             process = subprocess.Popen(
                 [program, "--no-password", database, *options],
@@ -98,14 +142,12 @@ def _run(tool: str, target: Target, options: Sequence[str], tick: Callable[[], N
                 return
             errors.seek(0)
             reasons.append(_first_error(errors.read().decode("utf-8", "replace")))
-    raise DumpFailed(
-        f"{tool}: {'; on PATH: '.join(dict.fromkeys(reasons)) or 'not found'}"
-        + (
-            f". Put a {tool} that matches the server's version on PATH"
-            if isinstance(target, str)
-            else ""
-        )
-    )
+    advice = ". Put a pg_dump that matches the server's version on PATH"
+    raise DumpFailed(f"pg_dump: {_joined(reasons)}{advice if isinstance(target, str) else ''}")
+
+
+def _joined(reasons: Sequence[str]) -> str:
+    return "; on PATH: ".join(dict.fromkeys(reasons)) or "not found"
 
 
 def _settings() -> dict[str, str]:

@@ -37,6 +37,7 @@ from storage.postgres.data_folder import (
     own_folder,
     server_folder,
     write_access_rules,
+    write_configuration,
 )
 from storage.postgres.install import Account, choose_account, programs_for
 from storage.settings import EmbeddedSettings
@@ -104,20 +105,28 @@ class EmbeddedServer:
         raise StartRefused(f"PostgreSQL did not start: {reason} (see {self.log_file})")
 
     def stop(self) -> None:
-        """Fast shutdown, then immediate shutdown, then SIGKILL. Blocking."""
+        """Fast shutdown, then immediate shutdown, then SIGKILL. Blocking and idempotent."""
         self._leaving = True
         with self._lock:
-            _stop(self.process, self._pipe, self.data_dir, self.settings.stop_timeout)
+            pipe, self._pipe = self._pipe, -1
+            if pipe >= 0:
+                _stop(self.process, pipe, self.data_dir, self.settings.stop_timeout)
+
+    async def aclose(self) -> None:
+        """`stop` for a task, also one that is cancelled."""
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(self.stop)
 
     async def watch(self) -> None:
         """Restart the server whenever it exits, until the node stops it.
 
         A full disk makes it exit; callers get errors meanwhile, and the node keeps running.
         """
-        while not self._leaving:
-            if self.process.poll() is None:
-                await trio.sleep(0.5)
-                continue
+        own = trio.CapacityLimiter(1)  # the wait takes none of the threads for requests
+        while True:
+            await trio.to_thread.run_sync(self.process.wait, abandon_on_cancel=True, limiter=own)
+            if self._leaving:
+                return
             log.error(
                 "PostgreSQL stopped and is started again",
                 extra={"data": {"problem": _last_error(self.log_file)}},
@@ -160,7 +169,10 @@ def server_options(settings: EmbeddedSettings) -> dict[str, str]:
         "wal_buffers": "4MB",
         "work_mem": "16MB",
         "maintenance_work_mem": "16MB",
-        "max_wal_size": f"{settings.max_wal_mb}MB",
+        "wal_writer_delay": "2s",  # after each commit, the writer wakes up fifty times
+        "bgwriter_delay": "2s",  # a tenth of the usual rounds, each ten times as large
+        "bgwriter_lru_maxpages": "1000",
+        "checkpoint_warning": "0",
         "min_wal_size": "32MB",
         "checkpoint_timeout": "15min",
         "autovacuum_vacuum_insert_scale_factor": "0.5",
@@ -180,6 +192,10 @@ def server_options(settings: EmbeddedSettings) -> dict[str, str]:
         "log_parameter_max_length": "0",
         "log_parameter_max_length_on_error": "0",
     }
+    if settings.max_wal_mb is not None:
+        options["max_wal_size"] = f"{settings.max_wal_mb}MB"
+    if hasattr(fcntl, "F_FULLFSYNC"):  # macOS; PostgreSQL then syncs all its files with it
+        options["wal_sync_method"] = "fsync_writethrough"
     if not settings.durable:
         options |= {"fsync": "off", "synchronous_commit": "off", "full_page_writes": "off"}
     return options
@@ -265,14 +281,24 @@ def allow_login(data_dir: Path, *roles: str) -> Iterator[None]:
 
     def admit(*others: str) -> None:
         write_access_rules(data_dir, *others)
-        for pid in _pid_file(data_dir)[:1]:
-            _signal(int(pid), signal.SIGHUP)
+        _reload(data_dir)
 
     try:
         admit(*roles)
         yield
     finally:
         admit()
+
+
+def limit_wal(data_dir: Path, megabytes: int) -> None:
+    """Set `max_wal_size` of a server that runs without `max_wal_mb`, also for its next starts."""
+    write_configuration(data_dir, {"postgresql.auto.conf": f"max_wal_size = '{megabytes}MB'\n"})
+    _reload(data_dir)
+
+
+def _reload(data_dir: Path) -> None:
+    for pid in _pid_file(data_dir)[:1]:
+        _signal(int(pid), signal.SIGHUP)
 
 
 @contextmanager

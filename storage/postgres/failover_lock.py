@@ -10,6 +10,8 @@ Every holder has a new term. Each of its connections holds a shared advisory loc
 checks the term after taking it. A successor raises the term, then ends all sessions with the lock
 of another one. From then on no transaction of an earlier term can commit, and no statement has to
 pay for a check.
+
+The fence holds even if a clock stands still, as in a frozen virtual machine.
 """
 
 from __future__ import annotations

@@ -23,6 +23,7 @@ from typing import Any
 
 import msgspec
 
+from mnemesh import disk
 from storage.durable_files import locked_folder, write_file
 from storage.errors import StartRefused
 
@@ -216,7 +217,7 @@ def _fill(target: Path, programs: Path) -> None:
             handle = os.open(path, os.O_RDONLY)
             try:  # the wheel's modes may admit only root
                 os.fchmod(handle, 0o755 if path.stat().st_mode & 0o100 else 0o644)
-                os.fsync(handle)
+                disk.sync(handle)
             finally:
                 os.close(handle)
     write_file(target / COMPLETE, b"")

@@ -34,6 +34,7 @@ from weakref import WeakValueDictionary
 import asyncpg
 import trio
 
+from storage.activity import Activity
 from storage.errors import StartRefused
 from storage.foreground import PAUSES_FOR
 from storage.postgres.asyncio_thread import AsyncioThread, AsyncioThreadClosed
@@ -237,7 +238,8 @@ class Database:
 
         While it is unchanged, tasks that poll for local changes can skip their query.
         """
-        self.changes = TableChanges()
+        self.activity = Activity()
+        self.changes = TableChanges(self.activity)
         self._pool = pool
         self._term = lock.term if lock else 0
         self._settings = settings
@@ -262,6 +264,7 @@ class Database:
 
     def set_fault(self, code: str, text: str) -> None:
         """Set `fault`, keeping its start time if the code is the same. A full disk has priority."""
+        self.activity.stir()
         former = self.fault
         if former is not None and former.code == NoSpace.code != code:
             return
@@ -527,7 +530,8 @@ def _raise_if_cancelled() -> None:
 async def _keep_session(_connection: asyncpg.Connection) -> None:
     """Skip asyncpg's reset of a released connection, which costs a round trip.
 
-    All settings and locks of this module end with their transaction.
+    All settings and locks of this module end with their transaction. Code that changes the state of
+    a session must undo that change itself.
     """
 
 

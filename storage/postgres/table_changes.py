@@ -14,7 +14,11 @@ from functools import lru_cache
 
 import trio
 
+from storage.activity import Activity
+
 _WRITE = re.compile(r"\b(?:INSERT\s+INTO|UPDATE)\s+(?:public\.)?(\w+)")
+_STIRRING = frozenset({"memories", "tombstones", "diffs", "outbox", "erasures", "peers"})
+"""The tables whose changes make work for periodic tasks, also when no request caused them."""
 
 
 @lru_cache(maxsize=2_048)
@@ -26,7 +30,8 @@ def written_by(statement: str) -> frozenset[str]:
 class TableChanges:
     """The running and finished transactions of one database, by table. For the trio thread."""
 
-    def __init__(self) -> None:
+    def __init__(self, activity: Activity) -> None:
+        self._activity = activity
         self._finished: Counter[str] = Counter()
         self._running: dict[trio.Event, set[str]] = {}
 
@@ -39,7 +44,10 @@ class TableChanges:
             yield written
         finally:
             del self._running[ended]
-            self._finished.update(written.copy())
+            tables = written.copy()
+            self._finished.update(tables)
+            if tables & _STIRRING:
+                self._activity.stir()
             ended.set()
 
     def version(self, *tables: str) -> int:

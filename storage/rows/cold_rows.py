@@ -109,6 +109,7 @@ def _record(row: Record, node_id: NodeId) -> Resident:
     memory_id, kind, agent_id, project_id, visibility, content, created = fields[:7]
     type_name, tags, importance, origin, version, updated = fields[7:13]
     rare: list[Any] = [*fields[13:22], *(x and to_ms(x) for x in fields[22:25]), fields[25]]
+    rare += None, fields[26]  # a cold memory has no `terms`
     details = Details(*rare)
     return Resident(
         memory_id,

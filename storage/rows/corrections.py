@@ -1,13 +1,14 @@
-"""Corrections: memories that supersede those of other agents, and the marks that follow."""
+"""What successors name as replaced, and the marks that follow."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
+from typing import Final, NamedTuple
 
 import msgspec
 
-from storage.model import MemoryId, ProjectId
+from storage.model import AgentId, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.users import UserId
@@ -15,42 +16,79 @@ from storage.users import UserId
 SQL = load("corrections")
 
 
+class Mark(NamedTuple):
+    """What supersedes a memory, and since when."""
+
+    successor: MemoryId | None
+    since: datetime | None
+    is_own: bool = False  # the successor is of the same agent
+
+
+CURRENT: Final = Mark(None, None)
+
+
 class Verdict(msgspec.Struct, frozen=True):
-    """How a memory is marked, and the correction that is in force."""
+    """How a memory is marked, and the mark of the successor that is in force."""
 
     id: MemoryId
-    marked_by: MemoryId | None
-    marked_at: datetime | None
-    successor: MemoryId | None
+    agent_id: AgentId
+    is_live: bool
     expires_at: datetime | None  # of the successor
-    since: datetime | None
-
-    @property
-    def is_marked(self) -> bool:
-        """Whether the row already agrees with the correction."""
-        return (self.marked_by, self.marked_at) == (self.successor, self.since)
+    present: Mark
+    due: Mark
 
 
 async def involved(tx: Tx) -> tuple[dict[MemoryId, tuple[MemoryId, ...]], set[MemoryId]]:
-    """What each correction names, and the memories that are marked as corrected."""
+    """What each successor names, and the memories that are marked because of one."""
     rows = await tx.fetch(SQL.involved)
-    claims = {row["id"]: tuple(row["corrects"]) for row in rows if row["corrects"]}
-    return claims, {row["id"] for row in rows if row["corrected"]}
+    ids = {row["id"]: row["id"] for row in rows}  # many successors name the same memory
+    claims = {
+        row["id"]: tuple(ids.get(one, one) for one in row["corrects"])
+        for row in rows
+        if row["corrects"]
+    }
+    return claims, {row["id"] for row in rows if row["is_marked"]}
 
 
 async def verdicts(tx: Tx, ids: Sequence[MemoryId], now: datetime) -> list[Verdict]:
-    """The verdicts on those of the memories that are stored, unless their agent replaced them."""
-    return [Verdict(*row) for row in await tx.fetch(SQL.verdicts, ids=list(ids), now=now)]
+    """The verdicts on those of the memories that are stored and not superseded for good."""
+    return [
+        Verdict(
+            row["id"],
+            row["agent_id"],
+            row["is_live"],
+            row["expires_at"],
+            Mark(row["superseded_by"], row["superseded_at"], row["replaced"]),
+            Mark(row["successor"], row["since"], row["is_own"]),
+        )
+        for row in await tx.fetch(SQL.verdicts, ids=list(ids), now=now)
+    ]
 
 
-async def mark(tx: Tx, found: Sequence[Verdict]) -> None:
-    """Make the rows agree with the verdicts."""
-    await tx.execute(
-        SQL.mark,
-        ids=[each.id for each in found],
-        successors=[each.successor for each in found],
-        times=[each.since for each in found],
-    )
+async def mark(tx: Tx, marks: Mapping[MemoryId, Mark]) -> None:
+    """Set the marks of locked rows; their versions stay."""
+    if marks:
+        successors, times, own = map(list, zip(*marks.values(), strict=True))
+        await tx.execute(SQL.mark, ids=[*marks], successors=successors, times=times, own=own)
+
+
+async def unnamed(tx: Tx, now: datetime) -> dict[MemoryId, list[MemoryId]]:
+    """The memories that came here superseded, by their live successor; the oldest come first."""
+    found: dict[MemoryId, list[MemoryId]] = {}
+    for memory_id, successor in await tx.fetch(SQL.unnamed, now=now):
+        found.setdefault(successor, []).append(memory_id)
+    return found
+
+
+async def set_names(tx: Tx, memory_id: MemoryId, names: Sequence[MemoryId]) -> None:
+    """Change what a memory names, without a new version."""
+    await tx.execute(SQL.set_names, id=memory_id, names=list(names) or None)
+
+
+async def own_successors(tx: Tx, memory: Memory) -> list[MemoryId]:
+    """The memories of the same agent that name it, deleted ones included."""
+    rows = await tx.fetch(SQL.own_successors, id=memory.id, agent_id=memory.agent_id)
+    return [row["id"] for row in rows]
 
 
 async def claims(

@@ -2,6 +2,9 @@
 
 A diff announces one version of a memory. Its walk forwards it from peer to peer; each copy costs
 energy from a budget that the origin signed.
+
+A copy keeps its signed diff, because only its agent could sign it again. That stores the memory
+twice, but lets any holder pass it on.
 """
 
 from __future__ import annotations
@@ -55,6 +58,7 @@ class SignedDiff(msgspec.Struct, frozen=True):
     agent_epoch: int
     project_epoch: int
     hlc: Hlc
+    model: str
     q8: bytes
     expires_at: datetime
 

@@ -7,6 +7,9 @@ then commits a mark: the id and the next number. The write-ahead log is a sequen
 that has the mark also has all that the copy has read. A restore from a dump voids every mark.
 
 None of this needs a privileged function, or a node that was running when the history changed.
+
+A generation's row records the transaction that wrote it. A row that was restored from a dump has
+another `xmin`, which is how the restore is recognised.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Keys and small files that the processes of one node share through its database.
 
 Each is a row, encrypted together with its name under the operator's cluster key, and every process
-has all of them in memory. Only the active process changes them.
+has all of them in memory, because the code that signs cannot await a query. Only the active process
+changes them.
 """
 
 from __future__ import annotations

@@ -41,6 +41,10 @@ UNKNOWN_DELETIONS = "unknown_deletions"
 """The key that exists from a restore that cannot know all later deletions until the operator
 accepts that. Its value is FROM_PEERS once other members have sent theirs."""
 FROM_PEERS = b"peers"
+KNOWN_UNTIL = "deletions_known_until"
+"""The key with the time of the last change of the keyring that a restore has used."""
+LAST_RUN = "last_run:"
+"""The prefix of the keys with the time at which a piece of periodic work was last completed."""
 TICKETS = "ticket:"
 """The prefix of the keys of issued tickets."""
 GAP = 1_000_000_000
@@ -288,3 +292,20 @@ async def _stamps(tx: Tx) -> tuple[Hlc, Hlc, int | None]:
 
 def _text(stamp: Hlc) -> str:
     return datetime.fromtimestamp(millis(stamp) / 1000).astimezone().isoformat(timespec="seconds")
+
+
+async def migrated_from(tx: Tx, version: int) -> datetime | None:
+    """When the database left a schema up to `version`; None if it was created with a later one."""
+    at: datetime | None = await tx.fetchval(SQL.migrated_from, version=version)
+    return at
+
+
+async def last_run(tx: Tx, name: str) -> datetime | None:
+    """When the last complete run of some periodic work began."""
+    value = await get(tx, LAST_RUN + name)
+    return None if value is None else datetime.fromisoformat(value.decode())
+
+
+async def set_last_run(tx: Tx, name: str, at: datetime) -> None:
+    """Record a complete run."""
+    await put(tx, LAST_RUN + name, at.isoformat().encode())

@@ -46,6 +46,7 @@ class NumberedDiff(NamedTuple):
     of_user: bool  # the memory belongs to an end user
     is_listed: bool  # False: not for this peer, whatever it wants
     is_in_flight: bool  # a walk is bringing it to the peer
+    vector: NDArray[np.float32] | None  # of the peer's model, if the peer must embed the text
 
 
 class Whereabouts(msgspec.Struct, frozen=True, eq=False):
@@ -123,10 +124,11 @@ async def diffs_since(
     kept_since: Hlc,
     now: datetime,
     with_users: bool,
+    model: str | None,
 ) -> list[NumberedDiff]:
     """The next diffs of a project; `kept_since` limits those that have expired.
 
-    Only those since `fresh_hlc` can be in flight.
+    Only those since `fresh_hlc` can be in flight. `model` is that of a peer that embeds texts.
     """
     rows = await tx.fetch(
         SQL.diffs_since,
@@ -140,6 +142,7 @@ async def diffs_since(
         kept_since=kept_since,
         now=now,
         with_users=with_users,
+        model=model,
     )
     return [NumberedDiff(*row) for row in rows]
 

@@ -144,6 +144,16 @@ async def next_position(tx: Tx, key: SessionKey) -> int:
     return max(0 if session is None else session.next_position, 0 if last is None else last + 1)
 
 
+async def rewind(tx: Tx, key: SessionKey, position: int) -> list[MemoryId]:
+    """Free the positions from this one on for new turns; returns the current turns there.
+
+    The caller supersedes those. Until it has, they still count as the session's turns.
+    """
+    await tx.execute(SQL.rewind, **_named(key), position=position)
+    rows = await tx.fetch(SQL.release_turns, **_named(key), position=position)
+    return [row["id"] for row in rows if row["is_current"]]
+
+
 async def fingerprints(tx: Tx, key: SessionKey, first: int, last: int) -> dict[int, Fingerprint]:
     """The stored turns from position `first` to `last`, by position."""
     rows = await tx.fetch(SQL.fingerprints, **_named(key), first=first, last=last)

@@ -14,11 +14,17 @@ from storage.postgres.queries import load
 from storage.rows.knowledge import graphs
 from storage.rows.memories import from_row, viewer_arguments
 from storage.statements.cues import Weight
+from storage.statements.finder import HALF_EXCHANGE
 
 SQL = load("standing")
 MOST: Final = 200
 """Pinned memories, and claims."""
-MOST_STATEMENTS: Final = {Weight.VITAL: 120, Weight.CLEAR: 150, Weight.POSSIBLE: 30}
+MOST_STATEMENTS: Final[dict[int, int]] = {
+    Weight.VITAL: 120,
+    Weight.CLEAR: 150,
+    Weight.POSSIBLE: 30,
+    HALF_EXCHANGE: 60,
+}
 """The newest memories of each weight that a profile reads; older ones are found by recall."""
 MOST_BYTES: Final = 2 << 20
 
@@ -68,10 +74,10 @@ async def allow_all_plans(tx: Tx) -> None:
     await tx.execute(SQL.allow_all_plans)
 
 
-async def pinned(tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None) -> list[Version]:
+async def pinned(tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None) -> list[MemoryId]:
     """The viewer's pinned memories and its team's pinned constraints, the most important first."""
     arguments = viewer_arguments(viewer, now, as_of is not None)
-    return [Version(*row) for row in await tx.fetch(SQL.pinned, limit=MOST, **arguments)]
+    return [row["id"] for row in await tx.fetch(SQL.pinned, limit=MOST, **arguments)]
 
 
 async def claims(
@@ -92,7 +98,7 @@ async def claims(
 
 async def with_statements(
     tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None, repository: str | None
-) -> list[Version]:
+) -> list[MemoryId]:
     """The agent's memories with standing statements of the viewer's user, or without a user."""
     rows = await tx.fetch(
         SQL.statements,
@@ -103,7 +109,7 @@ async def with_statements(
         repository=repository,
         **viewer_arguments(viewer, now, as_of is not None),
     )
-    return [Version(*row) for row in rows]
+    return [row["id"] for row in rows]
 
 
 async def newest(tx: Tx, viewer: Viewer, now: datetime, limit: int) -> list[Version]:
@@ -111,6 +117,16 @@ async def newest(tx: Tx, viewer: Viewer, now: datetime, limit: int) -> list[Vers
     query = SQL.newest_general if viewer.user_id is None else SQL.newest_of_user
     rows = await tx.fetch(query, limit=limit, **viewer_arguments(viewer, now, False))
     return [Version(*row) for row in rows]
+
+
+async def history(tx: Tx, viewer: Viewer, limit: int) -> list[MemoryId]:
+    """The user's newest memories; without a user, the turns among the agent's newest ones.
+
+    The caller checks which of them the viewer may see.
+    """
+    query = SQL.history_general if viewer.user_id is None else SQL.history_of_user
+    whose = {"agent_id": viewer.agent_id} if viewer.user_id is None else {"user_id": viewer.user_id}
+    return [row["id"] for row in await tx.fetch(query, limit=limit, **whose)]
 
 
 async def texts_after(tx: Tx, after: MemoryId, limit: int) -> list[Text]:

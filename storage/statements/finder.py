@@ -1,8 +1,9 @@
 """Finds the standing statements in a text. No IO.
 
 A standing statement says who someone is, what they want or avoid, or how they want to be answered.
-It is quoted and never parsed, so a wrong guess costs a line of the profile but states nothing
-false. Questions, tasks in hand, pasted material and the assistant's words are not statements.
+The rules only decide whether a message has one. The message is then quoted (see `quotes.py`) and
+never parsed, so a wrong guess costs a line of the profile but states nothing false. Questions,
+tasks in hand, pasted material and the assistant's words are not statements.
 
 Each row records the weight of its weightiest statement, so that a profile reads only those rows.
 """
@@ -12,22 +13,23 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cache
 from itertools import islice
 from typing import Final, NamedTuple, Protocol
 
 from storage.metadata import metadata_object
 from storage.statements.cues import GRAMMARS, Cue, Grammar, Weight
+from storage.statements.quotes import closing_question, is_short
+from storage.words.terms import on_clear_caches
 
-VERSION: Final = 3
+VERSION: Final = 4
 """Raising it makes each node read its stored memories again, in the background."""
 EXAMINED: Final = 4_000
 """Characters that are read at each end of a text; the middle of a longer one is pasted material."""
-LONGEST: Final = 320
-"""Characters of a statement."""
-WHOLE: Final = 200
-"""Characters up to which a sentence is quoted from its beginning."""
+HALF_EXCHANGE: Final = 4
+"""The recorded weight of a question or a short answer on a vital subject. Each row is weighed by
+itself, so the two halves meet only when a profile is read."""
 TRIED: Final = 30
 """Words of a sentence at which cues are tried, which bounds the time for any text."""
 NOTE: Final = 400
@@ -57,7 +59,7 @@ _PAUSE: Final = r"[,;:(¿]|\s[-–—]\s|[–—]"
 _PASTES: Final = re.compile(
     rf"\b(?:{'|'.join(each.pastes for each in GRAMMARS)})[^.!?:\n]{{0,60}}:(?=\s)"
 )
-_HEALTH: Final = re.compile("|".join(each.vital for each in GRAMMARS))
+_VITAL: Final = re.compile("|".join(each.vital for each in GRAMMARS))
 _POLITE: Final = re.compile(r"\s*(?:(?:can|could|would) (?:you|u)|kannst du|peux.tu|puedes|puoi)\b")
 _HERE: Final = re.compile(
     r"\b(?:repo\w*|proje[ck]t\w*|codebase|client|branch|main|master|here|hier|this|our)\b|\w/\w"
@@ -65,7 +67,7 @@ _HERE: Final = re.compile(
 
 
 class Statement(NamedTuple):
-    """A part of a text."""
+    """A clause or sentence of a text, without a request that follows it."""
 
     start: int
     end: int
@@ -76,6 +78,7 @@ class Statement(NamedTuple):
 
 _found: dict[int, tuple[Statement, ...]] = {}
 """By the hash of a text, so that no text outlives its memory here."""
+on_clear_caches(_found.clear)
 
 
 class Said(Protocol):
@@ -109,7 +112,6 @@ class _Language:
         self.asks = re.compile(rf"{fillers}(?:{grammar.asks})\b")
         self.request = re.compile(grammar.requests)
         self.question = re.compile(rf"(?:{_PAUSE}|\b(?:{grammar.joins})\b)\s*(?:{grammar.asks})\b")
-        self.loose_end = re.compile(rf"(?:[\s,;:(¿–—-]|\b(?:{grammar.joins})\b){{1,12}}$")
         self.unreal = re.compile(rf"\b(?:{grammar.unreal})\b")
         self.vital = re.compile(grammar.vital)
         self.style = re.compile(grammar.style)
@@ -150,35 +152,36 @@ def is_own_words(memory: Said) -> bool:
 
 
 def weight_of(memory: Said, text: str) -> int | None:
-    """The weight of the weightiest statement in a memory's text; None if it has none."""
-    found = _of(memory, text, find)
-    return max((int(each.weight) for each in found), default=None)
+    """The weight to record for a memory; None if a profile has no use for it."""
+    weight = max((int(each.weight) for each in statements_of(memory, text)), default=0)
+    if weight < Weight.CLEAR and memory.who is not None and memory.sequence is not None:
+        if is_own_words(memory):
+            half = text if is_short(text) else ""
+        else:
+            half = text[slice(*asked)] if (asked := closing_question(text)) else ""
+        if half and is_vital(half):
+            return HALF_EXCHANGE
+    return weight or None
 
 
 def statements_of(memory: Said, text: str) -> tuple[Statement, ...]:
     """The standing statements in a memory's text, in their order."""
-    return _of(memory, text, _cached_find)
-
-
-def _of(
-    memory: Said, text: str, search: Callable[[str, bool], tuple[Statement, ...]]
-) -> tuple[Statement, ...]:
     if not is_own_words(memory):
         return ()
     if memory.who is not None or memory.user_id is not None:
-        return search(text, memory.who is None)
+        return _cached_find(text, memory.who is None)
     # A note without a speaker or user is usually a fact about something else, or a document.
-    found = search(text, False) if len(text) <= NOTE else ()
+    found = _cached_find(text, False) if len(text) <= NOTE else ()
     return tuple(each for each in found if each.weight is not Weight.POSSIBLE)
 
 
 def _cached_find(text: str, is_note: bool) -> tuple[Statement, ...]:
     key = hash((text, is_note))
-    if key not in _found:
+    if (found := _found.get(key)) is None:  # another thread may clear the cache at any time
         if len(_found) >= CACHED:
             _found.clear()
-        _found[key] = find(text, is_note)
-    return _found[key]
+        found = _found[key] = find(text, is_note)
+    return found
 
 
 def find(text: str, is_note: bool = False) -> tuple[Statement, ...]:
@@ -282,24 +285,17 @@ def _around(sentence: str, at: int, cue: Cue, language: _Language) -> Statement 
     start = 0
     if is_asked:
         start = at
-    elif end > WHOLE or language.asks.match(sentence) or language.request.search(sentence, 0, at):
+    elif language.asks.match(sentence) or language.request.search(sentence, 0, at):
         start = clause + len(before) - len(before.lstrip())
-    if end - start > LONGEST:
-        cuts = [each.start() for each in language.boundary.finditer(sentence, at, start + LONGEST)]
-        if not cuts:
-            return None
-        end = cuts[-1]
-    if loose := language.loose_end.search(sentence, max(end - 24, at), end):
-        end = loose.start()
-    quote = sentence[start:end]
+    quote = sentence[start:end].rstrip(" ,;:(¿–—-")
     if " " not in quote and not language.vital.search(quote):
         return None
     weight = Weight.VITAL if language.vital.search(sentence, at, end) else cue.weight
     is_personal = cue.is_personal or bool(language.style.search(quote))
     is_personal = is_personal and weight is not Weight.POSSIBLE and not _HERE.search(quote)
-    return Statement(start, end, weight, is_personal)
+    return Statement(start, start + len(quote), weight, is_personal)
 
 
-def is_about_health(text: str) -> bool:
+def is_vital(text: str) -> bool:
     """Whether a text mentions an allergy, a diet, a disability or the speaker's name."""
-    return _HEALTH.search(plain(text)) is not None
+    return _VITAL.search(plain(text)) is not None

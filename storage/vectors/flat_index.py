@@ -65,12 +65,20 @@ class FlatIndex(LabelIndex):
     def erase_orphaned(self, label: int) -> None:
         self._flat.remove(label)
 
-    def nearest(self, queries: NDArray[np.float32], count: int, ef: int, threads: int = 1) -> None:
+    def nearest(self, unit: NDArray[np.float32], count: int, ef: int) -> None:
         return None
 
     def labels(self) -> list[int]:
         labels: list[int] = self._flat.labels().tolist()
         return labels
+
+    def _general_cosines(
+        self, labels: Sequence[int], unit: NDArray[np.float32]
+    ) -> dict[int, float]:
+        found = self._flat.cosines(labels, unit)
+        if len(found) < len({*labels}):
+            raise IndexFault
+        return found
 
     def _general_vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
         wanted = np.asarray(labels, np.int64)

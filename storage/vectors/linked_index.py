@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 from collections import deque
 from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from itertools import starmap
 from struct import Struct
 from typing import Any, Final
@@ -21,6 +20,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from storage.errors import InvalidInput, MnemeshError
 from storage.hot.settings import HotSettings
+from storage.kernels.vectors import exact_cosines
 from storage.vectors.unlinked import UnlinkedVectors
 
 POINTER_AND_LOCK_BYTES: Final = 48
@@ -32,11 +32,6 @@ UNIT_TOLERANCE: Final = 1e-5
 """A float32 vector whose squared norm is this close to 1 is not normalised again."""
 BLOCK_ROWS: Final = 256
 """Vectors that are normalised at a time, which bounds the float64 copy."""
-SERIAL_ROWS: Final = 4
-"""hnswlib searches with one thread unless a call has more queries than this per thread."""
-SHARED_ROWS: Final = 2
-"""Queries that a thread takes at a time from a batch that is too small for hnswlib's threads."""
-_SECOND_THREAD: Final = ThreadPoolExecutor(1, "search")
 
 
 class IndexFault(MnemeshError):
@@ -200,51 +195,21 @@ class LabelIndex:
             self._unlist(label)
         return len(set(held.values()))
 
-    def nearest(
-        self, queries: NDArray[np.float32], count: int, ef: int, threads: int = 1
-    ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
-        """Labels and cosines of up to `count` neighbours of each query, best first.
+    def nearest(self, unit: NDArray[np.float32], count: int, ef: int) -> NDArray[np.int64] | None:
+        """The labels of up to `count` neighbours of a unit vector, the nearest first.
 
-        Queries have the shape (n, dim), both results (n, count). None when fewer than `count` are
-        reachable from the entry point, or may be: the caller then compares all vectors.
+        None when fewer than `count` are reachable from the entry point, or may be: the caller then
+        scans the vectors.
         """
-        if self.is_disconnected or (self.unlinked and count > self.live):
+        if self.is_disconnected or not self.live:
             return None
-        count = min(count, self.live)
-        if count == 0:
-            return np.empty((len(queries), 0), np.int64), np.empty((len(queries), 0), np.float32)
         self.hnsw.set_ef(ef)  # hnswlib searches with max(ef, k)
         try:
-            if threads > 1 and 2 * SHARED_ROWS <= len(queries) <= SERIAL_ROWS * threads:
-                labels, distances = self._search_in_two_threads(queries, count)
-            else:
-                labels, distances = self.hnsw.knn_query(queries, k=count, num_threads=threads)
+            labels, _ = self.hnsw.knn_query(unit, k=min(count, self.live), num_threads=1)
         except RuntimeError:
             return None
-        cosines = _ONE - distances
-        if len(cosines) > 1 or cosines.item(0) > 1 or cosines.item(-1) < -1:
-            clipped(cosines)
-        return labels.view(np.int64), cosines
-
-    def _search_in_two_threads(
-        self, queries: NDArray[np.float32], count: int
-    ) -> tuple[NDArray[np.uint64], NDArray[np.float32]]:
-        """Search a small batch; the second thread takes only what the caller has not begun."""
-        labels = np.empty((len(queries), count), np.uint64)
-        distances = np.empty((len(queries), count), np.float32)
-        parts = iter([slice(at, at + SHARED_ROWS) for at in range(0, len(queries), SHARED_ROWS)])
-
-        def search() -> None:
-            for part in parts:
-                labels[part], distances[part] = self.hnsw.knn_query(queries[part], count, 1)
-
-        second = _SECOND_THREAD.submit(search)
-        try:
-            search()
-        finally:
-            if not second.cancel():
-                second.result()  # no search may outlast the caller's lock
-        return labels, distances
+        found: NDArray[np.int64] = labels[0].view(np.int64)
+        return found
 
     def vector(self, label: int) -> NDArray[np.float32] | None:
         """A copy of the vector of a live label, else None. Holds the GIL."""
@@ -269,6 +234,19 @@ class LabelIndex:
         if are_general.any():
             vectors[are_general] = self._general_vectors(wanted[are_general].tolist())
         return vectors
+
+    def cosines(self, labels: Sequence[int], unit: NDArray[np.float32]) -> dict[int, float]:
+        """The cosine of each live label to a unit vector. Raises as `vectors`."""
+        found = self.unlinked.cosines(labels, unit)
+        if general := [each for each in labels if each not in found]:
+            found |= self._general_cosines(general, unit)
+        return found
+
+    def _general_cosines(
+        self, labels: Sequence[int], unit: NDArray[np.float32]
+    ) -> dict[int, float]:
+        cosines = exact_cosines(self._general_vectors(labels), [*range(len(labels))], unit)
+        return dict(zip(labels, cosines, strict=True))
 
     def _general_vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
         try:
@@ -420,20 +398,6 @@ def unit_query(query: ArrayLike, dim: int) -> NDArray[np.float32]:
         raise InvalidInput(f"query must have the shape ({dim},)")
     unit: NDArray[np.float32] = unit_rows(wide[np.newaxis, :], dim, "query")[0]
     return unit
-
-
-def unit_queries(queries: Sequence[ArrayLike], dim: int) -> NDArray[np.float32]:
-    """`unit_query` of each, in one array of shape (n, dim)."""
-    if all(
-        isinstance(query, np.ndarray) and query.dtype == np.float32 and query.shape == (dim,)
-        for query in queries
-    ):
-        given: NDArray[np.float32] = np.concatenate(queries or [np.empty(0, np.float32)])
-        given = given.reshape(len(queries), dim)
-        squares = np.einsum("ij,ij->i", given, given)
-        if (np.abs(squares - 1) < UNIT_TOLERANCE).all():
-            return given
-    return np.stack([unit_query(query, dim) for query in queries])
 
 
 def clipped(cosines: NDArray[np.float32]) -> NDArray[np.float32]:

@@ -1,8 +1,8 @@
 """Vectors that are kept beside the HNSW index and not in it.
 
-A user's memories are always compared exactly, and a large graph is scanned, so links to them would
-be of no use. They would make an insert ten times and an overwrite a hundred times as slow, and
-users' memories would crowd the general ones out of every graph search.
+A user's memories and a large graph are both scanned, so links to them would be of no use. They
+would make an insert ten times and an overwrite a hundred times as slow, and users' memories would
+crowd the general ones out of every graph search.
 """
 
 from __future__ import annotations
@@ -14,9 +14,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.hot.columns import FREE, ROW_MASK, LazyPages
+from storage.kernels.vectors import exact_cosines
 
 PAGE_ROWS: Final = 1_024
 """Vectors whose memory is returned together."""
+
 _FLOAT32: Final = np.dtype(np.float32)
 
 
@@ -91,6 +93,16 @@ class UnlinkedVectors:
     def copies(self, labels: NDArray[np.int64]) -> NDArray[np.float32]:
         """The vectors of stored labels, of shape (n, dim)."""
         return self._vectors.take(self._slots_of(labels), axis=0)
+
+    def cosines(self, labels: Sequence[int], unit: NDArray[np.float32]) -> dict[int, float]:
+        """The cosine to a unit vector for those of the labels that are stored."""
+        slots, own, rows = self._slots.data, self._labels.data, len(self._slots)
+        found = {
+            label: slot
+            for label in labels
+            if (row := label & ROW_MASK) < rows and own[slot := slots[row]] == label
+        }
+        return dict(zip(found, exact_cosines(self._vectors, [*found.values()], unit), strict=True))
 
     def _slots_of(self, labels: NDArray[np.int64]) -> NDArray[np.int32]:
         return self._slots.take(labels & ROW_MASK, mode="clip")

@@ -9,23 +9,16 @@ impacts", SIGIR 2006).
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
-from typing import Final, NamedTuple, Protocol
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
+from storage.kernels import words as kernel
 from storage.model import ID_BYTES
-from storage.words.best import Lists, spans
-from storage.words.terms import EXACT_WEIGHT, TextTerms, key_of
-
-K1: Final = 1.2
-B: Final = 0.75
-"""The usual parameters of BM25."""
-SCALE: Final = 255 / (K1 + 1)
-"""Factor that quantises a BM25 weight, which is at most K1 + 1, to one byte."""
-MAX_WEIGHT: Final = 255
-"""Cap on a term's weight in one text: its frequency, with exact forms counted above stems."""
+from storage.words.bm25 import MAX_WEIGHT, impacts
+from storage.words.terms import TextTerms, key_of
 
 
 class Postings(NamedTuple):
@@ -49,11 +42,9 @@ class IndexPart(Protocol):
     def size(self) -> int:
         """The number of documents, erased ones included."""
 
-    def counts(self, keys: NDArray[np.int64]) -> NDArray[np.int64]:
-        """How many postings each term has."""
-
-    def find(self, keys: NDArray[np.int64], most: int | None = None) -> Postings:
-        """The postings of these terms; longer lists are sampled evenly to about `most`."""
+    @property
+    def postings(self) -> kernel.Postings:
+        """What a search reads."""
 
     def erase(self, ids: Collection[bytes]) -> int:
         """Erase all postings of these memories; returns the number of documents."""
@@ -66,19 +57,6 @@ class IndexPart(Protocol):
 
     def as_segment(self) -> Segment:
         """The same documents as a segment."""
-
-
-def impacts(
-    weights: NDArray[np.float32], words: NDArray[np.float32], average: float
-) -> NDArray[np.uint8]:
-    """The quantised BM25 weights of postings, from term weights and document lengths in words.
-
-    `average` is the mean document length.
-    """
-    frequencies = weights / np.float32(EXACT_WEIGHT)  # the weight of one unstemmed occurrence
-    lengths = K1 * (1 - B + B * words / max(average, 1.0))
-    made = frequencies * (K1 + 1) / (frequencies + lengths) * SCALE
-    return np.maximum(np.rint(made), 1).astype(np.uint8)
 
 
 @dataclass(slots=True, eq=False)
@@ -94,6 +72,16 @@ class Segment:
     labels: NDArray[np.int64]
     ids: NDArray[np.uint64]
     """The two halves of each memory id, of shape (n, 2)."""
+    postings: kernel.Postings = field(init=False)
+
+    def __post_init__(self) -> None:
+        columns = self.keys, self.offsets, self.documents, self.impacts, self.labels
+        self.postings = kernel.Lists(*columns)
+
+    def copy(self) -> Segment:
+        """A segment with arrays of its own."""
+        postings = self.offsets.copy(), self.documents.copy(), self.impacts.copy()
+        return Segment(self.keys.copy(), *postings, self.labels.copy(), self.ids.copy())
 
     @property
     def size(self) -> int:
@@ -109,29 +97,6 @@ class Segment:
         """Bytes of all arrays."""
         columns = (self.keys, self.offsets, self.documents, self.impacts, self.labels, self.ids)
         return sum(column.nbytes for column in columns)
-
-    def counts(self, keys: NDArray[np.int64]) -> NDArray[np.int64]:
-        """How many postings each term has."""
-        starts, stops = spans(self.keys, self.offsets, keys)
-        return stops - starts
-
-    def find(self, keys: NDArray[np.int64], most: int | None = None) -> Postings:
-        """The postings of these terms; longer lists are sampled evenly to about `most`."""
-        starts, stops = spans(self.keys, self.offsets, keys)
-        read = [
-            slice(start, stop, max((stop - start) // most, 1) if most else 1)
-            for start, stop in zip(starts.tolist(), stops.tolist(), strict=True)
-        ]
-        documents = [self.documents[span] for span in read]
-        return Postings(
-            [len(each) for each in documents],
-            np.concatenate(documents, dtype=np.intp),
-            np.concatenate([self.impacts[span] for span in read]),
-        )
-
-    def lists(self, keys: NDArray[np.int64]) -> Lists:
-        """The posting lists of these terms, which are at least one."""
-        return Lists(self.documents, self.impacts, *spans(self.keys, self.offsets, keys))
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
         """Those of these memories that are documents here."""
@@ -154,8 +119,8 @@ class Segment:
         is_erased = np.zeros(self.size + 1, np.bool_)
         is_erased[numbers] = True
         places = np.flatnonzero(is_erased[self.documents])
+        self.impacts[places] = 0  # first, so that a concurrent search skips these postings
         self.documents[places] = self.size
-        self.impacts[places] = 0
         self.labels[numbers] = 0
         self.ids[numbers] = 0
         terms, _ = np.unique(
@@ -166,7 +131,7 @@ class Segment:
         gone = terms[~np.logical_or.reduceat(is_left, bounds)[::2]]
         ends = np.searchsorted(self.keys, self.keys[gone], side="right")
         for term, end in zip(gone.tolist(), ends.tolist(), strict=True):
-            # Overwrite the key with its predecessor's: the order holds, and `find` takes the first
+            # Its predecessor's key replaces it: the order holds, and a search takes the first
             # of equal keys. Terms erased earlier share this key, up to `end`.
             self.keys[term:end] = self.keys[term - 1] if term else np.iinfo(np.int64).min
 

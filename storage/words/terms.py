@@ -121,10 +121,15 @@ _FREQUENT: Final = dict(_STOP_SETS)
 _cache_clearers: Final[list[Callable[[], None]]] = []
 
 
+def on_clear_caches(clear: Callable[[], None]) -> None:
+    """Have `clear_caches` call this, too."""
+    _cache_clearers.append(clear)
+
+
 def text_cache(function: Callable[P, T], size: int = TEXT_CACHE_SIZE) -> Callable[P, T]:
     """An LRU cache for a function of a short text or a word, which `clear_caches` empties."""
     cached = lru_cache(size)(function)
-    _cache_clearers.append(cached.cache_clear)
+    on_clear_caches(cached.cache_clear)
     return cast("Callable[P, T]", cached)
 
 

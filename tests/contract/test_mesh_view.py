@@ -21,6 +21,7 @@ async def test_a_node_alone_has_no_members(town: Town) -> None:
     assert json.loads(json.dumps(dict(status))) == dict(status)
 
 
+@pytest.mark.slow
 async def test_members_are_views(town: Town) -> None:
     a, b = [await town.node(name) for name in "ab"]
     await town.join("p", a, b)

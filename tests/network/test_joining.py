@@ -21,7 +21,8 @@ def test_the_guide_connects_laptops_behind_nat_and_survives_losing_one(network: 
     server = network.server("server")
     ann, bob = network.laptop("ann-laptop"), network.laptop("bob-laptop")
     hosts = {each.name: each for each in (server, ann, bob)}
-    printed = follow(guide("Several machines"), hosts)
+    joining = [step for step in guide("Set up", "team.md") if not step[0].startswith("hooks")]
+    printed = follow(joining + guide("Several machines"), hosts)
     assert SALMON in printed["watch"]
     assert re.search(r"ann-laptop.*alive.*via ", printed["members"], re.S)
     assert "only this node holds" not in server.run("status", check=False).stdout

@@ -47,6 +47,7 @@ def test_cosine_equals_that_of_plain_integers(rows):
     assert plain_cos(*rows) == cos_ppm(packed(rows[0]), packed(rows[1]))
 
 
+@pytest.mark.slow
 @given(int8_rows(5), st.lists(st.integers(-200_000, 0), min_size=4, max_size=4), st.integers())
 def test_affinity_and_want_equal_those_of_plain_integers(rows, biases, tau_ppm):
     vector, *entries = rows
@@ -140,6 +141,7 @@ def test_tau_is_that_of_its_model_whatever_the_node_holds(configured, of_model, 
     assert tau_range(GossipSettings(tau=configured), of_model) == pytest.approx(expected)
 
 
+@pytest.mark.slow
 @given(int8_rows(6), st.integers(-100_000, 0), st.integers(-2, 2))
 def test_many_vectors_are_wanted_as_each_alone_also_at_the_threshold(rows, bias, above):
     interests = Directions(tuple(map(packed, rows[:2])), (0, bias))

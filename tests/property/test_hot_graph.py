@@ -9,11 +9,11 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from storage.hot.access_mask import AccessMask
 from storage.hot.columns import ROW_MASK
-from storage.hot.fast_search import FastQuery
 from storage.hot.graph import HotGraph
 from storage.hot.residents import AccessClass
 from storage.hot.settings import HotSettings
 from storage.model import EXEMPT_KINDS, MemoryKind, Resident, Visibility
+from tests.support.hits import by_vector, of_agents
 
 DIM = 6
 IDLE_MS = 50
@@ -29,10 +29,6 @@ def ids(group: list[int]) -> list[bytes]:
     return [id_of(number) for number in group]
 
 
-def encoded(resident: Resident) -> bytes:
-    return resident.id + resident.content.encode()
-
-
 class HotGraphMachine(RuleBasedStateMachine):
     """`model` holds record and vector of what must be resident; reports name what was evicted."""
 
@@ -44,8 +40,7 @@ class HotGraphMachine(RuleBasedStateMachine):
             ceiling=ceiling, exact_limit=exact_limit, idle_ms=IDLE_MS, batch=5, threads=1
         )
         self.graph = HotGraph(DIM, settings_, lambda: self.now)
-        self.fast = self.graph.fast_searcher(10_000)
-        self.masks: dict[frozenset[bytes] | None, AccessMask] = {}
+        self.masks: dict[frozenset[int], AccessMask] = {}
         self.rng = np.random.default_rng(5)
         self.model: dict[bytes, tuple[Resident, np.ndarray]] = {}
         self.clean: set[bytes] = set()
@@ -132,7 +127,12 @@ class HotGraphMachine(RuleBasedStateMachine):
         query = self.rng.normal(size=DIM)
         query /= np.linalg.norm(query)
         chosen = None if agents is None else frozenset(id_of(agent) for agent in agents)
-        hits = self.graph.search(query, k, agents=chosen)
+        if agents is None:
+            hits = self.graph.search(query, k)
+        else:  # a mask is kept, so that it has to follow the changes of the classes
+            hits = by_vector(
+                self.graph, query, k, self.masks.setdefault(agents, of_agents(*agents))
+            )
         visible = {
             i: float(vector @ query)
             for i, (resident, vector) in self.model.items()
@@ -143,35 +143,14 @@ class HotGraphMachine(RuleBasedStateMachine):
             assert hit.resident == self.model[hit.resident.id][0]
             assert abs(hit.score - visible[hit.resident.id]) < 1e-4
         assert [h.score for h in hits] == sorted((h.score for h in hits), reverse=True)
-
-    @rule(k=st.integers(1, 6), agent=st.integers(0, 2), shared=st.booleans())
-    def fast_search(self, k: int, agent: int, shared: bool) -> None:
-        """Cached bytes equal the encoding of the current record."""
-        query = self.rng.normal(size=(1, DIM)).astype(np.float32)
-        query /= np.linalg.norm(query)
-        own = None if shared else frozenset([id_of(agent)])
-        mask = self.masks.setdefault(
-            own, AccessMask(lambda one: own is None or one.agent_id in own)
-        )
-        fast_query = FastQuery(k=k, mask=mask, agents=own, min_cosine=-1, now_ms=self.now)
-        hits = self.fast.search(query, fast_query)
-        if hits.incomplete:
-            return
-        self.fast.cache_records((r, encoded(r)) for r in hits.missing.values())
-        found = [value or encoded(hits.missing[at]) for at, value in enumerate(hits.values)]
-        nearest = sorted(
-            (-float(vector @ query[0]), encoded(resident))
-            for resident, vector in self.model.values()
-            if own is None or resident.agent_id in own
-        )
-        assert found == [one for _, one in nearest[:k]]
+        nearest = sorted(visible.values(), reverse=True)[:k]
+        np.testing.assert_allclose([h.score for h in hits], nearest, atol=1e-4)
 
     @invariant()
     def always_one_access_class_for_equal_rights(self) -> None:
         assert len(self.graph._state.residents.classes) == len(
             {AccessClass.of(resident) for resident, _ in self.model.values()}
         )
-        assert len(self.fast.cache) <= len(self.model)
 
     @invariant()
     def always_equal_to_the_model(self) -> None:

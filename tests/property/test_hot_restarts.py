@@ -70,7 +70,6 @@ class SnapshotMachine(HotGraphMachine):
             ),
             lambda: self.now,
         )
-        self.fast = self.graph.fast_searcher(10_000)
         self.labels = {}
         self.snapshots.drop_remains()
         before: dict[bytes, tuple[Resident, np.ndarray]] = {}

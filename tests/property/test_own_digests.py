@@ -8,7 +8,6 @@ from datetime import datetime, timedelta
 from types import SimpleNamespace
 from typing import Any
 
-import pytest
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from trio.testing import MockClock
@@ -19,6 +18,7 @@ from gossip.wire.messages import DigestMsg
 from storage.model import EPOCH, Hlc, Visibility
 from storage.rows.mesh.shared_rows import DescribedMemory
 from tests.support.ask_cores import MODEL, PROJECT, head, node, rows, vector
+from tests.support.seeds import each_seed
 
 SELF = node(1)
 PEERS = (node(2), node(3))
@@ -149,7 +149,7 @@ class DescribedNode:
                 assert described.items() <= current.items()
 
 
-@pytest.mark.parametrize("seed", [0, 5, 7])
+@each_seed([0, 5, 7])
 def test_no_digest_describes_what_its_node_does_not_have(seed: int) -> None:
     async def run(make: Callable[[int], DescribedNode]) -> None:
         await make(seed).run()

@@ -23,6 +23,8 @@ from tests.unit.gossip import test_ask_wave as waves
 from tests.unit.gossip import test_member_choice as choices
 from tests.unit.gossip import test_merge_hits as merges
 
+pytestmark = pytest.mark.slow
+
 
 class Guard(NamedTuple):
     """A condition in a function, what stands there without it, and the test that fails then."""

@@ -76,6 +76,7 @@ def ask_for_all(mesh: AskMesh, every: int = 1) -> None:
         mesh.ask(mesh.rng.choice(askers), memory)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [3, 8])
 def test_memories_of_others_are_found(size: int) -> None:
     mesh = AskMesh(size, 1)

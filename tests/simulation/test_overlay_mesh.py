@@ -1,10 +1,13 @@
 """The failure detector and the choice of links together, on a simulated network."""
 
+import pytest
+
 from gossip.cores.liveness import PeerState
 from gossip.settings import GossipSettings, MembershipSettings
 from ops.bench.gossip.overlay_mesh import OverlayMesh
 
 
+@pytest.mark.slow
 def test_a_sparse_mesh_survives_loss_and_follows_nodes_that_freeze_and_return():
     mesh = OverlayMesh(24, 1, GossipSettings(membership=MembershipSettings(links=8)))
 

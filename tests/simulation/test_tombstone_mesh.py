@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from ops.bench.gossip.tombstones import simulate
 
 
+@pytest.mark.slow
 def test_every_member_gets_each_tombstone_at_most_twice_despite_faults() -> None:
     figures = simulate(range(24))
     assert figures["holders"] > 200

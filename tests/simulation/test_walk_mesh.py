@@ -8,6 +8,7 @@ CALM = Faults()
 ROUGH = Faults(loss=0.05, repeat=0.05, delay_ms=(1, 200))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size, known_share", [(30, 1.0), (30, 0.5), (60, 0.5), (60, 1.0)])
 @pytest.mark.parametrize("faults", [CALM, ROUGH], ids=["calm", "rough"])
 def test_sends_stay_within_the_budget_and_wanting_nodes_are_reached(size, known_share, faults):
@@ -22,6 +23,7 @@ def test_sends_stay_within_the_budget_and_wanting_nodes_are_reached(size, known_
     assert mesh.recall() >= 0.99
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size, diffs", [(50, 60), (200, 15), (1_000, 2)])
 @pytest.mark.parametrize("view", VIEWS)
 def test_the_walk_meets_its_targets_at_a_fraction_of_the_baselines(size, diffs, view):
@@ -75,6 +77,7 @@ def test_energy_is_spent_passed_on_or_counted_as_residue():
     assert spent >= 1_000 * mesh.sends[diff.diff_id]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("condition", ["loss", "churn", "partition"])
 def test_one_seed_is_one_run(condition):
     first, second = (simulate(50, 45, "sixth", condition, 21) for _ in range(2))

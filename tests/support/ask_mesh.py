@@ -9,11 +9,13 @@ from __future__ import annotations
 import heapq
 import pickle
 import random
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
+import numpy as np
 import trio
 
 from gossip.cores.ask import (
@@ -33,12 +35,15 @@ from gossip.cores.member_choice import ASKED, KnownDigests, MemberChoice
 from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.round_trip import RoundTrips
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
+from node.memory.settings import MemorySettings
 from node.memory.superseding.correction_index import CorrectionIndex
 from node.search.hits import RecallHit, Source
 from node.search.mesh.ranking import MeshRanking, rank, rank_checked
-from node.search.ranking.question import NO_QUESTION
-from node.search.ranking.scoring import WEIGHTS
-from storage.model import MemoryKind, ProjectId, Resident, Visibility
+from node.search.prepared_query import PreparedQuery
+from node.search.ranking.question import among, understand
+from storage.filters import NO_FILTERS
+from storage.identity.records import DiffMeta
+from storage.model import MemoryKind, ProjectId, ReadPolicy, Resident, Viewer, Visibility
 from tests.support.ask_cores import (
     ALPHA,
     KEY,
@@ -54,7 +59,6 @@ from tests.support.ask_cores import (
 )
 
 DEADLINE_MS = 1_000
-SEARCH: Any = SimpleNamespace(question=NO_QUESTION, has_vector=True, superseded=False)
 LIMIT = 3
 """Hits of an answer."""
 MOST_EVENTS = 50_000
@@ -268,10 +272,10 @@ class AskMesh:
         assert end.partial or len(told) == len(asked)
         unasked = {*question.choice.order} - {(each.member, each.bound) for each in end.asked}
         assert end.best_unasked == max([each.bound for each in unasked], default=0.0)
-        merged = merge([], end.replies, len)
+        merged = merge([], end.replies)
         others = [*end.replies, *end.replies]
         self.rng.shuffle(others)
-        assert as_bytes(merge([], others, len)) == as_bytes(merged)
+        assert as_bytes(merge([], others)) == as_bytes(merged)
 
     def _rank(self, question: Question, end: Finish) -> None:
         """Make the answer: that of the true hits alone, whatever else members told.
@@ -279,6 +283,7 @@ class AskMesh:
         Without any, it is that of this node.
         """
         asker, weights = self.nodes[question.asker], question.choice.weights
+        search = search_for(question.text)
         here = [
             own_hit(question, memory, text)
             for memory, text in asker.texts_of(project_of(question.memory)).items()
@@ -299,11 +304,11 @@ class AskMesh:
         wrong = {each for each in records_of(end.replies) if is_gone(each) or is_forged(each)}
         self.left_out += len(wrong)
         ranking = trio.run(
-            rank_checked, CONTEXT, SEARCH, here, end.replies, weights, LIMIT, outdated, forged
+            rank_checked, CONTEXT, search, here, end.replies, weights, LIMIT, outdated, forged
         )
         question.hits = first(ranking)
         assert question.hits == first(
-            rank(CONTEXT, SEARCH, here, without(end.replies, wrong), weights)
+            rank(CONTEXT, search, here, without(end.replies, wrong), weights)
         )
         for member, bound, *_ in end.asked:
             asker.known.learn(member, bound, ranking.best_of(member), at(self.now))
@@ -321,15 +326,18 @@ class AskMesh:
         return sum(hit == memory for hit, memory in best) / len(self.questions)
 
 
-def _score(text: str, weights: Mapping[str, float]) -> float:
-    return sum(weights.get(word, 0.0) for word in {*text.split()})
-
-
 CONTEXT: Any = SimpleNamespace(
-    settings=SimpleNamespace(alpha=ALPHA, weights=WEIGHTS),
-    residency=SimpleNamespace(words=SimpleNamespace(score=_score), corrections=CorrectionIndex()),
+    settings=MemorySettings(alpha=ALPHA),
+    residency=SimpleNamespace(words=SimpleNamespace(mean_words=0.0), corrections=CorrectionIndex()),
 )
 """What a ranking reads of a node."""
+
+
+def search_for(text: str) -> PreparedQuery:
+    """A query with the words of this text, and with no speaker or date."""
+    read = understand(text, datetime(2026, 1, 1, tzinfo=UTC), among([]))
+    viewer = Viewer(node(0), ReadPolicy.SHARED)
+    return PreparedQuery(np.ones(1, np.float32), LIMIT, viewer, NO_FILTERS, False, read)
 
 
 def _resident(memory: int, text: str) -> Resident:
@@ -347,7 +355,8 @@ def own_hit(asked: Question, memory: int, text: str) -> RecallHit:
 
 
 def told_hit(asked: Question, memory: int, text: str, home: AskingNode) -> MemberHit:
-    inbound: Any = SimpleNamespace(diff_id=(memory, text), record=SimpleNamespace(parents=()))
+    body = SimpleNamespace(parents=(), meta=DiffMeta(created_ms=0))
+    inbound: Any = SimpleNamespace(diff_id=(memory, text), record=body)
     record = RemoteRecord(_resident(memory, text), node(home.number), inbound)
     return MemberHit(node(memory), 0, text, _cosine(asked, text), record)
 
@@ -359,4 +368,4 @@ def first(ranking: MeshRanking) -> list[tuple[int, str, float]]:
 
 
 def as_bytes(merged: Merged) -> tuple[object, ...]:
-    return merged.hits, merged.via, merged.cosines.tobytes(), merged.words.tobytes()
+    return merged.hits, merged.via, merged.cosines.tobytes()

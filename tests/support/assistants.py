@@ -3,6 +3,7 @@
 Each line of a recording is a hook's event or a line of a transcript, in the order in which they
 appeared. Transcripts are reduced to their conversation and a few other lines, and the programs' own
 prompts are cut. The sessions take place in `bank`, in `shop`, and in its worktree `shop-fix`.
+They were recorded headless, and are replayed as those of a person unless `headless` is given.
 """
 
 from __future__ import annotations
@@ -38,14 +39,17 @@ def make_repository(folder: Path, remote: str | None = None) -> Path:
     return folder
 
 
-def replay(harness: str, root: Path) -> Iterator[dict[str, Any]]:
+def replay(harness: str, root: Path, *, headless: bool = False) -> Iterator[dict[str, Any]]:
     """The events; meanwhile the transcripts grow in `root / "transcripts"` as they did."""
     make_repository(root / "bank", "git@example.com:norvik/bank.git")
     shop = make_repository(root / "shop", "https://example.com/acme/shop.git")
     git(shop, "worktree", "add", root / "shop-fix")
     (root / "transcripts").mkdir()
     recording = Path(__file__).with_name("recordings") / f"{harness}.jsonl"
-    for text in recording.read_text(encoding="utf-8").splitlines():
+    lines = recording.read_text(encoding="utf-8")
+    if not headless:
+        lines = lines.replace('"source":"exec"', '"source":"cli"')
+    for text in lines.splitlines():
         step = json.loads(text.replace("ROOT", str(root)))
         if "event" in step:
             yield step["event"]

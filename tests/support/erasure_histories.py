@@ -2,7 +2,7 @@
 
 A history is a text of steps such as `remember:0 erase_agent:0 finish`. A step is a method of
 `History`; its number chooses among the things that it applies to, and without any it does nothing,
-so every text is valid. An assertion names its invariant, see docs/design.md.
+so every text is valid. An assertion names its invariant; `test_invariants.py` lists them.
 """
 
 from __future__ import annotations
@@ -28,9 +28,11 @@ from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
 from node.memory import reads
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
+from node.sessions.chooser import Wanted
+from node.sessions.context import Background, fill
 from node.sessions.entries import Entries
 from node.sessions.packing import Entry
-from node.sessions.profile import profile_of, read_rows
+from node.sessions.profile import read_claims
 from storage.errors import ScopeErased, Tombstoned
 from storage.filters import NO_FILTERS
 from storage.identity import records
@@ -412,8 +414,10 @@ class History:
 
     async def _profile(self, reader: AgentProfile) -> list[Entry]:
         entries = Entries(self.home.context, reader)
-        rows = await self.home.db.read(read_rows, entries, NO_FILTERS)
-        return profile_of(entries, rows, NO_FILTERS).statements
+        wanted = Wanted("", 32_000, ["profile"], self.home.context.now(), NO_FILTERS)
+        background = Background(claims=await read_claims(entries, NO_FILTERS))
+        filled = await fill(entries, background, (), wanted)
+        return filled.packing.entries
 
     async def _compare(self) -> None:
         home, peer, erased = self.home, self.peer, self.erased()

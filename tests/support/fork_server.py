@@ -86,7 +86,8 @@ def adopt(request: dict[str, Any], streams: list[int]) -> None:
 
 if __name__ == "__main__":
     gc.disable()
-    import_module("node.runtime.run")
+    for module in ("runtime.start", "runtime.run", "http.asgi_server", "readers.reader"):
+        import_module(f"node.{module}")
     for group in GROUPS.values():
         for module in group:
             import_module(f"node.cli.{module}")

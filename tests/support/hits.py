@@ -1,19 +1,26 @@
-"""Records of the hot graph as hypothesis draws them, and what is needed to answer with them."""
+"""Records of the hot graph as hypothesis draws them, and single searches by the kernels."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from datetime import UTC, datetime
+from collections.abc import Callable, Sequence
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
 from hypothesis import strategies as st
+from numpy.typing import NDArray
 
-from node.search.prepared_query import AccessMasks, PreparedQuery
+from storage import row_table
 from storage.filters import NO_FILTERS
+from storage.hot.access_mask import AccessMask
 from storage.hot.graph import HotGraph
-from storage.hot.settings import HotSettings
+from storage.hot.reports import HotHit
+from storage.hot.searcher import SPARE
+from storage.kernels.scores import SUMMED, Query
+from storage.kernels.search import rank
+from storage.kernels.tables import Part, Scope, Table
+from storage.kernels.vectors import nearest
 from storage.model import (
     LAST_POSITION,
     Details,
@@ -22,12 +29,11 @@ from storage.model import (
     Resident,
     Viewer,
     Visibility,
-    id_text,
 )
+from storage.words.bm25 import term_weights
 
 AGENT = bytes(range(16))
 PROJECT = bytes(range(16, 32))
-DIM = 8
 NOW = 2_000_000_000_000
 """In the middle of the times at which records expire."""
 
@@ -77,53 +83,58 @@ readers = st.builds(
 )
 
 
-def graph_of(held: Iterable[Resident], **settings: Any) -> HotGraph:
-    """A graph with these records under random vectors."""
-    records = list({resident.id: resident for resident in held}.values())
-    graph = HotGraph(DIM, HotSettings(**{"threads": 1, "exact_limit": 0, **settings}), lambda: NOW)
-    vectors = np.random.default_rng(len(records)).normal(size=(len(records), DIM))
-    if records:
-        graph.insert(records, vectors)
-    return graph
+def of_agents(*numbers: int) -> AccessMask:
+    """The mask of a viewer who sees these agents."""
+    return AccessMask(lambda one: int.from_bytes(one.agent_id) in numbers)
 
 
-def services(graph: HotGraph, alpha: float = 0.7, degraded: str | None = None) -> Any:
-    """A node that has this graph and knows one agent and one project by name."""
-    names = {AGENT: "eve"}
-    agents = SimpleNamespace(
-        name_changes=0,
-        node_name=lambda agent: None,
-        roster=SimpleNamespace(renames=0),
-        label=lambda agent: names.get(agent) or id_text(agent),
-        display_name=names.get,
-    )
-    access = SimpleNamespace(
-        current=SimpleNamespace(projects={PROJECT: SimpleNamespace(name="harbour")})
-    )
-    return SimpleNamespace(
-        agents=agents,
-        access=access,
-        memory=SimpleNamespace(
-            settings=SimpleNamespace(alpha=alpha, min_score=0.0),
-            residency=SimpleNamespace(
-                state=SimpleNamespace(degraded=degraded),
-                graph=graph,
-                has_cold=False,
-                removing=None,
-                was_removed=lambda memory_id: False,
-                touch=graph.touch,
-            ),
-            agents=agents,
-            access=access,
-            masks=AccessMasks(),
-            is_unconfirmed=lambda resident: False,
-            embedder=SimpleNamespace(dimension=DIM, model_id="test"),
-            now=lambda: datetime.fromtimestamp(NOW / 1000, UTC),
-        ),
-    )
+def by_vector(
+    graph: HotGraph,
+    vector: NDArray[Any],
+    k: int,
+    mask: AccessMask,
+    accept: Callable[[Resident], bool] | None = None,
+    now: int = NOW,
+) -> list[HotHit]:
+    """The nearest residents that a viewer sees, found in the way of a recall."""
+    searcher, unit = graph.searcher, (vector / np.linalg.norm(vector)).astype(np.float32)
+    with searcher.lock:
+        records, parts = searcher.records, searcher.parts(mask, NO_FILTERS, (), unit, k + SPARE)
+        scope = Scope(parts, now, accept=accept and (lambda _, row: accept(records[row])))
+        rows = [row for _, row, _ in nearest(scope, unit, k + SPARE)]
+        hits = [*map(HotHit, (records[row] for row in rows), searcher.exact_cosines(rows, unit))]
+    return sorted(hits, key=lambda hit: -hit.score)[:k]
 
 
-def search(seed: int, wanted: int, reader: Viewer, *, superseded: bool = False) -> PreparedQuery:
-    """A search for a random vector."""
-    vector = np.random.default_rng(seed).normal(size=DIM).astype(np.float32)
-    return PreparedQuery(vector / np.linalg.norm(vector), wanted, reader, NO_FILTERS, superseded)
+def table_of(size: int, **given: NDArray[Any]) -> Table:
+    """A table whose other columns are zero. Its rows do not expire."""
+    columns = {name: np.zeros(size, row_table.ROW[name]) for name in row_table.COLUMNS}
+    columns |= {"classes": np.zeros(size, np.int32), "expires": np.full(size, row_table.NEVER)}
+    if "codes" not in given:
+        columns["cosines"] = np.zeros(size, np.float32)
+    return Table(columns | given)
+
+
+def query_of(words: Sequence[tuple[str, ...]], count: int, **changes: Any) -> Query:
+    """A query for `count` hits by words alone, unless `changes` say otherwise."""
+    fields: dict[str, Any] = {
+        **dict.fromkeys(("aside", "names", "marked", "codes", "wording", "language", "alpha"), 0),
+        **dict.fromkeys(("keeps_alpha", "asks_when", "is_yearly", "follows_names"), False),
+        **dict.fromkeys(("wanted", "pool", "limit", "depth"), count),
+        **dict.fromkeys(("speakers", "periods"), ()),
+        "vector": np.zeros(1, np.float32),
+        "words": words,
+        "is_plain": True,
+        "weights": dict.fromkeys((*SUMMED, "link"), 1.0),
+        "weigh": partial(term_weights, words),
+        "reader": SimpleNamespace(names_period=lambda part, row: False),
+    }
+    return Query(**fields | changes)
+
+
+def by_words(
+    parts: Sequence[Part], words: Sequence[tuple[str, ...]], count: int = 1_000, now: int = NOW
+) -> list[tuple[Part, int, float]]:
+    """The best matches, each with its BM25 score as a share of the highest."""
+    hits = rank(Scope(parts, now), query_of(words, count)).hits
+    return [(part, row, scores[2]) for part, row, scores, *_ in hits if scores[2]]

@@ -73,6 +73,13 @@ class OtherEmbedder(FakeEmbedder):
     model_id = "other@64#0000"
 
 
+class NarrowEmbedder(FakeEmbedder):
+    """Another model, whose vectors also have another length."""
+
+    dimension = 48
+    model_id = "narrow@48#0000"
+
+
 async def until(condition: Callable[[], Awaitable[Any]], what: str, seconds: float = 60.0) -> Any:
     """Wait for a truth about a running mesh; its value. Fails with `what` after `seconds`."""
     value = None

@@ -14,6 +14,9 @@ REVISION = "a" * 40
 class Hub(ThreadingHTTPServer):
     """Refuses models named `locked`, and answers for the owner `bob` as a mirror does."""
 
+    authorization: str | None = None
+    """The only value of that header with which it serves the model `tiny`."""
+
     def __init__(self, repositories: Mapping[str, Mapping[str, bytes]]) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.repositories = repositories
@@ -28,7 +31,9 @@ class _Handler(BaseHTTPRequestHandler):
         owner, model, _, _, file = (self.path.strip("/") + "////").split("/", 4)
         files = self.server.repositories.get(f"{owner}/{model}")
         body = None if files is None else files.get(file.rstrip("/"))
-        if body is not None:
+        if self.headers["Authorization"] != self.server.authorization and model == "tiny":
+            self.send_response(401)
+        elif body is not None:
             self.send_response(200)
         elif model == "locked":
             self.send_response(403)

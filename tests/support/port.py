@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -21,7 +22,7 @@ from tests.support.services import Edge
 
 @dataclass
 class Port:
-    """A served agent port; `stop` and `start` make a restart of the listener."""
+    """A served agent port."""
 
     edge: Edge
     nursery: trio.Nursery
@@ -47,6 +48,11 @@ class Port:
     async def stop(self) -> None:
         self.scope.cancel()
         await self.ended.wait()
+
+    async def restart(self, **settings: Any) -> None:
+        await self.stop()
+        self.settings = replace(self.settings, **settings)
+        await self.start()
 
     @asynccontextmanager
     async def client(self, agent: str | None = None, **options: object) -> AsyncIterator[Client]:
@@ -91,8 +97,8 @@ class Raw:
 
 @pytest.fixture
 async def port(edge: Edge, nursery: trio.Nursery) -> AsyncIterator[Port]:
-    """A node's agent port that serves; ends with the test."""
-    port = Port(edge, nursery, PortSettings(hello_s=0.5, frame_s=0.5, send_s=1.0))
+    """A node's agent port that serves. A test of a deadline shortens it with `restart`."""
+    port = Port(edge, nursery, PortSettings(hello_s=120.0, frame_s=120.0, send_s=120.0))
     await port.start()
     yield port
     await port.stop()

@@ -1,8 +1,9 @@
 """Histories in which the database goes back, through the API of a node on a real server.
 
-A history is a text of steps, as in `erasure_histories`. `copy` and `dump` keep the present state,
-and `go_back` returns to it by a failover or a restore. No model is needed: afterwards the node must
-grant nothing that it refused before, and its indexes must equal its rows.
+A history is a text of steps, as in `erasure_histories`. `copy`, `dump` and `backup` keep the
+present state, and `go_back` returns to it by a failover or a restore. No model is needed:
+afterwards the node must serve nothing that a certificate counts as erased, grant nothing that it
+refused before, name each memory whose earlier text is back, and have indexes that equal its rows.
 """
 
 from __future__ import annotations
@@ -18,10 +19,12 @@ from typing import Any
 import trio
 
 from erasure import driver
+from node.admin import restore
 from node.admin.doctor.graph_audit import audit_graph
 from node.agents.tickets import IssuedTicket
+from node.workers import retention
 from storage.model import id_text
-from storage.rows import scopes
+from storage.rows import node_state, scopes
 from storage.rows.deletion_log import FILE_NAME
 from tests.support.cluster import PostgresServer
 from tests.support.erasure_histories import Interrupted, pick
@@ -31,11 +34,15 @@ from tests.support.services import Edge
 
 AGENTS = ("ann", "bob", "cat")
 USERS = (None, "uma@example.org", "vic@example.org")
+LONER = "dan"
+"""An agent that is in no project until it shares its memories."""
+PROJECTS = ("team", "guild")
 OFFICER = "Olga Officer"
 LIMITS = ("forget", "modify", "batchForget", "admin", "forceDelete", "erase")
 CONFIG = {
     "auth": {"rate_limits": {name: {"max": 10_000} for name in LIMITS}},
     "gossip": {"advertise": ADDRESS},
+    "retention": {"batch_limit": 1},
     "erasure": {"content_suppression": "30d"},
 }
 
@@ -51,6 +58,7 @@ class RollbackHistory:
     touched: set[str] = field(default_factory=set)  # memories that a step may have hidden
     tokens: list[dict[str, Any]] = field(default_factory=list)
     erasures: list[str] = field(default_factory=list)
+    erased: set[str] = field(default_factory=set)  # memories that an erasure has removed
     peer: str = ""
     earlier: tuple[PostgresServer | Path, set[str]] | None = None
     """The kept state, and the memories that it has."""
@@ -61,6 +69,7 @@ class RollbackHistory:
         await self.call("POST /api/projects", name="team")
         for name in AGENTS:
             await self.call("POST /api/agents", name=name, project="team", read_policy="shared")
+        await self.call("POST /api/agents", name=LONER)
         keys = other_identity(self.site.folder / "peer")
         self.peer, pem = keys.node().node_id.hex(), (keys.folder / "node.crt").read_text("ascii")
         await self.call("POST /api/projects/team/admit", certificate_pem=pem)
@@ -87,10 +96,38 @@ class RollbackHistory:
     # Work
 
     async def remember(self, n: int) -> None:
-        owner = {"agent_id": pick(AGENTS, n), "user_id": pick(USERS, n // 3)}
+        await self._remember(agent_id=pick(AGENTS, n), user_id=pick(USERS, n // 3))
+
+    async def remember_alone(self, _: int) -> None:
+        await self._remember(agent_id=LONER, user_id=None)
+
+    async def share(self, n: int) -> None:
+        """The loner shares what it has stored, with the team or with a project that is new."""
+        with suppress(Interrupted):
+            await self.call("POST /api/projects", name=pick(PROJECTS, n))
+        await self.call(f"POST /api/projects/{pick(PROJECTS, n)}/share", agent=LONER, earlier=True)
+
+    async def _remember(self, **owner: str | None) -> None:
         text = f"quagga word{len(self.notes)}"
         row = await self.call("POST /api/memory/remember", content=text, **owner)
         self.notes[row["id"]] = owner
+
+    async def import_for_nobody(self, n: int) -> None:
+        """Import a row as the releases did that kept its user as mere metadata."""
+        await self._import(n, metadata={"user_id": pick(USERS[1:], n)})
+
+    async def import_for_user(self, n: int) -> None:
+        """Import the same row again, which gives its memory to the user."""
+        await self._import(n, user_id=pick(USERS[1:], n), previous_source_ids=[f"a.csv#{n}"])
+
+    async def _import(self, n: int, **fields: Any) -> None:
+        source = {"source_type": "file", "source_id": f"a.csv#{n}"}
+        line = {"content": f"quagga row{n}", "to_agent": AGENTS[0], **source, **fields}
+        headers, body = {"Content-Type": "application/x-ndjson"}, json.dumps(line)
+        answer = await self.edge.request(
+            "POST", "/api/memory/import", content=body, headers=headers
+        )
+        assert answer.json().get("stored") == 1, answer.text
 
     async def talk(self, n: int) -> None:
         said = [{"role": "user", "content": "a quagga speaks"}]
@@ -105,7 +142,8 @@ class RollbackHistory:
     async def ticket(self, _: int) -> None:
         """Store a ticket directly, since only a node that listens for peers issues one."""
         services = self.edge.services
-        (project,) = services.access.current.projects
+        projects = services.access.current.projects
+        project = next(key for key, each in projects.items() if each.name == "team")
         expires_at = services.local.wall() + timedelta(days=1)
         await services.tickets._save(IssuedTicket(secrets.token_bytes(32), project, expires_at, 1))
 
@@ -118,6 +156,13 @@ class RollbackHistory:
         await trio.to_thread.run_sync(lambda: services.workers.snapshots.write_now(stamp=stamp))
 
     # Protection
+
+    async def request(self, n: int) -> None:
+        """Register a request of a data subject; odd numbers also answer it."""
+        made = await self.call("POST /api/requests", reference=f"quagga {n}", basis="gdpr-15")
+        if n % 2:
+            answer = {"identity_checked": True, "decision": "granted"}
+            await self.call(f"POST /api/requests/{made['request']}", **answer)
 
     async def delete(self, n: int) -> None:
         await self._change("delete", n)
@@ -185,6 +230,10 @@ class RollbackHistory:
     async def erase_agent(self, n: int) -> None:
         await self._erase("", scope={"kind": "agent", "id": self._agent(n)})
 
+    async def erase_project(self, n: int) -> None:
+        self.touched |= {*self.notes}
+        await self._erase("", scope={"kind": "project", "id": pick(PROJECTS, n)})
+
     async def erase_listed(self, n: int) -> None:
         self.touched.add(chosen := pick(self.notes, n))
         await self._erase("/selection", memories=[chosen])
@@ -195,6 +244,24 @@ class RollbackHistory:
         await self.stack.aclose()
         self.edge = await self.stack.enter_async_context(self.site.node())
 
+    async def short_run(self, _: int) -> None:
+        """The node starts after a month, and stops when its retention has had one turn."""
+        self.site.sql(
+            "UPDATE memories SET deleted_at = deleted_at - interval '31 days'",
+            "UPDATE node_state SET value = '2001-01-01T00:00:00Z' WHERE key LIKE 'last_run:%'",
+        )
+        await self.restart()
+        db, worker = self.edge.services.db, self.edge.services.workers.retention
+        before = await db.read(node_state.last_run, retention.TASK)
+        with trio.fail_after(60):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(worker.run, 0.0)
+                while await db.read(node_state.last_run, retention.TASK) == before:  # noqa: ASYNC110
+                    await trio.sleep(0.05)
+                nursery.cancel_scope.cancel()
+        state = (await worker.states())["deleted memories"]
+        assert (state.due, worker.backlog) == (state.held, None)
+
     async def copy(self, _: int) -> None:
         """A replica stops following."""
         self.earlier = self.site.servers.fall_behind(), {*self.notes}
@@ -202,21 +269,35 @@ class RollbackHistory:
     async def dump(self, _: int) -> None:
         self.earlier = self.site.dump(), {*self.notes}
 
+    async def backup(self, _: int) -> None:
+        """An encrypted backup; the site needs a keyring."""
+        self.earlier = await self.site.back_up(self.edge), {*self.notes}
+
     async def go_back(self, _: int) -> None:
         assert self.earlier is not None
         (state, kept), self.earlier = self.earlier, None
         await self.edge.services.memory.cold.catch_up()
         granted, protected = await self._granted(), await self._protected()
+        texts = await self._texts()
         await self.stack.aclose()
-        if isinstance(state, Path):
-            self.site.restore(state)
+        if isinstance(state, Path) and state.is_dir():
+            done = await self.site.restore_backup(state, self.site.use_keyring())
+            ended_tokens = done.ended_tokens
         else:
-            self.site.servers.fail_over(state)
-        assert not await self.site.finish_restore(), "the log knows which tokens were revoked"
+            go = self.site.restore if isinstance(state, Path) else self.site.servers.fail_over
+            go(state)
+            ended_tokens = await self.site.finish_restore()
+        assert not ended_tokens, "the log knows which tokens were revoked"
         await self.restart()
-        assert await self._granted() - granted == set(), "I32"
+        assert {each[-1] for each in await self._granted()} & self.erased == set(), "I29"
+        regained = await self._granted() - granted
+        assert regained == set(), f"I32: {regained}"
         after = await self._protected()
+        after -= {x for x in after - protected if x[0] == "digest"}  # of texts before an edit
         assert after == protected, f"I32: {after ^ protected}"
+        services, now = self.edge.services, await self._texts()
+        named = (await restore.check_restore(services.db, services.workspace.ledger)).outdated
+        assert {*named} >= {key for key in now.keys() & texts if now[key] not in texts[key]}, "I29"
         untouched = {each for each in granted if each[-1] in kept - self.touched}
         assert untouched - await self._granted() == set(), "I27"
         await self.edge.services.memory.residency.load(self.edge.services.db)
@@ -230,7 +311,7 @@ class RollbackHistory:
     async def _granted(self) -> set[tuple[object, ...]]:
         """All that the node lets someone do."""
         world, found = self.edge.world, set[tuple[object, ...]]()
-        for agent in filter(None, map(world.services.agents.named, AGENTS)):
+        for agent in filter(None, map(world.services.agents.named, (*AGENTS, LONER))):
             for user in USERS:
                 answer = await world.recall(agent.for_user(user), "quagga", limit=50)
                 found |= {("reads", agent.name, user, id_text(x.memory.id)) for x in answer.hits}
@@ -250,6 +331,7 @@ class RollbackHistory:
         for query in (
             "handle FROM scopes WHERE restricted",
             "digest FROM suppressed_texts",
+            "to_jsonb(r)::text FROM subject_requests r",
             "hold_id, ground, placed_at, s.handle FROM erasure_holds JOIN scopes s USING (scope_id)"
             " WHERE released_at IS NULL",
         ):
@@ -259,6 +341,11 @@ class RollbackHistory:
             certificate = await self.call(f"GET /api/erasures/{erasure_id}/certificate")
             found.add(("certificate", json.dumps(certificate)))
         return found
+
+    async def _texts(self) -> dict[str, str]:
+        """The texts of the memories that are neither deleted nor erased, by id."""
+        rows = await self.edge.world.rows("SELECT id, content FROM live_rows WHERE kind = 'cell'")
+        return {id_text(memory_id): content for memory_id, content in rows}
 
     def _agent(self, n: int) -> str:
         name = pick(AGENTS, n)
@@ -279,7 +366,7 @@ class RollbackHistory:
         await self.call(f"POST /api/memory/{verb}", id=chosen, **self.notes[chosen], **fields)
 
     async def _erase(self, path: str, **fields: Any) -> None:
-        begun = None
+        begun, before = None, await self._texts()
         async with trio.open_nursery() as nursery:
             await nursery.start(driver.run, self.edge.services.erasure)  # the call waits for it
             with suppress(Interrupted):
@@ -288,3 +375,4 @@ class RollbackHistory:
         await driver.resume(self.edge.services.erasure)
         if begun is not None and begun["erasure_id"] not in self.erasures:
             self.erasures.append(begun["erasure_id"])
+            self.erased |= before.keys() - await self._texts()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -15,7 +16,8 @@ import pytest
 import trio
 import yaml
 
-from node.admin.restore import finish_restore
+from node.admin.backup import write_backup
+from node.admin.restore import Restored, finish_restore, restore_backup
 from node.config.load import load_config
 from node.config.reload import Reloader
 from node.http.application import Application
@@ -138,6 +140,36 @@ class Site:
     def _run(self, tool: str, *options: str, user: str = "mnemesh") -> None:
         database, _ = dump.connection_options(self.dsn.replace("mnemesh@", f"{user}@"))
         subprocess.run([find_programs() / tool, database, *options], check=True, timeout=120)
+
+    def use_keyring(self) -> Path:
+        """Configure a keyring for the next start; returns its path."""
+        keyring = self.folder / "keyring"
+        self.config = self.config | {"backup": {"keyring": str(keyring), "keyring_copies": "7d"}}
+        return keyring
+
+    async def back_up(self, edge: Edge, name: str = "backup", **options: Any) -> Path:
+        """`mnemesh backup` into a new folder."""
+        workspace, folder = edge.services.workspace, self.folder / name
+        config = self._reloader(workspace).current
+        await write_backup(
+            workspace, config, edge.services.db, self.dsn, folder, app.wall(), len, **options
+        )
+        return folder
+
+    async def restore_backup(self, folder: Path, keyring: Path | None) -> Restored:
+        """Destroy the database and the workspace, then `mnemesh restore --alone`."""
+        self.servers.primary.sql(
+            f"DROP DATABASE {self.database} WITH (FORCE)",
+            f"CREATE DATABASE {self.database} OWNER mnemesh",
+            database="postgres",
+        )
+        shutil.rmtree(self.folder / "node")
+        workspace = Workspace(self.folder / "node")
+        _, done = await restore_backup(
+            workspace, folder, {}, app.wall(), len, catch_up=False, keyring_path=keyring
+        )
+        self.sql("UPDATE node_lease SET seconds = 0.1")  # instead of waiting for ten minutes
+        return done
 
     async def finish_restore(self, name: str = "node", **options: Any) -> Any:
         """`mnemesh restore --finish --alone`."""

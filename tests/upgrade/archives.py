@@ -53,6 +53,8 @@ def install(workspace: Path, node: Node, **gossip: Any) -> None:
         shutil.copymode(node.workspace / folder.relative_to(workspace), folder)
     shutil.copytree(workspace, node.workspace, dirs_exist_ok=True)
     node.config = yaml.safe_load((workspace / "agent.yaml").read_bytes())
+    if "backup" in node.config:
+        node.config["backup"]["keyring"] = str(workspace.with_name("keyring"))
     node.write_config({"gossip": {"repair": {"period_s": 1}} | gossip})
     settings = EmbeddedSettings(durable=False)
     with run_embedded(node.workspace / "memory" / "pg", node.log, settings) as server:

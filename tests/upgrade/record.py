@@ -4,7 +4,8 @@ VENV is an environment in which that release is installed. Two of its nodes form
 every kind of data; from 0.3 on, a third one joins by ticket. The results go to `releases/COMMIT/`:
 
 - `workspaces.tar.xz`: the workspaces with their databases as SQL, the release's example
-  configuration, and what it wrote on request: an export, evidence and a backup.
+  configuration, and what it wrote on request: an export, evidence and a backup; from 0.4 on,
+  also the keyring and an encrypted backup.
 - `answers.json`: requests with the release's answers, and the ids of what was stored.
 - `surface.txt`: see `surface.py`.
 
@@ -36,7 +37,18 @@ from ops.mesh.nodes import free_port
 from storage.postgres.embedded import find_running, run_embedded
 from storage.settings import EmbeddedSettings
 from tests.upgrade import surface
-from tests.upgrade.replay import FIRST, RELEASES, SECOND, SPOOLED, Caller
+from tests.upgrade.replay import (
+    BANK,
+    FIRST,
+    FOURTH,
+    PROMPTS,
+    RELEASES,
+    SECOND,
+    SHOP,
+    SPOOLED,
+    Caller,
+    since,
+)
 
 FOOD = "cooking, recipes, dinner and food"
 TEN_YEARS = {
@@ -306,14 +318,52 @@ def store_third_kinds(a: Released, b: Released, c: Released) -> dict[str, str]:
     return ids
 
 
-def spool_turn(a: Released) -> None:
+def store_fourth_kinds(a: Released, b: Released) -> dict[str, str]:
+    """Store what 0.4 added: corrections, profiles, repositories and an encrypted backup."""
+    ids = {"corrected": a.remember("ann", "For dinner, roast the carrots for ten minutes")}
+    until(lambda: b.has("bob", ids["corrected"]))
+    right = "For dinner, roast the carrots for forty minutes"
+    ids["correction"] = b.remember("bob", right, replaces=[ids["corrected"]])
+    until(lambda: a.has("ann", ids["correction"]))
+
+    said = [{"role": "user", "content": "I'm vegetarian. Please always answer in French."}]
+    a.post("/api/sessions/append", agent_id="shop", user_id="vera", session="first", messages=said)
+    a.remember("shop", "Vera collects her orders herself", user_id="vera", pinned=True)
+    for repository, prompt in PROMPTS.items():
+        submit_prompt(a, repository.rpartition("/")[2], prompt, repository)
+    until(lambda: len(a.get("/api/memories", agent_id="hooked")["memories"]) == len(PROMPTS))
+
+    for user in ("departed", "forgetful"):
+        a.remember("shop", f"I am allergic to walnuts, says {user}", user_id=user)
+    ids["forgotten later"] = a.remember("shop", "I am allergic to figs", user_id="forgetful")
+    a.cli("backup", "encrypted")
+    # Only the keyring knows of these two.
+    a.cli("erase", "user", "departed", "--agent", "shop", "--yes", "--wait", "closed")
+    a.post("/api/memory/forget", agent_id="shop", user_id="forgetful", id=ids["forgotten later"])
+    return ids
+
+
+def submit_prompt(a: Released, session: str, prompt: str, repository: str | None = None) -> None:
+    """Run the release's hook for a prompt; from 0.4 on, in a clone of `repository`."""
+    event = {"hook_event_name": "UserPromptSubmit", "session_id": session, "prompt": prompt}
+    with tempfile.TemporaryDirectory() as folder:
+        settings = Path(folder, "settings.json")
+        options = ["--agent", "hooked", "--settings", str(settings)]
+        if repository:
+            options.append("--no-mcp")
+            for words in (["init", "-q"], ["remote", "add", "origin", f"https://{repository}"]):
+                subprocess.run(["git", *words], cwd=folder, check=True)
+        a.cli("hooks", "install", "claude-code", *options)
+        (hook,) = json.loads(settings.read_text())["hooks"]["UserPromptSubmit"][0]["hooks"]
+        given = json.dumps(event | {"cwd": folder})
+        subprocess.run(hook["command"], shell=True, input=given, text=True, check=True)
+
+
+def spool_turn(a: Released, repository: str | None) -> None:
     """Let the release's hook record a prompt while its node is stopped."""
-    settings = a.workspace.parent / "settings.json"
-    a.cli("hooks", "install", "claude-code", "--agent", "hooked", "--settings", str(settings))
-    (hook,) = json.loads(settings.read_text())["hooks"]["UserPromptSubmit"][0]["hooks"]
-    settings.unlink()
-    event = {"hook_event_name": "UserPromptSubmit", "session_id": "waiting", "prompt": SPOOLED}
-    subprocess.run(hook["command"], shell=True, input=json.dumps(event), text=True, check=True)
+    if repository:
+        a.cli("down")  # or the hook would start the node
+    submit_prompt(a, "waiting", SPOOLED, repository)
     assert any((a.workspace / "memory" / "spool").iterdir())
 
 
@@ -331,9 +381,8 @@ def record_answers(a: Released, ids: dict[str, str], commit: str) -> dict[str, l
         ask(values, "/api/memory/export", agent_id=agent)
         ask(values, f"/api/agents/{agent}")
     owners = {"japanese": "Zoë", "metadata": "Zoë", "own": "default", "reopened": "returner"}
-    for name in sorted(
-        ids.keys() - {"erasure", "project erasure", "token", "task", "copy", "relayed"}
-    ):
+    others = {"erasure", "project erasure", "token", "task", "copy", "relayed", "forgotten later"}
+    for name in sorted(ids.keys() - others):
         ask(values, f"/api/memory/{ids[name]}", agent_id=owners.get(name, "ann"))
         if name != "recalled":
             ask(values, f"/api/memory/{ids[name]}/history", agent_id=owners.get(name, "ann"))
@@ -347,6 +396,8 @@ def record_answers(a: Released, ids: dict[str, str], commit: str) -> dict[str, l
         ask_later_routes(partial(ask, values), partial(ask, fields), ids)
     if commit not in (FIRST, SECOND):
         ask_third_routes(partial(ask, values), partial(ask, fields))
+    if commit in since(FOURTH):
+        ask_fourth_routes(partial(ask, values), partial(ask, fields))
     for route in ("/health", "/ready", "/api/status", "/api/node", "/api/members", "/api/agents",
                   "/api/erasures", "/api/ledger/head", "/api/auth/whoami"):  # fmt: skip
         ask(fields, route)
@@ -425,6 +476,15 @@ def ask_third_routes(values: Callable[..., None], fields: Callable[..., None]) -
     fields("/api/erasures/user", {"agent_id": "shop", "user_id": "uwe", "dry_run": True})
 
 
+def ask_fourth_routes(values: Callable[..., None], fields: Callable[..., None]) -> None:
+    """Ask the routes that 0.4 added."""
+    values("/api/sessions/transcript", agent_id="hooked", session="bank")
+    fields("/api/profile", agent_id="shop", user_id="vera")
+    fields("/api/users", agent_id="shop")
+    fields("/api/totals", agent_id="shop")
+    fields("/api/context", {"agent_id": "hooked", "query": "staging server", "repository": BANK})
+
+
 def archived(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
     if entry.name.partition("/")[2].startswith(NOT_ARCHIVED):
         return None
@@ -439,7 +499,10 @@ def record(commit: str, venv: Path, root: Path) -> None:
     a, b = Released(venv, root / "a"), Released(venv, root / "b")
     is_recent = commit not in (FIRST, SECOND)
     nodes = [a, b, Released(venv, root / "c")] if is_recent else [a, b]
+    has_keyring = commit in since(FOURTH)
     try:
+        if has_keyring:
+            a.configure(backup={"keyring": str(root / "keyring"), "keyring_copies": "0d"})
         form_mesh(a, b, is_first=is_first, has_names=is_recent)
         ids = store_memories(a, b)
         if is_first:  # its holds were entered in SQL
@@ -452,6 +515,8 @@ def record(commit: str, venv: Path, root: Path) -> None:
             store_later_kinds(a, ids)
         if is_recent:
             ids |= store_third_kinds(*nodes)
+        if has_keyring:
+            ids |= store_fourth_kinds(a, b)
         a.post("/api/memory/recall", agent_id="ann", query="trout")
         until(lambda: a.sql("SELECT FROM memories WHERE kind = 'l1'"))
         for node in nodes:  # names the machine that ran the node
@@ -463,7 +528,7 @@ def record(commit: str, venv: Path, root: Path) -> None:
         parts = ("--with", "receipts,closure,proof,head,trust") if is_first else ()
         a.cli("certificate", ids["erasure"], "-o", "evidence", *parts)
         if not is_first:
-            a.cli("backup", "backup")
+            a.cli("backup", "backup", *(["--plain"] if has_keyring else []))
         for (table,) in a.sql("SELECT tablename FROM pg_tables WHERE schemaname = 'public'"):
             if not any(node.sql(f"SELECT FROM {table} LIMIT 1") for node in (a, b)):
                 print(f"empty: {table}")
@@ -475,7 +540,7 @@ def record(commit: str, venv: Path, root: Path) -> None:
             name = {"name": node.workspace.name} if is_recent else {}
             node.configure(gossip=name, network={"port": 0})
         if is_recent:
-            spool_turn(a)
+            spool_turn(a, SHOP if has_keyring else None)
         example = subprocess.check_output(["git", "show", f"{commit}:ops/agent.example.yaml"])
         (root / "agent.example.yaml").write_bytes(example)
         with tarfile.open(target / "workspaces.tar.xz", "w:xz") as archive:

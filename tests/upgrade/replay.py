@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +16,19 @@ RELEASES = Path(__file__).with_name("releases")
 FIRST = "6989423b"
 SECOND = "23549ae6"
 THIRD = "d86247df"
+FOURTH = "ad64d274"
+COMMITS = (FIRST, SECOND, THIRD, FOURTH)
 SPOOLED = "The deploy key is in the blue folder"
-"""A prompt that waits in the spool of 0.3's workspace."""
+"""A prompt that waits in the spool, from 0.3 on."""
+SHOP, BANK = "example.com/acme/shop", "example.com/acme/bank"
+PROMPTS = {SHOP: "The staging server is called heron", BANK: "The staging server is called otter"}
+"""What the hooks captured in two repositories, from 0.4 on."""
 
 VOLATILE = frozenset({"access_count", "last_accessed", "last_accessed_at", "overdue"})
 """Fields that change by reading or with time."""
+SET_AT_THE_END = frozenset({"ended_at", "summary", "summary_kind", "checkpoint"})
+"""Fields of a session."""
+CONTEXTS_KEPT = timedelta(days=90)
 MAPS = frozenset({"nearness", "drift", "examples"})
 """Objects whose keys are data that depends on timing."""
 RPC_HEADERS = {
@@ -28,6 +37,11 @@ RPC_HEADERS = {
     "A2A-Version": "1.0",
 }
 MCP_LISTS = ("tools/list", "resources/list", "resources/templates/list", "prompts/list")
+
+
+def since(commit: str) -> tuple[str, ...]:
+    """A release and all later ones."""
+    return COMMITS[COMMITS.index(commit) :]
 
 
 class Caller:
@@ -73,11 +87,13 @@ class Caller:
 def differences(old: Any, new: Any, path: str, *, values: bool) -> Iterator[str]:
     """What `old` has and `new` lacks; without `values`, only names and types of fields count."""
     if isinstance(old, dict) and isinstance(new, dict):
+        if path.endswith("/report.records"):  # retention drops expired diffs soon after the start
+            old = {tier: count for tier, count in old.items() if tier != "pg.diffs"}
         for key, value in old.items():
             if key not in new:
                 yield f"{path}.{key} is missing"
             elif key not in MAPS:
-                exact = values and key not in VOLATILE
+                exact = values and key not in VOLATILE and not _changes_by_itself(old, key)
                 yield from differences(value, new[key], f"{path}.{key}", values=exact)
     elif isinstance(old, list) and isinstance(new, list):
         if values and len(old) != len(new):
@@ -90,6 +106,15 @@ def differences(old: Any, new: Any, path: str, *, values: bool) -> Iterator[str]
             yield f"{path} was {old!r} and is {new!r}"
     elif old is not None and new is not None and _kind(old) is not _kind(new):
         yield f"{path} was {type(old).__name__} and is {type(new).__name__}"
+
+
+def _changes_by_itself(record: dict[str, Any], key: str) -> bool:
+    """Soon after its start, a node ends idle sessions and purges the records of old contexts."""
+    if "session" not in record or "ended_at" not in record:
+        return False
+    if key == "contexts":
+        return datetime.now(UTC) - datetime.fromisoformat(record["started_at"]) > CONTEXTS_KEPT
+    return record["ended_at"] is None and key in SET_AT_THE_END
 
 
 def _kind(value: object) -> type:

@@ -31,7 +31,7 @@ from tests.e2e.programs import programs
 from tests.support import prepared_cluster
 from tests.support.postgres import run_sql
 from tests.upgrade.archives import install, load_database, unpack
-from tests.upgrade.replay import FIRST, SECOND, THIRD
+from tests.upgrade.replay import FIRST, FOURTH, SECOND, THIRD
 
 pytestmark = pytest.mark.postgres
 
@@ -43,7 +43,7 @@ def applied_by(commit: str, folder: Path) -> dict[str, str]:
 
 
 def test_no_released_migration_has_changed(tmp_path: Path) -> None:
-    for commit, count in ((SECOND, 39), (THIRD, 62)):
+    for commit, count in ((SECOND, 39), (THIRD, 62), (FOURTH, 72)):
         released = applied_by(commit, tmp_path / commit)
         assert len(released) == count
         assert {each.name: each.checksum.hex() for each in read_migrations()[:count]} == released
@@ -64,6 +64,7 @@ def first_release(
         yield server
 
 
+@pytest.mark.slow
 async def test_a_failed_upgrade_changes_nothing_and_the_next_one_gives_the_current_schema(
     asyncio_thread: AsyncioThread, first_release: EmbeddedServer, tmp_path: Path
 ) -> None:
@@ -81,6 +82,7 @@ async def test_a_failed_upgrade_changes_nothing_and_the_next_one_gives_the_curre
         assert dump_schema(server) == SCHEMA_FILE.read_text()
 
 
+@pytest.mark.slow
 async def test_a_database_whose_tables_a_refused_start_gave_away_is_upgraded(
     asyncio_thread: AsyncioThread, first_release: EmbeddedServer
 ) -> None:
@@ -94,7 +96,7 @@ async def test_a_database_whose_tables_a_refused_start_gave_away_is_upgraded(
         assert row[0] > 20
 
 
-@pytest.mark.e2e
+@pytest.mark.slow
 def test_a_start_with_the_wrong_model_is_refused_before_the_upgrade(tmp_path: Path) -> None:
     with programs("a") as (node,):
         install(unpack(FIRST, tmp_path) / "a", node)

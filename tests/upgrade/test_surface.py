@@ -14,7 +14,7 @@ from node.config.yaml_file import parse_yaml_map
 from tests.upgrade import surface
 from tests.upgrade.archives import recorded_surface, unpack
 from tests.upgrade.exceptions import assert_deliberate
-from tests.upgrade.replay import FIRST, SECOND, THIRD
+from tests.upgrade.replay import COMMITS, FIRST
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +22,7 @@ def present() -> set[str]:
     return surface.installed()
 
 
-@pytest.mark.parametrize("commit", [FIRST, SECOND, THIRD])
+@pytest.mark.parametrize("commit", COMMITS)
 def test_names_arguments_commands_and_flags_are_still_there(commit: str, present: set[str]) -> None:
     recorded = {fact for fact in recorded_surface(commit) if not surface.is_served(fact)}
     broken = surface.removed(recorded, present) + surface.newly_required(recorded, present)
@@ -36,11 +36,10 @@ def test_a_removal_and_a_new_required_argument_are_noticed() -> None:
     assert surface.newly_required(recorded, present) == ["a is required in python f"]
 
 
-@pytest.mark.parametrize(("commit", "ignored"), [(FIRST, 20), (SECOND, 0), (THIRD, 0)])
-def test_a_configuration_with_every_key_is_accepted(
-    commit: str, ignored: int, tmp_path: Path
-) -> None:
+@pytest.mark.parametrize("commit", COMMITS)
+def test_a_configuration_with_every_key_is_accepted(commit: str, tmp_path: Path) -> None:
     example = (unpack(commit, tmp_path) / "agent.example.yaml").read_bytes()
+    ignored = 20 if commit == FIRST else 0
     warnings = parse_config(parse_yaml_map(example), {}).warnings
     assert [each.partition(": ")[2] for each in warnings] == ignored * [
         "no longer has any effect and is ignored; remove it"

@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from node import client
 from ops.mesh import evidence
@@ -22,9 +24,22 @@ from tests.support.warm_program import WarmNode
 from tests.upgrade import surface
 from tests.upgrade.archives import caller, install, recorded_answers, recorded_surface, unpack
 from tests.upgrade.exceptions import assert_deliberate
-from tests.upgrade.replay import FIRST, SECOND, SPOOLED, THIRD, Caller, differences
+from tests.upgrade.replay import (
+    BANK,
+    COMMITS,
+    FIRST,
+    FOURTH,
+    PROMPTS,
+    SECOND,
+    SHOP,
+    SPOOLED,
+    THIRD,
+    Caller,
+    differences,
+    since,
+)
 
-pytestmark = [pytest.mark.postgres, pytest.mark.e2e]
+pytestmark = pytest.mark.slow
 
 
 @dataclass
@@ -40,7 +55,7 @@ class Upgraded:
     changed: dict[str, list[str]]  # from the recorded answers, and between graph and rows
 
 
-@pytest.fixture(scope="module", params=[FIRST, SECOND, THIRD])
+@pytest.fixture(scope="module", params=COMMITS)
 def upgraded(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Upgraded]:
@@ -137,9 +152,11 @@ def test_evidence_verifies_as_written_then_and_as_written_now(
     node, then = upgraded.node, upgraded.files / "evidence"
     say(node, "ledger", "check")
     say(node, "certificate", upgraded.ids["erasure"], "-o", str(tmp_path))
+    # Without a keyring, backups are still pending.
+    expected = 0 if upgraded.commit in since(FOURTH) else 2
     for folder in (then, tmp_path):
         checked = node.command("verify", str(folder), "--trust", str(then / "trust.json"))
-        assert checked.returncode == 2, checked.stdout  # valid, with backups pending
+        assert checked.returncode == expected, checked.stdout
 
 
 def test_deletions_holds_and_fences_stay_in_force(upgraded: Upgraded) -> None:
@@ -206,7 +223,7 @@ def test_the_mesh_continues(upgraded: Upgraded) -> None:
     assert not peer.api.has("bob", ids["reopened"])
 
 
-@pytest.mark.parametrize("upgraded", [SECOND, THIRD], indirect=True)
+@pytest.mark.parametrize("upgraded", since(SECOND), indirect=True)
 def test_secrets_tokens_and_tasks_are_there(upgraded: Upgraded) -> None:
     node, ids = upgraded.node, upgraded.ids
     assert say(node, "secrets", "get", "API_KEY").strip() == "a secret value"
@@ -218,7 +235,7 @@ def test_secrets_tokens_and_tasks_are_there(upgraded: Upgraded) -> None:
     assert who.is_success or "expired" in who.text
 
 
-@pytest.mark.parametrize("upgraded", [THIRD], indirect=True)
+@pytest.mark.parametrize("upgraded", since(THIRD), indirect=True)
 def test_users_stay_apart_held_restricted_and_erased(upgraded: Upgraded) -> None:
     def recall(user: str) -> set[str]:
         asked = {"agent_id": "shop", "user_id": user, "query": "allergic to walnuts"}
@@ -236,14 +253,14 @@ def test_users_stay_apart_held_restricted_and_erased(upgraded: Upgraded) -> None
     assert kept["held"] == [held["id"]]
 
 
-@pytest.mark.parametrize("upgraded", [THIRD], indirect=True)
+@pytest.mark.parametrize("upgraded", since(THIRD), indirect=True)
 def test_a_spooled_turn_is_stored_and_cold_memories_are_found(upgraded: Upgraded) -> None:
     until(lambda: SPOOLED in hits(upgraded.node, "hooked", "where is the deploy key?"))
     assert upgraded.http.get("/api/status")["cold"]
     assert sum("greenhouse" in each for each in hits(upgraded.node, "ann", "greenhouse log")) == 8
 
 
-@pytest.mark.parametrize("upgraded", [THIRD], indirect=True)
+@pytest.mark.parametrize("upgraded", since(THIRD), indirect=True)
 def test_members_that_were_relayed_link_again(upgraded: Upgraded) -> None:
     node, peer, ids = upgraded.node, upgraded.peer, upgraded.ids
     with programs("c") as (third,):
@@ -262,17 +279,75 @@ def test_members_that_were_relayed_link_again(upgraded: Upgraded) -> None:
         until(lambda: routes().get("c") == "relayed")
 
 
-@pytest.mark.parametrize("commit", [SECOND, THIRD])
-def test_a_backup_is_restored(commit: str, tmp_path: Path) -> None:
-    files, recorded = unpack(commit, tmp_path), recorded_answers(commit)
-    # A restore drops the tickets, which may have been used or revoked since.
-    recorded["values"] = [each for each in recorded["values"] if each["route"] != "/api/tickets"]
+@pytest.mark.parametrize("upgraded", since(FOURTH), indirect=True)
+def test_a_correction_stays_in_force(upgraded: Upgraded) -> None:
+    found = hits(upgraded.node, "ann", "how long do I roast the carrots?")
+    assert [each for each in found if "carrots" in each] == [
+        "For dinner, roast the carrots for forty minutes"
+    ]
+
+
+@pytest.mark.parametrize("upgraded", since(FOURTH), indirect=True)
+def test_a_profile_keeps_its_statements(upgraded: Upgraded) -> None:
+    def profile() -> str:
+        return upgraded.http.get("/api/profile", agent_id="shop", user_id="vera")["text"]
+
+    expected = ("I'm vegetarian", "always answer in French", "collects her orders")
+    until(lambda: all(each in profile() for each in expected))  # an upgrade may read them anew
+
+
+@pytest.mark.parametrize("upgraded", since(FOURTH), indirect=True)
+def test_turns_stay_in_their_repository(upgraded: Upgraded) -> None:
+    def recall(repository: str) -> set[str]:
+        asked = {"agent_id": "hooked", "query": "staging server, deploy key"}
+        found = upgraded.http.post("/api/memory/recall", repository=repository, **asked)["results"]
+        return {each["content"] for each in found}
+
+    until(lambda: recall(SHOP) == {PROMPTS[SHOP], SPOOLED})
+    assert recall(BANK) == {PROMPTS[BANK]}
+
+
+@contextmanager
+def restored(backup: Path, *options: str) -> Iterator[Caller]:
+    """A running node on a restored backup."""
     with programs("unused") as (made,):
         node = WarmNode("restored", made.workspace.with_name("restored"), made.log, 0, {})
         try:
-            ask(node, "restore", str(files / "backup"), "--alone", "--json")
-            node.write_config({"network": {"port": 0}, "retention": {"history_ttl": "3650d"}})
+            ask(node, "restore", str(backup), "--alone", "--json", *options)
+            written = yaml.safe_load((node.workspace / "agent.yaml").read_bytes())
+            kept = written.keys() & {"backup", "retention", "a2a"}  # or old rows would be purged
+            node.config = {name: written[name] for name in kept}
+            node.write_config({"network": {"port": 0}})
             node.start()
-            assert replay(caller(node), recorded, "values") == []
+            yield caller(node)
         finally:
             node.kill()
+
+
+def restorable_answers(commit: str) -> dict[str, Any]:
+    """A restore drops the tickets, which may have been used or revoked since."""
+    recorded = recorded_answers(commit)
+    recorded["values"] = [each for each in recorded["values"] if each["route"] != "/api/tickets"]
+    return recorded
+
+
+@pytest.mark.parametrize("commit", since(SECOND))
+def test_a_backup_is_restored(commit: str, tmp_path: Path) -> None:
+    with restored(unpack(commit, tmp_path) / "backup") as http:
+        assert replay(http, restorable_answers(commit), "values") == []
+
+
+@pytest.mark.parametrize("commit", since(FOURTH))
+def test_an_encrypted_backup_is_restored_without_what_was_deleted_since(
+    commit: str, tmp_path: Path
+) -> None:
+    files = unpack(commit, tmp_path)
+    with restored(files / "encrypted", "--keyring", str(files / "keyring")) as http:
+
+        def memories(user: str) -> list[str]:
+            asked = {"agent_id": "shop", "user_id": user, "include_general": False}
+            return [each["content"] for each in http.get("/api/memories", **asked)["memories"]]
+
+        assert memories("departed") == []
+        assert memories("forgetful") == ["I am allergic to walnuts, says forgetful"]
+        assert replay(http, restorable_answers(commit), "values") == []

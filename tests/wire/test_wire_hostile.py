@@ -79,6 +79,7 @@ TREES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.integers(0, 60), st.lists(TREES, max_size=12))
 def test_well_formed_msgpack_of_any_shape_is_a_message_or_a_wire_error(tag, fields):
     judged(msgspec.msgpack.encode([tag, *fields]))

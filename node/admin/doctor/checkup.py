@@ -11,6 +11,7 @@ from node.admin.doctor.ram import check_ceiling, machine_bytes
 from node.monitoring.node_problems import ASK_DOCTOR
 from node.process.workspace import Workspace
 from storage.identity.keyring import KeyStore
+from storage.paths import exists
 
 FAULTS: Final = frozenset(
     {"not_ready", "database", "no_space", "disk_full", "not_listening", "revoked"}
@@ -26,7 +27,7 @@ async def examine(
     `reported_problems` returns the problems that a running node lists.
     """
     results = [local_checks.check_workspace(workspace)]
-    if not workspace.root.exists():
+    if not exists(workspace.root):
         return results
     if KeyStore(workspace.keys).is_moved:  # only the active node may present them to peers
         identity, keys = None, await local_checks.check_shared_keys(workspace)

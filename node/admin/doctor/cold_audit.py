@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from node.index.cold_tier import PAGE_CHARACTERS, PAGE_ROWS
 from node.memory.context import MemoryContext
+from storage import row_table
 from storage.cold.entries import Entry, TextTotals, segment_of
 from storage.cold.index import ColdIndex
 from storage.cold.segment import Damaged, Segment, keys_of_ids
@@ -19,7 +20,7 @@ from storage.model import MemoryId
 from storage.rows import cold_rows
 
 MISSING: Final = "row_without_cold_entry"
-OUTDATED: Final = "cold_entry_outdated"  # its words, labels, vector, times or access class differ
+OUTDATED: Final = "cold_entry_outdated"  # its words, labels, vector, columns or access class differ
 SURPLUS: Final = "cold_entry_without_row"
 KINDS: Final = (MISSING, OUTDATED, SURPLUS)
 
@@ -69,12 +70,13 @@ def _compare_page(index: ColdIndex, entries: Sequence[Entry], found: Found) -> N
 
 
 def _facts(segment: Segment, rows: NDArray[np.intp]) -> NDArray[np.int64]:
-    """For each row its access class, its times, and a sum of its words and labels."""
+    """For each row its access class, its columns, and a sum of its words and labels."""
     at, lengths = segment.forward(rows)
     terms = segment.terms[segment.offsets.searchsorted(segment.places[at], side="right") - 1]
     sums = np.add.reduceat(terms, lengths.cumsum() - lengths)  # every row has its owner's label
     owners = segment.owners[segment.classes[rows]]
-    return np.column_stack((owners, segment.created[rows], segment.expires[rows], sums))
+    columns = [getattr(segment, name)[rows].astype(np.int64) for name in row_table.COLUMNS]
+    return np.column_stack((owners, *columns, sums))
 
 
 def _others(index: ColdIndex, keys: NDArray[np.int64]) -> list[MemoryId]:

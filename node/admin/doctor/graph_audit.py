@@ -179,8 +179,7 @@ async def _compare_all(context: MemoryContext) -> _Findings:
     await _check_tables(context, found)
     found.by_kind.update(await cold_audit.compare(context))
     after = residency.graph.stats()
-    # `degraded`: the index is not filled yet
-    same = after.changes_total == before.changes_total and not residency.state.degraded
+    same = after.changes_total == before.changes_total and not residency.state.is_filling
     found.wrong_flag = same and (found.cold > 0) != residency.has_cold
     return found
 

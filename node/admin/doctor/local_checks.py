@@ -21,7 +21,7 @@ from node.monitoring.node_problems import disk_problems
 from node.process.workspace import Workspace
 from node.telemetry.log_lines import reason
 from storage.errors import KeyStoreError, MnemeshError, StartRefused
-from storage.hot.snapshot import NAME, SnapshotRefused, check_file
+from storage.hot.snapshot import NAME, SnapshotOutdated, SnapshotRefused, check_file
 from storage.identity.keyring import KeyStore, NodeIdentity
 
 Verdict: TypeAlias = Literal["ok", "warning", "fault"]
@@ -146,6 +146,8 @@ def check_snapshot(workspace: Workspace) -> CheckResult:
     """Check that the snapshot of the vector index is intact."""
     try:
         memory_count = check_file(workspace.hot / NAME)
+    except SnapshotOutdated:
+        return CheckResult("snapshot", "ok", "from another release; the next start replaces it")
     except SnapshotRefused as error:
         todo = "no action needed; the next start loads from the database instead, which is slower"
         return CheckResult("snapshot", "warning", f"{workspace.hot / NAME}: {error}", todo)

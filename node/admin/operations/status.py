@@ -99,7 +99,7 @@ class Caller(CamelResult):
 class IndexStatus(Result):
     """How the in-memory index was loaded, and its newest snapshot."""
 
-    degraded: str | None  # why it is not filled yet
+    degraded: str | None  # the fault because of which it is not filled yet
     started_from: str | None
     snapshot_refused: str | None
     snapshot_at: Time | None

@@ -10,12 +10,12 @@ import base64
 import json
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 import httpx
 
-from erasure.offline.glossary import PENDING_ITEMS, count_lines, tier_lines
+from erasure.offline.glossary import count_lines, tier_lines
 from mnemesh.types import ScopeInput
 from node.cli.command_group import ERASURE_USAGE, ERROR, CommandGroup, Failure, json_option
 from node.cli.command_help import Command
@@ -24,6 +24,9 @@ from node.cli.node_api import Api, Node, error_text, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
 from node.cli.terminal import next_page, print_json, print_pairs, safe, table
 from storage.model import name_key
+
+if TYPE_CHECKING:
+    from erasure.offline.report import Summary
 
 PENDING: Final = 2
 REFUSED: Final = 3
@@ -36,7 +39,16 @@ NO_ERASURE: Final = frozenset({"absent", "planned"})
 """States without an erasure to wait for: no data here, and a dry run."""
 EXTRAS: Final = ("receipts", "closure", "addenda", "proof", "head", "log", "trust")
 """`proof`, `head`, `log`: audit ledger inclusion proof, tree head and entries; `trust`: keys."""
-RECORDS: Final = "records found per tier, with their deletion level:"
+RECORDS: Final = "records found per tier, with their deletion level when this was signed:"
+STEPS: Final = {
+    "intended": "hiding the data",
+    "quiesced": "listing the records",
+    **dict.fromkeys(("sealed", "tombstoned"), "deleting the records"),
+    **dict.fromkeys(("removed", "purged", "aggregated"), "clearing indexes and summaries"),
+    "snapshotted": "searching for leftovers",
+    "verified": "signing the certificate",
+}
+"""What a running erasure does in each state."""
 _EXITS: Final = {
     400: ERASURE_USAGE,
     401: REFUSED,
@@ -57,24 +69,30 @@ def checked(response: httpx.Response) -> httpx.Response:
 
 def state_of(answer: dict[str, Any]) -> str:
     """The state, with the reason if the erasure cannot continue now."""
-    reason = answer.get("waits_for")
-    return f"{answer['state']}; waiting: {reason}" if reason else str(answer["state"])
+    reason, state = answer.get("waits_for"), STEPS.get(answer["state"], str(answer["state"]))
+    return f"{state}; waiting: {reason}" if reason else state
 
 
 def find_pending(node: Node, answer: dict[str, Any]) -> list[str]:
     """The pending steps of an erasure according to its documents; empty when it is complete."""
+    return _review(node, answer)[0]
+
+
+def _review(node: Node, answer: dict[str, Any]) -> tuple[list[str], Summary | None]:
+    """The pending steps, and the summary of the documents once there is a certificate."""
     if answer["state"] in NO_ERASURE:
-        return []
+        return [], None
     if answer["state"] not in CERTIFIED:
-        return [f"the erasure: its state is {state_of(answer)}"]
+        return [f"the erasure: {state_of(answer)}"], None
     from erasure.offline.crosscheck import Crosscheck, SignedDocument
     from erasure.offline.report import Report
     from erasure.offline.signed_json import Malformed
+    from erasure.offline.summary import summarise
 
     # On a peer these are the documents of the node that started the erasure.
     found = {name: _fetched(node, answer, name) for name in ("certificate", "closure", "receipts")}
     if found["certificate"] is None:
-        return ["the certificate: not yet received from the node that started the erasure"]
+        return ["the certificate: not yet received from the node that started the erasure"], None
     peers = found["receipts"] or {}
     others = [found["closure"]] if found["closure"] else []
     # Notices are the signed requests to peers to erase their copies.
@@ -94,7 +112,8 @@ def find_pending(node: Node, answer: dict[str, Any]) -> list[str]:
         f"{number} records on node {node_id}: legal hold"
         for node_id, number in documents.held_by_peers.items()
     ]
-    return [*held, *(item.text for item in report.pending)]
+    pending = [*held, *(item.text for item in report.pending)]
+    return pending, None if report.causes else summarise(documents)
 
 
 def _fetched(node: Node, answer: dict[str, Any], name: str) -> Any:
@@ -104,11 +123,14 @@ def _fetched(node: Node, answer: dict[str, Any], name: str) -> Any:
 
 def print_erasure(node: Node, answer: dict[str, Any], as_json: bool) -> int:
     """Print an erasure; returns the exit code, which is 2 while something is pending."""
-    pending = find_pending(node, answer)
+    pending, summary = _review(node, answer)
     if as_json:
         print_json(answer)
     else:
         _print_facts(answer, pending, labels(node))
+        _print_summary(summary)
+        if answer.get("certificate"):
+            click.echo(f"evidence: mnemesh certificate {answer['erasure_id']} -o FOLDER", err=True)
     return PENDING if pending else 0
 
 
@@ -127,7 +149,7 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
         [
             ("erasure", answer["erasure_id"]),
             ("name", answer.get("name")),
-            ("state", answer["state"]),
+            ("state", STEPS.get(answer["state"], answer["state"])),
             *(_counts(tiers, answer.get("removed_now") or 0) if signed else ()),
             ("receipts", f"{receipts.get('have', 0)} of {receipts.get('of', 0)}"),
             *(
@@ -139,10 +161,11 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
             *(("pending", named(each)) for each in pending),
         ]
     )
-    if signed:
-        kinds = [kind for kind in PENDING_ITEMS if any(each.startswith(kind) for each in pending)]
-        _print_lines("what is pending:", [f"{kind}: {PENDING_ITEMS[kind]}" for kind in kinds])
-        click.echo(f"evidence: mnemesh certificate {answer['erasure_id']} -o FOLDER", err=True)
+
+
+def _print_summary(summary: Summary | None) -> None:
+    for line in summary.lines() if summary else ():
+        click.echo(safe(line))
 
 
 def _print_lines(head: str, lines: list[str]) -> None:
@@ -348,7 +371,11 @@ def certificate(
         with new_file(file, force=force) as opened:
             opened.write(data)
         click.echo(f"wrote  {file}")
-    if not html:
+    if folder and not wanted:
+        from erasure.offline.__main__ import verify_folder
+
+        _print_summary(verify_folder(folder, folder / "trust.json").summary)
+    elif not html:
         _print_lines(RECORDS, tier_lines(stated_tiers(json.loads(envelope))))
 
 

@@ -26,10 +26,12 @@ _STACKED: Final = re.compile(r"(?<=\d)[^\S\n]*+\n\s*+(?=\d)")
 _PERIOD: Final = re.compile(r"(?:19|20)\d\d(?:[-/]\d\d)?")
 _SYMBOL: Final = (
     r"(?:[kMGmµμnc]?(?:[gmsWVAJNlLB]|Wh|Hz|Pa|mol)[²³23]?|[%‰$€£¥₹thdK]|°[CF]?|[kM]?(?:EUR|USD|GBP)"
-    r"|CHF|JPY|hPa|bar|psi|ppm|rpm|min|hours|days|years|pcs|lbs?|oz|ft|mph|kcal|d[lLB])"
+    r"|CHF|[ACN][UAZ]D|[SND][EOK]K|PLN|CNY|INR|k[$€£]|sec|hrs?|weeks|months|yrs?|count|"
+    r"JPY|hPa|bar|psi|ppm|rpm|min|hours|days|years|pcs|lbs?|oz|ft|mph|kcal|d[lLB])"
 )
 _UNIT: Final = re.compile(rf"{_SYMBOL}(?:/{_SYMBOL})?|\([^\d()][^()]{{0,11}}\)|\[[^\d\]]{{1,12}}]")
-_NO_UNIT: Final = ("", "-", "–", "[-]", "unit", "units")
+_FILLER: Final = re.compile(r"(?:\(?units?\)?:?\s*(?=\S))?[-–—−=_\s()\[\]]*", re.IGNORECASE)
+_NO_UNIT: Final = ("", "-", "–", "—", "--", "[-]", "(-)", "n/a", "#", "unit", "units")
 
 
 class Cell(NamedTuple):
@@ -96,6 +98,11 @@ def is_value(cell: str) -> bool:
     return bool(VALUE.fullmatch(cell)) and not _PERIOD.fullmatch(cell)
 
 
+def is_filler(row: Sequence[str]) -> bool:
+    """Whether a row has only dashes, as a rule or a row of units without any unit does."""
+    return _FILLER.fullmatch("".join(row).strip()) is not None
+
+
 def with_units(header: Sequence[str], row: Sequence[str], below: Sequence[str]) -> list[str] | None:
     """The column names with their units, if `row` has only units, each above a number."""
     names, has_unit = [], False
@@ -103,9 +110,9 @@ def with_units(header: Sequence[str], row: Sequence[str], below: Sequence[str]) 
         name, unit, value = map(str.strip, cells)
         if unit.lower() in _NO_UNIT or unit == name:
             names.append(name)
-        elif _UNIT.fullmatch(unit) and (not value or VALUE.fullmatch(value)):
+        elif _UNIT.fullmatch(unit) and (value.lower() in _NO_UNIT or VALUE.fullmatch(value)):
             names.append(f"{name} ({unit.strip('()[]')})".strip())
-            has_unit |= bool(value)
+            has_unit |= bool(value) or not row[0].strip()
         else:
             return None
     return names if has_unit else None
@@ -124,8 +131,13 @@ def joined_header(upper: Sequence[str], lower: Sequence[str]) -> list[str] | Non
     is_repeated = len(set(names)) < len(names)
     if not has_group or any(map(is_value, names)) or not (is_merged or has_corner or is_repeated):
         return None
+    return grouped(upper, lower)
+
+
+def grouped(groups: Sequence[str], names: Sequence[str]) -> list[str]:
+    """Each column's name after that of its group, which reaches up to the next group."""
     group, joined = "", []
-    for one, two in pairs:
+    for one, two in zip_longest(map(str.strip, groups), map(str.strip, names), fillvalue=""):
         group = one or (group if two else "")
         joined.append(two if group == two else f"{group} {two}".strip())
     return joined

@@ -62,6 +62,11 @@ MAX_MATCHES: Final = 5_000_000
 """The most rules times elements that are compared."""
 _BLANKS: Final = re.compile(r"[ \t\r\n\f]+")
 _LANGUAGE: Final = re.compile(r"(?:language|lang|highlight)-([\w+#-]{1,30})")
+_PAGE_MARK: Final = re.compile(r"\bpage[-_]?(?:break|num|number|no)\b", re.IGNORECASE)
+_PAGE_NUMBER: Final = re.compile(
+    r"\W{0,3}(?:(?:[ps]|pg|p[aá]g\w{0,3}|seite)\.?\s?|[a-z]-?)?(?:\d{1,5}[a-z]?|[ivxlc]{1,9})\W{0,3}|",
+    re.IGNORECASE,
+)
 _Step: TypeAlias = Callable[[], None]
 
 
@@ -152,6 +157,12 @@ class _Converter:
             return False
         if tag == "nav" or given.get("role") in ("navigation", "search"):
             self._file.note("left out: navigation")
+            return False
+        if given and _is_page_number(node):
+            text = node.text()
+            if text.strip():
+                self._file.note("left out: page numbers")
+            self._text.append(" " if tag in _BLOCKS or text != text.strip() else "")
             return False
         if tag == "a" and {"headerlink", "anchor"} & {*(given.get("class") or "").split()}:
             return any(map(str.isalnum, node.text()))  # not a permalink sign
@@ -328,6 +339,13 @@ class _Converter:
             self._marker = ""
         else:
             self._outline.paragraph(text)
+
+
+def _is_page_number(node: LexborNode) -> bool:
+    """Whether an element marks a page of the printed book. An unclosed one holds the text, too."""
+    given = node.attributes
+    kinds = f"{given.get('epub:type')} {given.get('role')} {given.get('class')}"
+    return bool(_PAGE_MARK.search(kinds) and _PAGE_NUMBER.fullmatch(node.text().strip()))
 
 
 def _marked(node: LexborNode, tag: str, text: str) -> str:

@@ -56,6 +56,7 @@ class Piece:
     conversation: str | None = None  # defaults to the file; `#NAME` is a part of the file
     key: str | None = None  # its id in the file or conversation; defaults to titles, then text
     is_untitled: bool = False  # the file name serves as its title
+    is_section: bool = False  # of a document, so it may be divided further
     is_message: bool = False  # its type defaults to `turn`
     other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
     whole: str | None = None  # stored instead of `text`, which still identifies it

@@ -122,7 +122,7 @@ def split(
         for group in _packed([*section.blocks, *section.bare], enough):
             text = "".join(block.text + "\n" * (block.blanks + 1) for block in group)
             if text := text.rstrip():  # a part of a long line can be blank
-                yield Piece(f":{group[0].line}", text, section.path)
+                yield Piece(f":{group[0].line}", text, section.path, is_section=True)
 
 
 def has_title(parts: Sequence[Heading | Block]) -> bool:

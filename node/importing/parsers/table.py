@@ -5,10 +5,17 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import chain, compress, groupby, islice
+from itertools import chain, compress, groupby, islice, zip_longest
 from typing import Final, TypeAlias
 
-from node.importing.parsers.grid import VALUE, is_value, joined_header, with_units
+from node.importing.parsers.grid import (
+    VALUE,
+    grouped,
+    is_filler,
+    is_value,
+    joined_header,
+    with_units,
+)
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
     RESTRICTING,
@@ -31,6 +38,13 @@ Row: TypeAlias = tuple[str, list[str]]
 _MAX_NAME: Final = 500
 _KNOWN: Final = frozenset({*SPEAKER, *TIME, *RESTRICTING, "id", "tags", "type", "title"})
 _PERIOD: Final = re.compile(r"\d{1,4}([./-])\d\d?\1\d{1,4}|\d\d?/\d{4}|\d\d?:\d\d(?::00)?")
+_NO_GROUP: Final = re.compile(r"^#|:|\d[./-]\d+[./-]\d|^(?:\S+\s+){4}|^page \d", re.IGNORECASE)
+_LABEL: Final = re.compile(
+    r"\b(?:by|for|on|report|title|subject|author|owner|source|period|year|month|date|name|project"
+    r"|client|customer|company|account|department|site|currency|status|version)$",
+    re.IGNORECASE,
+)
+"""How a label ends whose value is in the next cell."""
 _DIGIT: Final = re.compile(r"\d")
 _MISSING: Final = ("", "-", "–", "?", "N/A", "NA", "NONE", "NULL", "TBD", "UNKNOWN", "PENDING")
 _TOTAL: Final = re.compile(r"(?:grand |sub)?totals?:?", re.IGNORECASE)
@@ -109,8 +123,40 @@ def _filled(cells: Sequence[str]) -> list[str]:
     return [cell.strip() for cell in cells if cell.strip()]
 
 
+def _without_fillers(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[Row | Fault]:
+    for row in rows:
+        if isinstance(row, Fault) or not is_filler(row[1]):
+            yield row
+        else:
+            file.note("left out: rows that have only dashes", row[0])
+
+
+def _keeping_fields(header: Sequence[str], renamed: Sequence[str]) -> list[str]:
+    """The new names, except where a column such as `ttl_seconds` would lose its meaning."""
+    pairs = zip_longest(header, renamed, fillvalue="")
+    return [old if field_name(old) in (*RESTRICTING, "importance") else new for old, new in pairs]
+
+
+def _is_above(rows: Sequence[Row]) -> bool:
+    """Whether no empty row is between the last two."""
+    return len(rows) > 1 and _number(rows[-2][0]) + 1 == _number(rows[-1][0])
+
+
+def _names_groups(upper: Sequence[str], header: Sequence[str]) -> bool:
+    """Whether a row names groups of the columns in `header`, unlike a title or a label."""
+    places = [at for at, cell in enumerate(upper) if cell.strip()]
+    names = _filled(upper)
+    return (
+        1 < len(names) < len(_filled(header))
+        and (places != [0, 1] or not _LABEL.search(names[0]))
+        and all(_filled(header[at : at + 1]) for at in places)
+        and not any(_NO_GROUP.search(name) or is_value(name) for name in names)
+        and not any(map(is_value, _filled(header)))
+    )
+
+
 def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
-    rows = iter(rows)
+    rows = _without_fillers(rows, file)
     first = [*islice(rows, TOP + (file.header_row or 0))]
     top = [row for row in first if not isinstance(row, Fault)]
     yield from (row for row in first if isinstance(row, Fault) and not top)
@@ -119,18 +165,22 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
     index = _header_index(top, file)
     start, end = (0, 0) if index is None else (index, index + 1)
     header = top[start][1] if end else []
+    groups: Sequence[str] = ()
     if end and file.header_row is None and not text_field({*map(field_name, header)}):
         while end + 1 < len(top) and (joined := joined_header(header, top[end][1])):
-            header, end = joined, end + 1
+            header, end = _keeping_fields(top[end][1], joined), end + 1
         upper = top[start - 1][1] if start else []
         if (
             any(upper[header.index(next(filter(None, header))) + 1 :])
             and not upper[0].endswith(":")
             and (joined := joined_header(upper, header))
         ):
-            header, start = joined, start - 1
-        if end + 1 < len(top) and (joined := with_units(header, top[end][1], top[end + 1][1])):
-            header, end = joined, end + 1
+            header, start = _keeping_fields(header, joined), start - 1
+        elif end == start + 1 and _is_above(top[:end]) and _names_groups(upper, header):
+            groups, start = upper, start - 1
+            file.note(f"guessed: this row names groups of columns; {_OVERRIDE}", top[start][0])
+    if 0 < end < len(top) - 1 and (joined := with_units(header, top[end][1], top[end + 1][1])):
+        header, end = _keeping_fields(header, joined), end + 1
     if re.search("nn-+nn", shape := "".join("n" if name.strip() else "-" for name in header)):
         gap = shape.index("n-") + 1
         if not any(_filled(cells[gap : gap + 1]) for _, cells in top):
@@ -142,6 +192,7 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
     title = " ".join(cell for _, cells in top[:start] for cell in _filled(cells))
     labels = [" ".join(name.split())[:_MAX_NAME] for name in header]
     names = _columns(labels)
+    labels = grouped(groups, labels)[: len(labels)]
     has_text = _has_text_column(names, [cells for at, cells in top if at not in above])
     for name in names:
         if (effect := _EFFECTS.get(field_name(name))) and name != field_name(name):
@@ -209,6 +260,8 @@ def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
             file.note(f"guessed: this row is the header; {_OVERRIDE}", top[index][0])
         return index
     index = next(at for at, cells in enumerate(filled) if not _is_title(cells, width))
+    if _is_group_row([cells for _, cells in top[index : index + 4]]):
+        index += 1
     below = [*chain(*filled[index + 1 : index + 2])]
     is_header = _can_be_header(filled[index], below) and not _is_form(filled[index:])
     is_header |= isinstance(top[index][1], Bold)
@@ -220,6 +273,19 @@ def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
         shown = ", ".join(filled[index])[:80]
         file.note(f"guessed: this row is the header ({shown}); {_OVERRIDE}", top[index][0])
     return index
+
+
+def _is_group_row(rows: Sequence[Sequence[str]]) -> bool:
+    """Whether the first row only looks like the header: the second has names above the values."""
+    return (
+        len(rows) > 2
+        and _names_groups(rows[0], rows[1])
+        and not (joined_header(rows[0], rows[1]) or with_units(*rows[:3]))
+        and any(
+            is_value(cell.strip()) and name.strip().upper() not in _MISSING
+            for name, cell in zip(rows[1], rows[-1], strict=False)
+        )
+    )
 
 
 def _is_form(rows: Sequence[Sequence[str]]) -> bool:

@@ -31,7 +31,7 @@ from storage.errors import StartRefused, Unavailable
 SECTION: Final = "language_model"
 MAX_RESPONSE: Final = 1 << 21
 """Bytes of a response."""
-_REFUSALS: Final = frozenset({400, 413, 422})
+_REFUSALS: Final = frozenset({400, 403, 413, 422})
 _ABOUT_FORMAT: Final = re.compile(rb"response_format|json_schema|json_object|schema|grammar")
 
 BAD_KEY: Final = f"the language model refused the API key; check {SECTION}.api_key_env"
@@ -42,7 +42,15 @@ DECLINED: Final = (
 )
 _ABOUT_KEY: Final = re.compile(rb"api[ _-]?key|authenticat|authoriz|credential|access token")
 _ABOUT_LENGTH: Final = re.compile(rb"context[ _](?:length|size|window)|too long|too many tokens")
-_ABOUT_FILTER: Final = re.compile(rb"content[ _](?:filter|polic|management)|moderation|safety")
+_ABOUT_FILTER: Final = re.compile(
+    rb"content[ _](?:filter|polic|management)|moderation|safety|flagged"
+)
+_ABOUT_OUTPUT: Final = re.compile(
+    rb"failed[ _]generation|failed to generate|generated json|json_validate|output_parse|"
+    rb"(?:model(?:'s)?|invalid) (?:output|generated)"
+)
+_OWN_FIELDS: Final = ("error", "errors", "message", "msg", "detail", "code", "type", "param")
+"""The fields of an error in which servers speak for themselves; others quote input or output."""
 _SETTING_FAULTS: Final = (
     (re.compile(rb"credit|billing|balance|quota"), NO_CREDIT),
     (
@@ -124,11 +132,14 @@ async def complete(
     if status == 200:
         return _completion(body)
     if status in _REFUSALS:
-        complaint = body.lower()
-        if not _ABOUT_KEY.search(complaint) and dialect.relax(body):
+        complaint = _complaint(body)
+        if _ABOUT_OUTPUT.search(complaint) or b'"failed_generation"' in body:
+            raise BadAnswer("the language model's server refused the model's own answer")
+        is_about_form = not (_ABOUT_KEY.search(complaint) or _ABOUT_FILTER.search(complaint))
+        if status != 403 and is_about_form and dialect.relax(complaint):
             return None
-        raise _refusal(status, complaint)
-    if status in (401, 403):
+        raise _refusal(status, complaint, text.lower().encode())
+    if status == 401:
         raise ModelMisconfigured(BAD_KEY)
     if status == 402 or (status == 429 and b"insufficient_quota" in body):
         raise ModelMisconfigured(NO_CREDIT)
@@ -167,20 +178,44 @@ async def _post(
         raise BadAnswer("the language model's response cannot be decompressed") from error
 
 
-def _refusal(status: int, complaint: bytes) -> Unavailable:
-    """The error for a refused request. Servers give most causes the same status."""
-    if _ABOUT_KEY.search(complaint):
-        return ModelMisconfigured(BAD_KEY)
-    if _ABOUT_LENGTH.search(complaint) or status == 413:
+def _complaint(body: bytes) -> bytes:
+    """What an error says in the server's own words, in lower case."""
+
+    def words(value: object) -> str:
+        if isinstance(value, list):
+            return " ".join(map(words, value))
+        if isinstance(value, dict):
+            return words([value[name] for name in (*_OWN_FIELDS, "loc") if name in value])
+        return str(value)
+
+    try:
+        return words(json.loads(body)).lower().encode("utf-8", "replace") or body.lower()
+    except (ValueError, RecursionError):
+        return body.lower()
+
+
+def _refusal(status: int, complaint: bytes, sent: bytes) -> Unavailable:
+    """The error for a refused request. Servers give most causes the same status.
+
+    A message may quote the text or the model's answer. So words of the text `sent` prove nothing,
+    and even a fault that looks like one of the settings may be that of this text alone.
+    """
+
+    def says(pattern: re.Pattern[bytes]) -> bool:
+        return any(found not in sent for found in pattern.findall(complaint))
+
+    if says(_ABOUT_FILTER):
+        return BadAnswer(DECLINED)
+    if says(_ABOUT_KEY):
+        return UnclearFault(BAD_KEY)
+    if says(_ABOUT_LENGTH) or status == 413:
         return UnclearFault(
             f"the request is too long for the language model; lower {SECTION}.max_output_tokens, "
             f"or set {SECTION}.model to one with a longer context"
         )
-    if _ABOUT_FILTER.search(complaint):
-        return BadAnswer(DECLINED)
     for pattern, text in _SETTING_FAULTS:
-        if pattern.search(complaint):
-            return ModelMisconfigured(text)
+        if says(pattern):
+            return UnclearFault(text)
     return UnclearFault(
         f"the language model refused the request with status {status}; check {SECTION}.base_url, "
         "model and api_key_env"

@@ -24,8 +24,11 @@ from node.knowledge.labels import shared_labels
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.prompt import Answer, Task, find_quote
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
-from node.search.ranking.dates import find_periods
-from storage.model import Memory, iso_time, to_ms
+from storage.model import Memory, Resident, iso_time, to_ms
+from storage.rows import memory_lists
+from storage.statements.finder import is_own_words
+from storage.statements.quotes import closing_question, is_short
+from storage.words.dates import find_periods
 from storage.words.terms import query_words, text_terms
 
 MAX_CHARACTERS: Final = 4_000
@@ -116,10 +119,36 @@ def _cut(memory: Memory, text: str, start: int, size: int) -> Passage:
 
 async def extract_passages(model: LanguageModel, passages: Sequence[Passage]) -> list[SourcedFact]:
     """The supported facts in passages of one agent, user and scope. Raises as `model.ask`."""
+    passages = await _with_questions(model, passages)
     lines, sources = [each.line for each in passages], [each.memory for each in passages]
     task = extraction_task(model.settings())
     answer = await model.ask(task, lines, sources)
     return supported_facts(answer, passages, task.lists["entities"]["type"])
+
+
+async def _with_questions(model: LanguageModel, passages: Sequence[Passage]) -> list[Passage]:
+    """The passages, with the question before each short answer that comes without it."""
+    context, rows = model.context, [each.memory for each in passages]
+    places = {(row.sequence, row.position) for row in rows}
+    answers = [
+        row
+        for row in rows
+        if row.position and (row.sequence, row.position - 1) not in places
+        if is_short(row.content) and is_own_words(row)
+    ]
+    if not answers or (agent := context.agents.get(answers[0].agent_id)) is None:
+        return [*passages]
+    viewer = context.agents.viewer(agent.for_user(answers[0].user_id))
+    turns = [Resident.of(row, context.node.node_id) for row in answers]
+    around = await context.db.read(memory_lists.around, turns, 1, viewer, context.now())
+    asked = {
+        (row.sequence, (row.position or 0) + 1): Passage(row, text[slice(*span)], None)
+        for row in await model.read([row.id for rows in around for row in rows])
+        if not is_own_words(row) and (span := closing_question(text := scrub(row.content)))
+    }
+    questions = {row.id: asked.get((row.sequence, row.position or 0)) for row in answers}
+    pairs = ((questions.get(each.memory.id), each) for each in passages)
+    return [passage for pair in pairs for passage in pair if passage is not None]
 
 
 async def extract_texts(

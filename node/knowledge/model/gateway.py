@@ -10,14 +10,13 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from mnemesh.scrub import scrub
 from node.config.secret_store import with_secret
 from node.config.sections import LanguageModelSection
-from node.knowledge.model.client import Completion, Dialect, complete
 from node.knowledge.model.errors import BadAnswer, BudgetSpent, ModelGaveUp, ModelUnavailable
 from node.knowledge.model.prompt import Answer, Task
 from node.memory.context import MemoryContext
@@ -27,6 +26,9 @@ from storage.postgres.pool import Tx
 from storage.rows import providers
 from storage.rows.knowledge import model_inputs
 from storage.rows.knowledge.model_inputs import Sendable
+
+if TYPE_CHECKING:
+    from node.knowledge.model.client import Completion, Dialect
 
 ACTOR: Final = "language-model"
 BYTES_PER_TOKEN: Final = 3
@@ -85,6 +87,8 @@ class LanguageModel:
 
         Raises SourceChanged, BudgetSpent, ModelUnavailable and BadAnswer.
         """
+        from node.knowledge.model.client import Dialect, complete  # imports an HTTP client
+
         text = "\n".join(f"[{number}] {scrub(line)}" for number, line in enumerate(lines, 1))
         size = len((task.system_message() + text).encode()) // BYTES_PER_TOKEN
         db = self.context.db

@@ -32,6 +32,7 @@ from node.knowledge.model.extraction import MAX_CHARACTERS, Passage, extract_pas
 from node.knowledge.model.gateway import ACTOR, LanguageModel, SourceChanged
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, apply_each, by_rules, propose_facts
 from node.process.periodic import every
+from storage.activity import REST_S
 from storage.errors import MnemeshError, NotFound, Unavailable
 from storage.health import TaskKind
 from storage.model import AgentProfile, Memory
@@ -93,7 +94,15 @@ class ModelWorker:
     async def run(self) -> None:
         """Call `tick` every few seconds until cancelled."""
         health = self._context.node.health
-        await every(lambda: INTERVAL_S, self.tick, name="extraction", health=health, first_after=0)
+        await every(
+            lambda: INTERVAL_S,
+            self.tick,
+            name="extraction",
+            health=health,
+            first_after=0,
+            activity=self._context.db.activity,
+            resting_s=lambda: REST_S if self._on_since is None else INTERVAL_S,
+        )
 
     async def session_ended(self, session: Session) -> None:
         """Queue the summary of a session that has none for its last turns."""
@@ -126,6 +135,8 @@ class ModelWorker:
             log.warning("the work is retried later: %s", error)
             is_setup = isinstance(error, ModelMisconfigured | UnclearFault)
             health.failed(TaskKind.WORKER, TASK, error, tolerated=0 if is_setup else 1)
+            if self.model.has_answered:  # so one text does not slow down the others more and more
+                self._wait = FIRST_WAIT
             self._has_bad_answer, self.model.has_answered = isinstance(error, BadAnswer), False
             asked_s = error.wait_s or 0 if isinstance(error, ModelUnavailable) else 0
             asked = timedelta(seconds=min(asked_s, LONGEST_RETRY_AFTER_S))

@@ -43,6 +43,8 @@ async def _replace_private(
     epochs = context.epochs.get(found[0][1].scope)
     if epochs is None or context.settings.quotas != Quotas():
         return set()
+    if context.db.commit_deletions is not None:  # only a transaction can log the edits
+        return set()
     values: dict[MemoryId, tuple[NewValue, PreparedDraft]] = {}
     unchanged = set[MemoryId]()
     for old, draft in found:

@@ -32,11 +32,13 @@ from node.api.operation import Call, Operation
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import Omittable, Result, Time, encode
 from node.api.route import EVENTS, MAX_IMPORT, NDJSON, Reply, Route
+from node.embed.choose import tokens_read
 from node.knowledge.remember_facts import check_hints, restore_hints
 from node.memory import reads
 from node.memory.delivery.feed import DeliveredMemory, Feed, follow
-from node.memory.forget import soft_delete
+from node.memory.forget import forget
 from node.memory.imports.decisions import ImportPlan, plan_import
+from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.modify import rename_sources
 from node.memory.operations.results import MemoryInfo, RowFields, memory_info, stored_fields
@@ -49,13 +51,15 @@ from node.memory.operations.writes import (
     make_draft,
     outcomes_of,
 )
+from node.memory.superseding import corrections
 from node.memory.writing.drafts import Draft
 from node.memory.writing.quotas import MAX_SCOPES, Usages
-from node.memory.writing.remember import check_drafts, remember_batch
+from node.memory.writing.remember import check_drafts, remember_batch, turn_source
 from node.memory.writing.writer import RememberResult
 from node.privacy.operations.ledger import PAGE
 from node.services import Services
-from node.sessions.exported import ExportedSession, ImportedSession, restore, sessions_of
+from node.sessions.exported import ExportedSession, ImportedSession, free_key, restore, sessions_of
+from node.sessions.store import summary_source
 from node.validation import not_allowed
 from storage.errors import (
     Conflict,
@@ -76,8 +80,11 @@ from storage.model import (
     parse_id,
     version_text,
 )
+from storage.rows import revisions
 from storage.rows.knowledge import hints
 from storage.rows.new_memories import SourceState, source_states
+from storage.rows.sessions import SessionKey
+from storage.user_scope import scopes_of_user
 from storage.users import is_user_record
 
 MAX_LINES: Final = 10_000
@@ -118,7 +125,7 @@ class ImportLine(MemoryInput):
     It belongs to `agent_id` and `project`, unless `to_agent` and `to_project` name others. An
     exported memory whose agent is not `to_agent` is refused without `adopt`; an adopted one
     belongs to the project of its new agent. With `to_user`, a line without a `user_id` belongs to
-    that user, and a line of another user is refused.
+    that user, and so does a line of `from_user`. A line of any other user is refused.
     """
 
     format: int | None = None
@@ -135,6 +142,7 @@ class ImportLine(MemoryInput):
     to_agent: Name | None = None
     to_project: Name | None = None
     to_user: User = None
+    from_user: User = None
     adopt: bool = False
     # A memory with one of these source ids is updated, whatever its speaker, scope and visibility.
     previous_source_ids: Annotated[list[Label], Field(max_length=8)] | None = None
@@ -201,7 +209,7 @@ class CheckImportInput(Input):
 
     lines: Annotated[
         list[Annotated[BatchItem[ImportLine], BeforeValidator(_without_read_only)]],
-        described(minItems=1, maxItems=MAX_LINES),
+        described(maxItems=MAX_LINES),
     ]
     usage: Annotated[list[UsageInput], described(maxItems=MAX_SCOPES)] = field(default_factory=list)
     user_id: User = None
@@ -369,11 +377,21 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
     plan = await _plan(call, drafts)
     await rename_sources(context, [one for one in plan.earlier.values() if not one.changes_user])
     outcomes = await plan.outcomes(partial(remember_batch, context))
+    if any(each.exported for each in drafts):
+        await corrections.adopt(context)
     for at, each in plan.earlier.items():
         if each.changes_user and isinstance(outcomes[at], RememberResult):
-            general = call.agent(id_text(each.draft.agent_id)).for_user(None)
-            await soft_delete(context, general, [each.memory.id], actor=each.draft.actor)
+            await _finish_move(call, each)
     return outcomes
+
+
+async def _finish_move(call: Call, moved: Earlier) -> None:
+    """Forget a general memory that is now a user's, since their erasure would not reach it."""
+    context, draft = call.services.memory, moved.draft
+    users = scopes_of_user(draft.agent_id, draft.project_id, draft.user_id)
+    await context.db.transact(revisions.log_given, [*map(context.node.handle, users)])
+    general = call.agent(id_text(draft.agent_id)).for_user(None)
+    await forget(context, general, [moved.memory.id], actor=draft.actor)
 
 
 async def _check(call: Call, usages: Usages, drafts: list[Draft]) -> list[Outcome]:
@@ -409,6 +427,7 @@ class CheckedImport(Result):
 
     results: list[CheckedLine | ErrorBody]
     usage: list[QuotaUsage]
+    model_tokens: Omittable[int] = UNSET  # a local model embeds only so many tokens of a text
 
 
 async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
@@ -422,7 +441,8 @@ async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
         QuotaUsage(scope.kind.value, id_text(scope.id), count, size)
         for scope, (count, size) in usages.amounts().items()
     ]
-    return CheckedImport([*map(_checked_line, outcomes.values())], usage)
+    limit = tokens_read(call.services.memory.embedder)
+    return CheckedImport([*map(_checked_line, outcomes.values())], usage, limit or UNSET)
 
 
 def _checked_line(outcome: Outcome) -> CheckedLine | ErrorBody:
@@ -456,9 +476,28 @@ async def _in_batches(
         if copies and call.credential.bound is None:
             found = await services.db.read(find_copies, services.local, copies)
             batch |= {at: each for at, each in found.items() if isinstance(each, MnemeshError)}
+        for number, line in batch.items():
+            if isinstance(line, ImportLine) and line.from_user is not None:
+                batch[number] = await _beside_own_sessions(call, line)
         done = await outcomes_of(list(batch.values()), partial(_draft, call), store)
         outcomes |= zip(batch, done, strict=True)
     return outcomes
+
+
+async def _beside_own_sessions(call: Call, line: ImportLine) -> ImportLine | MnemeshError:
+    """Another user's line, under a new session key if it would overwrite a session of `to_user`."""
+    if line.session is None or line.sequence is None:
+        return line
+    try:
+        draft = _draft(call, line)
+    except MnemeshError as error:
+        return error
+    key = SessionKey(draft.agent_id, draft.project_id, draft.user_id, line.sequence)
+    free = await call.services.db.read(free_key, key, line.session)
+    if free == line.sequence:
+        return line
+    source_id = summary_source(free) if line.position is None else turn_source(free, line.position)
+    return replace(line, sequence=free, source_id=source_id)
 
 
 def is_refused(outcome: Outcome) -> bool:
@@ -496,8 +535,10 @@ def _draft(call: Call, line: ImportLine) -> Draft:
         raise InvalidInput(f"format {line.format} is unknown; this node reads {FORMAT}")
     check_hints(line.hints or ())
     call = call.for_user(line.to_user)
-    if line.to_user is not None and line.user_id not in (None, line.to_user):
-        raise Conflict("the memory belongs to another user")
+    if line.from_user is not None and line.to_user is None:
+        raise InvalidInput("from_user needs to_user")
+    if line.to_user is not None and line.user_id not in (None, line.to_user, line.from_user):
+        raise Conflict("the memory belongs to another user; name that user with `--from-user`")
     is_adopted = line.id is not None and line.user_id is None and call.user_id is not None
     if is_adopted and line.visibility is Visibility.GLOBAL:  # it was shared as a general memory
         line = replace(line, visibility=None)
@@ -511,7 +552,8 @@ def _draft(call: Call, line: ImportLine) -> Draft:
         project = None if own is None else id_text(own)
     elif line.id is not None:
         _check_owner(call, line)
-    target = replace(line, agent_id=agent_id, project=line.to_project or project)
+    project, user_id = line.to_project or project, line.to_user or line.user_id
+    target = replace(line, agent_id=agent_id, project=project, user_id=user_id)
     draft = make_draft(call, target)
     if line.id is None:
         return replace(

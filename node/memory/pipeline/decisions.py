@@ -12,13 +12,14 @@ import msgspec
 import trio
 
 from node.memory.context import MemoryContext
-from node.memory.superseding.replacement import replace_rows
-from node.memory.writing.writer import revise
+from node.memory.superseding import corrections, marks
+from node.memory.superseding.correction_index import Predecessor
+from node.memory.superseding.replacement import release, take_over
 from storage.errors import Conflict, NotFound, StateConflict
 from storage.model import AgentId, AgentProfile, Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows import memories, memory_lists
-from storage.rows.knowledge import derived_memories, entity_links, graphs
+from storage.rows.knowledge import graphs
 from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import DecisionRow
 
@@ -73,8 +74,8 @@ async def resolve(
         # Reads the generations (epochs) of the agent and project; raises if one was erased.
         await context.node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
         if replaces and old.superseded_by is None:
-            at = decided.memory.stated_at
-            targets[:] = await replace_rows(tx, context, [old], memory_id, at, actor=actor)
+            targets[:], notified = await supersede(tx, context, old, decided.memory, actor)
+            recipients.update(notified)
         await memory_jobs.settle(tx, memory_id, "replaced" if replaces else "kept")
         if not replaces and old.superseded_by is not None:
             targets[:], notified = await restore(tx, context, old, actor)
@@ -98,6 +99,17 @@ async def publish_states(
         await context.residency.refresh(context.db, ids)
     context.deliveries.notify(recipients)
     context.notify_mesh()
+    await corrections.settle(context)
+
+
+async def supersede(
+    tx: Tx, context: MemoryContext, old: Memory, new: Memory, actor: str
+) -> tuple[list[MemoryId], set[AgentId]]:
+    """Let one locked row replace another; returns the changed ids and the agents to notify."""
+    done = marks.Marked()
+    await take_over(tx, context, new.id, [Predecessor.of(old, new.agent_id)], done)
+    await marks.apply(tx, context, [old.id], actor, done, new.stated_at)
+    return done.ids, done.recipients
 
 
 async def restore(
@@ -111,17 +123,10 @@ async def restore(
     equal = await memories.find_duplicate(tx, replace(old, superseded_by=None))
     if equal is not None:
         raise StateConflict("duplicate", "the same text was stored again", equal.id)
-    derived = await memories.lock_live(tx, await derived_memories.derived_from(tx, [old.id]))
-    rows = [old, *(row for row in derived if row.superseded_by == old.superseded_by)]
-    ids, now, stamp = [row.id for row in rows], context.now(), context.node.clock.now()
-    await memories.supersede(tx, dict.fromkeys(ids), now, actor, stamp)
-    await entity_links.resume_with_sources(tx, ids)
-    recipients: set[AgentId] = set()
-    for row in rows:
-        vector = await memories.vector_if_any(tx, row.id, context.embedder.model_id)
-        current = replace(row, superseded_by=None, superseded_at=None, updated_by=actor)
-        recipients |= (await revise(tx, context, row, current, vector))[1]
-    return ids, recipients
+    done = marks.Marked()
+    await release(tx, context, old, done)
+    await marks.resume(tx, context, old, actor, done)
+    return done.ids, done.recipients
 
 
 async def _with_memories(

@@ -17,7 +17,7 @@ import trio
 from node.config.sections import PipelineSection
 from node.knowledge.corrections import corrects
 from node.memory.context import MemoryContext
-from node.memory.pipeline.decisions import publish_states, restore
+from node.memory.pipeline.decisions import publish_states, restore, supersede
 from node.memory.pipeline.judgement import (
     ADD,
     SAME_STATEMENT,
@@ -26,7 +26,6 @@ from node.memory.pipeline.judgement import (
     is_judged,
     judge,
 )
-from node.memory.superseding.replacement import replace_rows
 from node.process.periodic import every
 from node.search.prepared_query import PreparedQuery
 from node.search.recall import search_only
@@ -79,7 +78,13 @@ class Pipeline:
     async def run(self) -> None:
         """Call `tick` every second, or less often under write load, until cancelled."""
         health = self._context.node.health
-        await every(lambda: self._interval_s, self.tick, name="pipeline", health=health)
+        await every(
+            lambda: self._interval_s,
+            self.tick,
+            name="pipeline",
+            health=health,
+            activity=self._context.db.activity,
+        )
 
     async def tick(self) -> int:
         """Judge up to 100 memories, oldest first; returns the number of leased jobs.
@@ -98,6 +103,7 @@ class Pipeline:
         await db.transact(memory_jobs.release, ATTEMPTS, self._context.now())
         count, has_more = 0, True
         while has_more and (leased := await db.transact(memory_jobs.lease, JOBS_BESIDE_WRITES)):
+            db.activity.stir()
             count += len(leased)
             has_failed = await self._judge_all(leased)
             is_busy |= graph.stats().inserted_total - inserted > JOBS_BESIDE_WRITES
@@ -234,6 +240,7 @@ class Pipeline:
         review = judgement.action != "none" and not replaces
 
         replaced = [old.id]
+        recipients: set[AgentId] = set()
 
         async def work(tx: Tx) -> None:
             await graphs.lock_user(tx, new.agent_id, new.user_id)  # before any memory
@@ -244,9 +251,8 @@ class Pipeline:
             await context.node.scopes.epochs_for_write(tx, new.agent_id, new.project_id)
             now = context.now()
             if replaces:
-                replaced[:] = await replace_rows(
-                    tx, context, [old], new.id, new.stated_at, actor=ACTOR
-                )
+                replaced[:], notified = await supersede(tx, context, old, new, ACTOR)
+                recipients.update(notified)
             await history.record(
                 tx,
                 new,
@@ -262,7 +268,7 @@ class Pipeline:
         async with context.modifications.take(new.agent_id):
             await context.residency.change(context.db, replaced, work)
             if replaces:
-                await publish_states(context, replaced, set(), are_current=False)
+                await publish_states(context, replaced, recipients, are_current=False)
 
     def _reason(self, old: Memory) -> str:
         """Why superseding a memory needs human review."""

@@ -48,7 +48,6 @@ def is_judged(memory: Memory) -> bool:
         memory.kind is MemoryKind.CELL  # as an agent stored it, not a summary
         and memory.deleted_at is None
         and memory.superseded_by is None
-        and not memory.corrects  # its successor would have to carry the correction on
         and memory.visibility is not Visibility.ARCHIVED
         and memory.sequence is None  # the conversation or file that it is a part of
         and memory.source_type not in NOT_JUDGED

@@ -33,9 +33,13 @@ async def correction_events(
         return await memory_lists.visible_by_ids(tx, ids, viewer, now, superseded=True)
 
     found = await readable(memory_id)
-    if not found or not (found[0].corrects or found[0].corrected):
+    if not found:
         return []
     (memory,) = found
+    named = await readable(*memory.corrects) if memory.corrects else []
+    named = [old for old in named if old.agent_id != memory.agent_id]  # own ones have stored events
+    if not (named or memory.corrected):
+        return []
     events: list[Event] = []
 
     def add(event: str, at: datetime, new: Memory, old: Memory | None, **metadata: str) -> None:
@@ -61,7 +65,7 @@ async def correction_events(
 
     if not agent.owns(memory):
         add("created", memory.created_at, memory, None)
-    for old in await readable(*memory.corrects):
+    for old in named:
         add("corrects", memory.created_at, memory, old, replaces=id_text(old.id))
     if memory.corrected and memory.superseded_by and memory.superseded_at:
         for new in await readable(memory.superseded_by):

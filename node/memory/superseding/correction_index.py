@@ -1,20 +1,46 @@
 """Which memories take part in corrections, so that changes of all others cost no query.
 
-It contains only ids. Use it in the trio thread.
+It contains no texts. Use it in the trio thread.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
-from storage.model import Memory, MemoryId, ProjectId
+from storage.model import AgentId, Memory, MemoryId, ProjectId
 
 MAX_REMOTE: Final = 10_000
 """Hits of other nodes that are kept, so that an agent can correct them without a copy."""
+
+
+class Role(NamedTuple):
+    """What a successor takes over."""
+
+    type: str
+    pinned: bool
+    importance: float
+
+
+NO_ROLE: Final = Role("fact", False, 0.5)
+
+
+class Predecessor(NamedTuple):
+    """What a successor needs to know of a memory that it replaces."""
+
+    id: MemoryId
+    is_own: bool
+    corrects: tuple[MemoryId, ...]
+    role: Role
+
+    @classmethod
+    def of(cls, memory: Memory, agent_id: AgentId) -> Predecessor:
+        """A stored memory that this agent replaces."""
+        role = Role(memory.type, memory.pinned, memory.importance)
+        return cls(memory.id, memory.agent_id == agent_id, memory.corrects, role)
 
 
 class CorrectionIndex:
@@ -30,7 +56,7 @@ class CorrectionIndex:
         self._claims: dict[MemoryId, tuple[MemoryId, ...]] = {}
         self._recent: dict[MemoryId, tuple[MemoryId, ...]] = {}
         self._named: set[MemoryId] = set()
-        self._remote: dict[MemoryId, tuple[ProjectId | None, tuple[MemoryId, ...]]] = {}
+        self._remote: dict[MemoryId, tuple[ProjectId | None, Predecessor]] = {}
 
     def may_name(self, ids: Iterable[MemoryId]) -> bool:
         """Whether a stored correction may name any of these memories."""
@@ -75,15 +101,19 @@ class CorrectionIndex:
         return set(self._named)
 
     def found_remotely(
-        self, memory_id: MemoryId, project_id: ProjectId | None, corrects: tuple[MemoryId, ...]
+        self,
+        memory_id: MemoryId,
+        project_id: ProjectId | None,
+        corrects: tuple[MemoryId, ...],
+        role: Role = NO_ROLE,
     ) -> None:
         """Note a general memory that another node returned to a recall."""
         self._remote.pop(memory_id, None)
-        self._remote[memory_id] = project_id, corrects
+        self._remote[memory_id] = project_id, Predecessor(memory_id, False, corrects, role)
         if len(self._remote) > MAX_REMOTE:
             del self._remote[next(iter(self._remote))]
 
-    def remote(self, memory_id: MemoryId, project_id: ProjectId) -> tuple[MemoryId, ...] | None:
-        """What a recent remote hit in this project corrects; None if there was no such hit."""
-        project, corrects = self._remote.get(memory_id, (None, ()))
-        return corrects if project == project_id else None
+    def remote(self, memory_id: MemoryId, project_id: ProjectId) -> Predecessor | None:
+        """A recent remote hit in this project; None if there was no such hit."""
+        project, found = self._remote.get(memory_id, (None, None))
+        return found if project == project_id else None

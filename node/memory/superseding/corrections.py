@@ -1,31 +1,41 @@
-"""Applies corrections: marks the memories that another agent's memory supersedes.
+"""Keeps memories superseded for as long as a live memory names them as replaced.
 
-A correction deletes nothing, and the corrected memory keeps its version. Its mark is a function of
-the rows on this node and is computed again whenever either memory changes. So the order of arrival
-does not matter, and every way of deleting a correction makes the old memory current again.
+A replacement deletes nothing. A memory's mark is a function of the rows on this node, and is
+computed again whenever it or a successor changes. So the order of arrival does not matter, and
+every way of deleting a successor makes the old memory current again.
+
+The mark is stored once per row and not per viewer, so searches need no further condition. The
+author's read policy therefore decides for all agents of its node whether a colleague's correction
+applies.
 """
 
 from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Final
 
 import trio
 
 from node.memory.context import MemoryContext
+from node.memory.superseding import marks, replacement
 from storage.errors import MnemeshError
 from storage.health import TaskKind
 from storage.model import MemoryId
+from storage.postgres.pool import Tx
 from storage.rows import corrections
+from storage.rows.knowledge import derived_memories
 
 log = logging.getLogger(__name__)
 
 PAGE: Final = 500
 REVIEW_S: Final = 30.0
 """Seconds between checks of all marks, which repair what a crash left."""
+REVIEW_PAUSE: Final = 100
+"""A slow check is followed by a pause of so many times its duration instead."""
+LONGEST_PAUSE_S: Final = 3_600.0
 RETRY_S: Final = 2.0
 WORKER: Final = "corrections"
 
@@ -40,12 +50,24 @@ async def settle(context: MemoryContext) -> None:
             log.warning("corrections are applied later: %s", error)
 
 
+async def adopt(context: MemoryContext) -> None:
+    """Name the memories that came here superseded: by an import, a move or an earlier release."""
+    found = await context.db.read_committed(corrections.unnamed, context.now())
+    for successor, ids in found.items():
+        if new := await context.db.transact(replacement.adopt, successor, ids):
+            context.residency.corrections.stored([new])
+            context.residency.corrections.due.add(new.id)  # its resident has changed too
+            await _settle_due(context)
+
+
 async def review(context: MemoryContext) -> None:
-    """Update all marks."""
+    """Update all marks. Writers wait for one page at most."""
     index = context.residency.corrections
-    async with index.lock:
-        named = index.reload(*await context.db.read_committed(corrections.involved))
-        await _mark(context, named, reloads_all=False)
+    await adopt(context)
+    named = sorted(index.reload(*await context.db.read_committed(corrections.involved)))
+    for start in range(0, len(named), PAGE):
+        async with index.lock:
+            await _mark(context, named[start : start + PAGE], reloads_all=False)
 
 
 async def run(context: MemoryContext) -> None:
@@ -55,9 +77,11 @@ async def run(context: MemoryContext) -> None:
         index.wake = trio.Event()
         with health.attempt(WORKER):
             await _settle_due(context)
-            if trio.current_time() >= index.review_at:
-                index.review_at = trio.current_time() + REVIEW_S
+            if (began := trio.current_time()) >= index.review_at:
+                index.review_at = math.inf
                 await review(context)
+                pause = max(REVIEW_S, REVIEW_PAUSE * (trio.current_time() - began))
+                index.review_at = min(index.review_at, began + min(pause, LONGEST_PAUSE_S))
         if health.has_failed(TaskKind.WORKER, WORKER):
             await trio.sleep(RETRY_S)
             index.review_at = -math.inf
@@ -84,15 +108,27 @@ async def _mark(context: MemoryContext, ids: Collection[MemoryId], *, reloads_al
     """
     residency, db, ordered = context.residency, context.db, sorted(ids)
     for start in range(0, len(ordered), PAGE):
-        now = context.now()
-        found = await db.read_committed(corrections.verdicts, ordered[start : start + PAGE], now)
+        page, now = ordered[start : start + PAGE], context.now()
+        found = await db.read_committed(corrections.verdicts, page, now)
         if expiries := [each.expires_at for each in found if each.expires_at]:
             residency.corrections.review((min(expiries) - now).total_seconds())
-        wrong = [each for each in found if not each.is_marked]
+        wrong = [each.id for each in found if marks.due_mark(context, each)]
         with trio.CancelScope(shield=True):
+            chosen = set(page if reloads_all else wrong)
             if wrong:
-                mark = partial(corrections.mark, found=wrong)
-                await residency.change(db, [each.id for each in wrong], mark)
-            chosen = found if reloads_all else wrong
-            if resident := [each.id for each in chosen if each.id in residency.graph]:
+                done = await residency.change(
+                    db, wrong, partial(_apply, context=context, ids=wrong)
+                )
+                chosen.update(done.ids)
+                residency.corrections.changed(done.ids)
+                context.deliveries.notify(done.recipients)
+                context.notify_mesh()
+            if resident := [each for each in chosen if each in residency.graph]:
                 await residency.refresh(db, resident, only_changed=True)
+
+
+async def _apply(tx: Tx, context: MemoryContext, ids: Sequence[MemoryId]) -> marks.Marked:
+    done = marks.Marked()
+    await derived_memories.lock_graphs(tx, ids)  # before any memory
+    await marks.apply(tx, context, ids, WORKER, done)
+    return done

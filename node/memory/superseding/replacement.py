@@ -1,41 +1,46 @@
-"""Supersedes memories together with the claims and links that were derived from them.
+"""What a successor names as replaced, and the role that it takes over.
 
-An agent supersedes its own memories by a new version of each. It cannot sign one for a colleague's
-memory, so the new memory names that instead; see `corrections.py`.
+It also names the predecessors of those memories, so that deleting the middle of a chain brings
+nothing back. `marks.py` derives from these names which memories are current.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from datetime import datetime
-
-import msgspec
+from dataclasses import replace
+from typing import Final
 
 from node.memory.context import MemoryContext
-from node.memory.soft_delete import supersede_rows
-from node.memory.writing.drafts import Draft
+from node.memory.superseding.correction_index import Predecessor
+from node.memory.superseding.marks import Marked, store_version
+from node.memory.writing.drafts import DEFAULT_IMPORTANCE, DEFAULT_TYPE, Draft
 from storage.errors import InvalidInput, MnemeshError, NotFound, StateConflict
 from storage.filters import visible
 from storage.identity.records import MAX_CORRECTED
 from storage.items.values import ITEM
-from storage.model import Memory, MemoryId, MemoryKind, ReadPolicy, Resident, id_text, to_ms
+from storage.model import (
+    Memory,
+    MemoryId,
+    MemoryKind,
+    ReadPolicy,
+    Resident,
+    id_text,
+    may_own,
+    to_ms,
+)
 from storage.postgres.pool import Tx
-from storage.rows import memories
-from storage.rows.knowledge import derived_memories, entity_links
+from storage.rows import corrections, memories
+from storage.rows.corrections import Mark
 
-
-class Replaced(msgspec.Struct, frozen=True):
-    """What a new memory replaces."""
-
-    own: Sequence[Memory] = ()
-    """Locked rows of its agent."""
-    corrects: tuple[MemoryId, ...] = ()
-    """Colleagues' memories, and then those that the replaced memories had corrected."""
+MAX_INHERITED: Final = 64
+"""How far back a successor names the earlier memories of its own agent."""
+NO_ROLES: Final = frozenset({DEFAULT_TYPE, "turn", "summary"})
+"""Types that say where a text is from, not what it is for."""
 
 
 async def lock_replaced(
     tx: Tx, context: MemoryContext, new: Memory, draft: Draft, taken: Collection[MemoryId]
-) -> Replaced | MnemeshError:
+) -> list[Predecessor] | MnemeshError:
     """Lock and return the memories that `new` is to replace, or return why it cannot.
 
     Those that an equal memory replaced already are left out, so a request can be repeated.
@@ -43,16 +48,13 @@ async def lock_replaced(
     """
     rows = {row.id: row for row in await memories.lock_live(tx, draft.replaces)}
     equal = await memories.find_duplicate(tx, new, mergeable=True)
-    own: list[Memory] = []
-    named: list[MemoryId] = []
-    inherited: list[MemoryId] = []
+    found: list[Predecessor] = []
     for memory_id in dict.fromkeys(draft.replaces):
         row, name = rows.get(memory_id), id_text(memory_id)
         if equal is not None and memory_id in equal.corrects:
             continue
         if row is None and (earlier := _found_remotely(context, new, memory_id)) is not None:
-            named.append(memory_id)
-            inherited += earlier
+            found.append(earlier)
             continue
         if row is None or not _may_replace(context, new, row, confined=draft.confined):
             return NotFound(f"replaces: the agent has no memory {name} in its project")
@@ -65,23 +67,20 @@ async def lock_replaced(
         if row.superseded_by is not None or row.id in taken:
             message = f"replaces: {name} was already replaced by another memory"
             return StateConflict("superseded", message, row.superseded_by)
-        if row.agent_id == new.agent_id:
-            own.append(row)
-        else:
-            named.append(row.id)
-        inherited += row.corrects
+        found.append(Predecessor.of(row, new.agent_id))
+    named = [each for each in found if not each.is_own]
     is_ended = equal is not None and (equal.superseded_by is not None or equal.id in taken)
-    if equal is not None and is_ended and (own or named):
+    if equal is not None and is_ended and found:
         message = "replaces: an identical memory is already stored and was itself replaced"
         return StateConflict("superseded", message, equal.id)
     if named and new.announced_at is None:
         return InvalidInput(
             "replaces: only a shared memory can correct a colleague's; set visibility to global"
         )
-    kept = () if equal is None else equal.corrects
+    kept = () if equal is None else [x for x in equal.corrects if not may_own(new.agent_id, x)]
     if len(named) + len(kept) > MAX_CORRECTED:
         return InvalidInput(f"replaces: a memory can correct at most {MAX_CORRECTED} of colleagues")
-    return Replaced(own, tuple(dict.fromkeys((*kept, *named, *inherited)))[:MAX_CORRECTED])
+    return found
 
 
 def _may_replace(context: MemoryContext, new: Memory, old: Memory, *, confined: bool) -> bool:
@@ -98,10 +97,8 @@ def _may_replace(context: MemoryContext, new: Memory, old: Memory, *, confined: 
     return visible(resident, viewer, to_ms(context.now()), superseded=True)
 
 
-def _found_remotely(
-    context: MemoryContext, new: Memory, memory_id: MemoryId
-) -> tuple[MemoryId, ...] | None:
-    """What a colleague's memory corrects that a recall found on another node; None if none did."""
+def _found_remotely(context: MemoryContext, new: Memory, memory_id: MemoryId) -> Predecessor | None:
+    """A colleague's memory that a recall found on another node; None if none did."""
     agent = context.agents.get(new.agent_id)
     if agent is None or agent.read_policy is not ReadPolicy.SHARED:
         return None
@@ -110,25 +107,76 @@ def _found_remotely(
     return context.residency.corrections.remote(memory_id, new.project_id)
 
 
-async def replace_rows(
+async def as_successor(tx: Tx, new: Memory, earlier: Sequence[Predecessor]) -> Memory:
+    """The memory with the names and the pin of its predecessors.
+
+    It also takes their type and importance where it has the default ones.
+    """
+    roles = [each.role for each in earlier]
+    roles.sort(key=lambda each: (not each.pinned, each.type != "constraint"))
+    kind = next((each.type for each in roles if each.type not in NO_ROLES), new.type)
+    importance = max(each.importance for each in roles)
+    return replace(
+        new,
+        corrects=await _names(tx, new, earlier),
+        pinned=new.pinned or roles[0].pinned,
+        type=kind if new.type == DEFAULT_TYPE else new.type,
+        importance=importance if new.importance == DEFAULT_IMPORTANCE else new.importance,
+    )
+
+
+async def take_over(
     tx: Tx,
     context: MemoryContext,
-    rows: Sequence[Memory],
-    successor: MemoryId,
-    at: datetime,
-    *,
-    actor: str,
-) -> list[MemoryId]:
-    """Supersede locked rows as of `at`; returns their ids and those of their derived memories.
+    memory_id: MemoryId,
+    earlier: Sequence[Predecessor],
+    done: Marked,
+) -> Memory:
+    """`as_successor` for a stored memory, which gets a new version."""
+    (old,) = await memories.by_ids(tx, [memory_id], lock=True)
+    return await store_version(tx, context, old, await as_successor(tx, old, earlier), done)
 
-    The caller has locked the agent's knowledge graph before any memory.
-    """
-    ids = [row.id for row in rows]
-    if any(row.agent_id in context.graph_owners for row in rows):
-        made = set(await derived_memories.derived_from(tx, ids)) - {*ids, successor}
-        derived = await memories.lock_live(tx, [*made])
-        rows = [*rows, *(row for row in derived if row.superseded_by is None)]
-        ids = [row.id for row in rows]
-        await entity_links.end_with_sources(tx, ids, at, actor)
-    await supersede_rows(tx, context.node, rows, dict.fromkeys(ids, successor), actor=actor, at=at)
-    return ids
+
+async def release(tx: Tx, context: MemoryContext, old: Memory, done: Marked) -> None:
+    """Let no memory of its own agent name a memory any more."""
+    ids = await corrections.own_successors(tx, old)
+    shared = {row.id for row in await memories.lock_live(tx, ids) if row.is_shared}
+    for row in await memories.by_ids(tx, ids, lock=True):
+        names = tuple(each for each in row.corrects if each != old.id)
+        if row.id in shared:
+            await store_version(tx, context, row, replace(row, corrects=names), done)
+        else:
+            await corrections.set_names(tx, row.id, names)
+            done.ids.append(row.id)
+
+
+async def adopt(tx: Tx, successor: MemoryId, ids: Sequence[MemoryId]) -> Memory | None:
+    """Let a successor name the memories that came here superseded by it; None if it is gone."""
+    rows = await memories.by_ids(tx, [successor, *ids], lock=True)
+    rows = [row for row in rows if row.superseded_by == successor]
+    for new in await memories.lock_live(tx, [successor]):
+        names = await _names(tx, new, [Predecessor.of(row, new.agent_id) for row in rows])
+        await corrections.set_names(tx, successor, names)
+        marks = {row.id: Mark(successor, row.superseded_at, is_own=True) for row in rows}
+        await corrections.mark(tx, marks)
+        return replace(new, corrects=names)
+    return None
+
+
+async def _names(tx: Tx, new: Memory, earlier: Sequence[Predecessor]) -> tuple[MemoryId, ...]:
+    """What a successor names. Colleagues' memories come first, since a diff has room for 64."""
+    direct = dict.fromkeys((*(each.id for each in earlier), *new.corrects))
+    names = direct | dict.fromkeys(one for each in earlier for one in each.corrects)
+    names.pop(new.id, None)
+    rows = {row.id: row for row in await memories.by_ids(tx, [*names])}
+    replaced = {each.id for each in earlier}
+    others, near, far = [], [], []
+    for name in names:
+        row = rows.get(name)
+        if not (may_own(new.agent_id, name) if row is None else row.agent_id == new.agent_id):
+            others.append(name)
+        elif name in direct or (row is not None and row.superseded_by in replaced):
+            near.append(name)
+        else:
+            far.append(name)
+    return *others[:MAX_CORRECTED], *near, *far[:MAX_INHERITED]

@@ -45,6 +45,8 @@ INLINE_CHARACTERS = 1 << 16
 """Maximum characters normalised on the event loop (1 ms); more go to a thread."""
 INLINE_DRAFTS = 32
 """Maximum drafts validated on the event loop (2 ms); more go to a thread."""
+DEFAULT_TYPE: Final = "fact"
+DEFAULT_IMPORTANCE: Final = 0.5
 MAX_TAG = 128
 """Maximum characters of a tag."""
 MAX_TAG_BYTES = 16 * 1024
@@ -76,10 +78,10 @@ class Draft:
     content: str
     agent_id: AgentId
     project_id: ProjectId | None = None
-    type: str = "fact"
+    type: str = DEFAULT_TYPE
     tags: tuple[str, ...] = ()
     who: str | None = None  # the speaker
-    importance: float = 0.5
+    importance: float = DEFAULT_IMPORTANCE
     """0 to 1."""
     pinned: bool = False
     visibility: Visibility = Visibility.GLOBAL
@@ -97,6 +99,8 @@ class Draft:
     """When it became true; the time of the commit when None."""
     replaces: tuple[MemoryId, ...] = ()
     """Memories that it supersedes: the agent's own, or colleagues' in its project."""
+    abandons: bool = False
+    """Whether `replaces` are turns that a conversation has dropped, which never return."""
     confined: bool = False
     """Whether the caller may touch only memories of the agent's project."""
     vector: NDArray[np.float32] | None = None

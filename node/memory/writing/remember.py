@@ -21,8 +21,9 @@ import numpy as np
 import trio
 
 from node.memory.context import MemoryContext
-from node.memory.modify import DEFAULT_TYPE, RECORDED, MetadataConflict, changes_from, merge
+from node.memory.modify import RECORDED, MetadataConflict, changes_from, merge
 from node.memory.writing.drafts import (
+    DEFAULT_TYPE,
     INLINE_CHARACTERS,
     Draft,
     PreparedDraft,
@@ -366,7 +367,7 @@ async def remember_conversation(
         draft,
         _digest([(turn.who, turn.text) for turn in turns]),
         turns[start].created_at or draft.created_at,
-        lambda name: f"{_digest(name)}:{start}",
+        lambda name: turn_source(name, start),
         lambda stored: not includes(_turn_metadata(draft, turns[start]), stored),
     )
     drafts = [
@@ -378,7 +379,7 @@ async def remember_conversation(
             created_at=turn.created_at or draft.created_at,
             metadata=_turn_metadata(draft, turn),
             source_type=TURN,
-            source_id=f"{_digest(sequence)}:{position}",
+            source_id=turn_source(sequence, position),
             sequence=sequence,
             position=position,
         )
@@ -394,6 +395,11 @@ async def remember_conversation(
         tuple(result.memory for result in results),
         sum(result.deduped for result in results),
     )
+
+
+def turn_source(sequence: str, position: int) -> str:
+    """The source id of the turn at a position."""
+    return f"{_digest(sequence)}:{position}"
 
 
 def _turn_metadata(draft: Draft, turn: Turn) -> str:

@@ -18,28 +18,27 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from gossip.cores.affinity import from_q8, quantise_wire
-from gossip.drivers import diff_signing, revision
-from gossip.drivers.diff_signing import WIRE_DTYPE
+from gossip.cores.affinity import from_q8
 from gossip.hooks import Announced
 from node.knowledge.name_links import link_names
 from node.memory.context import MemoryContext
 from node.memory.imports.exported_memory import find_copies
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
-from node.memory.superseding import corrections
-from node.memory.superseding.replacement import Replaced, lock_replaced, replace_rows
+from node.memory.superseding import corrections, marks
+from node.memory.superseding.correction_index import Predecessor
+from node.memory.superseding.replacement import as_successor, lock_replaced, take_over
 from node.memory.writing.drafts import PreparedDraft, new_memory
 from node.memory.writing.quotas import QuotaExceeded, Usages, size_of
+from node.memory.writing.versions import announcement
 from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeErased, Tombstoned
-from storage.identity.records import MAX_CORRECTED, DiffKind
-from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility, id_text
+from storage.model import AgentId, Memory, MemoryId, ProjectId, id_text
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Tx
 from storage.rows import earlier_rows, memories, new_memories, tombstones, user_scopes
-from storage.rows.diffs import DiffRow
+from storage.rows.corrections import Mark
 from storage.rows.earlier_rows import EarlierRow
-from storage.rows.knowledge import graphs, mentions
+from storage.rows.knowledge import graphs
 from storage.rows.maintenance import memory_jobs
 from storage.rows.new_memories import NewMemory
 from storage.rows.scopes import Epochs, ExpectedEpoch, OpenEpochs, ScopeKey
@@ -83,7 +82,7 @@ class CommittedBatch:
     expired: list[MemoryId] = field(default_factory=list)
     """Expired memories that were soft-deleted because a draft equals them."""
     replaced: list[MemoryId] = field(default_factory=list)
-    """Memories that were superseded by those of the batch."""
+    """Memories that were superseded, or whose list of predecessors has changed."""
     restated: list[MemoryId] = field(default_factory=list)
     """Memories whose text was stated again, which makes them the newer statement."""
     revised: list[Memory] = field(default_factory=list)
@@ -256,17 +255,13 @@ async def store_batch(
                 written.inserted.append((made.memory, made.vector))
             if made.diff is not None:
                 announced[position] = Announced(made.memory, made.diff.diff_id, made.diff.q8)
-    for position, rows in replaced.items():
-        if rows and isinstance(outcome := outcomes[position], RememberResult):
-            given = admitted[position]
-            written.replaced += await replace_rows(
-                tx, context, rows, outcome.memory.id, given.created_at, actor=given.updated_by
+    for position, earlier in replaced.items():
+        if earlier and isinstance(outcome := outcomes[position], RememberResult):
+            outcomes[position] = await _supersede(
+                tx, context, batch[position], outcome, earlier, now, written
             )
     if context.graph_owners:
         await link_names(tx, context, [one.memory for one in outcomes.values() if _is_new(one)])
-    for position, given in admitted.items():
-        if given.corrects and isinstance(outcome := outcomes[position], RememberResult):
-            outcomes[position] = await _add_corrections(tx, context, outcome, given, written)
     written.outcomes = [outcomes[position] for position in range(len(batch))]
     if whole:
         for outcome in written.outcomes:
@@ -275,22 +270,29 @@ async def store_batch(
     return written, [announced[position] for position in sorted(announced)]
 
 
-async def _add_corrections(
-    tx: Tx, context: MemoryContext, result: RememberResult, given: Memory, written: CommittedBatch
+async def _supersede(
+    tx: Tx,
+    context: MemoryContext,
+    prepared: PreparedDraft,
+    result: RememberResult,
+    earlier: Sequence[Predecessor],
+    now: datetime,
+    written: CommittedBatch,
 ) -> RememberResult:
-    """Let a stored memory correct what an equal draft corrects."""
-    if not result.deduped:
+    """Supersede what a draft replaces by its memory, which may have been stored before."""
+    draft, new, ids = prepared.draft, result.memory, [each.id for each in earlier]
+    at, done = draft.created_at or now, marks.Marked()
+    if draft.abandons:
+        rows = await memories.by_ids(tx, ids)
+        written.replaced += await marks.end(tx, context, rows, Mark(new.id, at), draft.actor)
         return result
-    (old,) = await memories.by_ids(tx, [result.memory.id], lock=True)
-    named = dict.fromkeys(each for each in (*old.corrects, *given.corrects) if each != old.id)
-    corrects = tuple(named)[:MAX_CORRECTED]
-    if corrects == old.corrects:
-        return result
-    vector = await memories.vector_if_any(tx, old.id, context.embedder.model_id)
-    new, recipients = await revise(tx, context, old, replace(old, corrects=corrects), vector)
-    written.revised.append(new)
-    written.recipients |= recipients
-    return RememberResult(new, deduped=True)
+    if result.deduped:
+        new = await take_over(tx, context, new.id, earlier, done)
+        written.revised.append(new)
+    await marks.apply(tx, context, ids, draft.actor, done, at)
+    written.replaced += done.ids
+    written.recipients |= done.recipients
+    return RememberResult(new, result.deduped)
 
 
 def _is_new(outcome: Outcome) -> TypeGuard[RememberResult]:
@@ -299,7 +301,7 @@ def _is_new(outcome: Outcome) -> TypeGuard[RememberResult]:
 
 async def _admit(
     tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft], usages: Usages, now: datetime
-) -> tuple[dict[int, Outcome], dict[int, Memory], dict[int, Sequence[Memory]]]:
+) -> tuple[dict[int, Outcome], dict[int, Memory], dict[int, Sequence[Predecessor]]]:
     """Outcomes of rejected or imported drafts, the rows to insert, and the rows that they replace.
 
     All are keyed by position. The new rows are charged to the quotas in `usages`.
@@ -308,7 +310,7 @@ async def _admit(
     refusals: dict[tuple[AgentId, ProjectId | None, str | None], MnemeshError | None] = {}
     outcomes = await _find_imported(tx, context, batch) | await _find_erased(tx, context, batch)
     admitted: dict[int, Memory] = {}
-    replaced: dict[int, Sequence[Memory]] = {}
+    replaced: dict[int, Sequence[Predecessor]] = {}
     taken: set[MemoryId] = set()
     for position, draft in enumerate(batch):
         if position in outcomes:
@@ -326,7 +328,7 @@ async def _admit(
         if (refusal := refusals[whose]) is not None:
             outcomes[position] = refusal
             continue
-        old: Replaced | MnemeshError = Replaced()
+        old: Sequence[Predecessor] | MnemeshError = ()
         if draft.draft.replaces:
             await graphs.lock_user(tx, memory.agent_id, memory.user_id)  # before any memory
             old = await lock_replaced(tx, context, memory, draft.draft, taken)
@@ -340,8 +342,9 @@ async def _admit(
             except QuotaExceeded as error:
                 outcomes[position] = error
                 continue
-        admitted[position] = replace(memory, corrects=old.corrects) if old.corrects else memory
-        replaced[position] = old.own
+        if old and not draft.draft.abandons:
+            memory = await as_successor(tx, memory, old)
+        admitted[position], replaced[position] = memory, old
         taken.update(draft.draft.replaces)
     return outcomes, admitted, replaced
 
@@ -542,81 +545,3 @@ def _with_announcements(
             )
             new[at] = NewMemory(memory, vector, cluster, diff, *digests)
     return new
-
-
-async def revise(
-    tx: Tx, context: MemoryContext, old: Memory, new: Memory, vector: NDArray[np.float32] | None
-) -> tuple[Memory, set[AgentId]]:
-    """Store a new version of a locked row under its id; returns the row and the local recipients.
-
-    Peers get the new version, or its withdrawal when it is not shared any more. `vector` is that of
-    the new text, None for a memory without one. Call it last in a transaction, since the recipients
-    stay locked. Raises ScopeErased, NotHome.
-    """
-    now, node = context.now(), context.node
-    epochs = await node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
-    is_announced = (
-        vector is not None
-        and new.visibility is Visibility.GLOBAL
-        and (new.superseded_by is None or new.corrected)
-        and new.project_id in context.access.current.projects
-    )
-    new = replace(
-        new,
-        announced_at=old.announced_at or (now if is_announced else None),
-        updated_at=now,
-        origin_node=node.node_id,
-        agent_epoch=epochs.agent,
-        project_epoch=epochs.project,
-        hlc=node.clock.now(),
-    )
-    await memories.change(tx, new)
-    if new.visibility is not old.visibility:
-        tx.log_deletion("visibility", (new.id, new.visibility.value))
-    has_new_text = (new.content, new.storage_form) != (old.content, old.storage_form)
-    if has_new_text and new.agent_id in context.graph_owners:
-        await mentions.unlink(tx, [new.id])
-        await link_names(tx, context, [new])
-    if vector is None and has_new_text:
-        await memories.purge_vectors(tx, [new.id])
-    if vector is not None and (has_new_text or new.visibility is not old.visibility):
-        is_public = new.visibility is Visibility.GLOBAL and new.user_id is None
-        shared_with = new.project_id if is_public else None
-        (cluster,) = context.clusters.place([vector], shared_with)
-        await memories.replace_vectors(tx, new, context.embedder.model_id, vector, cluster)
-    if vector is None or not is_announced:
-        if old.is_shared:
-            await revision.withdraw(tx, node, [new])
-        return new, set()
-    diff = announcement(context, new, vector, "revise" if old.announced_at else "add", now)
-    await revision.announce(tx, node, diff)
-    announced = Announced(new, diff.diff_id, diff.q8, has_new_text)
-    return new, await context.deliveries.deliver(tx, [announced])
-
-
-def announcement(
-    context: MemoryContext,
-    memory: Memory,
-    vector: NDArray[np.float32],
-    kind: DiffKind,
-    now: datetime,
-) -> DiffRow:
-    """The gossip message (diff) that announces a memory, signed with its agent's key.
-
-    Raises NotHome unless the agent belongs to this node.
-    """
-    settings = context.settings
-    q8 = quantise_wire(vector.astype(WIRE_DTYPE).tobytes(), "f16").raw
-    return diff_signing.sign_diff(
-        context.node,
-        memory,
-        vector,
-        kind,
-        model=context.embedder.model_id,
-        # The budget for forwarding it from peer to peer.
-        energy=context.walk_energy(memory.project_id, q8) if memory.project_id else 0,
-        ttl_ms=settings.ttl_ms,
-        hop_max=settings.hop_max,
-        grace_ms=settings.diff_grace_ms,
-        now=now,
-    )

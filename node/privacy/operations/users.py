@@ -17,7 +17,7 @@ from erasure.erasure_context import HoldInForce, State, reached
 from erasure.logged_scopes import log_restriction
 from erasure.offline.glossary import TIERS
 from erasure.requests import ErasureStatus
-from erasure.tier_registry import TableTier, check_catalog, user_tables
+from erasure.tier_registry import check_catalog, user_tables
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import Day, Input, Name, UserName, described
@@ -52,6 +52,7 @@ from storage.model import Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows import holdings, memories, tombstones, user_scopes
 from storage.rows.privacy import restrictions
+from storage.table_registry import TableTier
 from storage.user_scope import UserScope
 
 WAIT_S: Final = 5.0

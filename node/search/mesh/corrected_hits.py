@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Collection
 from gossip.cores.merge_hits import MemberReply
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
 from node.memory.context import MemoryContext
+from node.memory.superseding.correction_index import Role
 from node.search.hits import RecallHit
 from storage.model import Resident
 from storage.rows import corrections
@@ -30,8 +31,9 @@ async def without_corrected(
     """
     index, records = context.residency.corrections, records_of(replies)
     for each in records:
-        if each.resident.user_id is None:
-            index.found_remotely(each.resident.id, each.resident.project_id, _named(each))
+        if (found := each.resident).user_id is None:
+            role = Role(found.type, each.inbound.record.meta.pinned, found.importance)
+            index.found_remotely(found.id, found.project_id, _named(each), role)
     signed = {each for each in records if _named(each) and each.inbound.sig}
     for check in checks:
         if signed:

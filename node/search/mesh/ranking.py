@@ -6,9 +6,10 @@ Remote hits (`MemberReply`, `RemoteRecord`) are those that other members sent in
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
+from itertools import chain
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -21,15 +22,18 @@ from node.search.hits import HitOrigin, RecallHit, Source, scored_hit
 from node.search.mesh.corrected_hits import without_corrected
 from node.search.prepared_query import PreparedQuery
 from node.search.query import read_question
-from node.search.ranking.context import CONTEXT, is_ordered
-from node.search.ranking.links import links_among, names_to_follow
 from node.search.ranking.question import Question
+from node.search.ranking.reader import Reader
 from node.search.ranking.recency import depth
-from node.search.ranking.relevance import Balance, WordCoverage, best_matches, words_held
 from node.search.ranking.rewordings import folds
-from node.search.ranking.scoring import Pool, is_spoken, score
 from storage.errors import MnemeshError
+from storage.kernels.search import rank_given
+from storage.kernels.tables import Part, Scope
 from storage.model import MemoryId, NodeId, Resident
+from storage.row_table import small_part
+
+CONTEXT: Final = 4
+"""The number of signals in the context of a turn."""
 
 
 class MeshRanking(msgspec.Struct, frozen=True, eq=False):
@@ -64,7 +68,7 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
         for place, _ in self.scored:
             for member in self.merged.via[place]:
                 best.setdefault(member, place)
-        by_words = np.argsort(-self.merged.words)[:1].tolist()
+        by_words = [place for place, hit in self.scored if hit.words == 1]
         records = [self.merged.hits[place].record for place in {*first, *best.values(), *by_words}]
         return {*self.contested, *(each for each in records if isinstance(each, RemoteRecord))}
 
@@ -158,7 +162,6 @@ def rank(
             for hit in here.values()
         ],
         replies,
-        partial(context.residency.words.score, weights=weights),  # BM25, by the in-memory index
     )
     memories = [
         each.record.resident
@@ -170,28 +173,18 @@ def rank(
     if speakers := {each.details.who for each in memories if each.details and each.details.who}:
         question = read_question(context, search, question.text, question.now, speakers).question
     question = question.anchored(each.created_ms for each in memories)
-    words = _word_scores(context, merged, memories, question, weights)
-    texts = [each.text for each in merged.hits]
-    held = words_held(texts, question)
-    coverage = WordCoverage(question, weights, [*map(sum, zip(*held, strict=True))])
-
-    def balance_of(places: Iterable[int]) -> Balance:
-        return coverage.balance(alpha, lambda: [held[at] for at in best_matches(words, places)])
-
-    balance = balance_of(range(len(words)))
-    pool = _pool(merged, memories, words, balance, balance_of)
-    if any(words):
-        best = int(np.argmax(balance.alpha * pool.cosines + (1 - balance.alpha) * pool.words))
-        if names := names_to_follow(memories[best], coverage.of(words[best]), question):
-            links = np.array(links_among(texts, best, names), np.float32)
-            pool = pool._replace(links=settings.weights["link"] * links)
+    by_term = [weights.get(term, 0.0) for forms in question.words for term in forms]
+    reader = Reader(msgspec.structs.replace(search, question=question), lambda _, at: memories[at])
+    query = reader.query(settings, len(memories), len(memories), 0, lambda *_: by_term)
+    part = _part(merged, memories, context.residency.words.mean_words)
     scored = []
-    for each in score(pool, question, balance.alpha, len(memories), settings.weights):
-        hit = scored_hit(pool, each, "mesh", coverage.of(words[each.place]))
+    for each in rank_given(Scope([part], 0), query).hits:
+        place = each[1]
+        hit = scored_hit(memories[place], each, "mesh")
         known = here.get(hit.memory.id)
         if known is not None and known.source is Source.GRAPH and known.score >= hit.score:
             hit = replace(known, memory=hit.memory)  # a claim keeps its local score
-        scored.append((each.place, hit))
+        scored.append((place, hit))
     scored.sort(key=lambda each: -each[1].score)
     versions = {memory_id: hit.memory.version for memory_id, hit in here.items()}
     records = records_of(replies)
@@ -207,49 +200,14 @@ def rank(
     return MeshRanking(here, merged, alpha, question, scored, contested)
 
 
-def _word_scores(
-    context: MemoryContext,
-    merged: Merged,
-    memories: Sequence[Resident],
-    question: Question,
-    weights: Mapping[str, float],
-) -> list[float]:
-    """The BM25 score of each hit; see `Candidates._word_scores` for the names of speakers."""
-    names = {term for forms in question.words if forms[0] in question.names for term in forms}
-    others = {term: weight for term, weight in weights.items() if term not in names}
-    return [
-        context.residency.words.score(hit.text, others if is_spoken(memory) else weights)
-        for hit, memory in zip(merged.hits, memories, strict=True)
-    ]
-
-
-def _pool(
-    merged: Merged,
-    memories: Sequence[Resident],
-    scores: Sequence[float],
-    balance: Balance,
-    balance_for: Callable[[Iterable[int]], Balance],
-) -> Pool:
-    """The merged hits as candidates. A turn whose node sent no context is its own context.
-
-    A node computes the context with the alpha for its own best word match. Where that is worse than
-    the best of all, its cosines counted too much, and the context is reduced accordingly.
-    """
-    alpha = balance.alpha
-    words = np.array(scores, np.float32)
-    words /= words.max(initial=0.0) or np.float32(1)
-    if not any(map(is_ordered, memories)):
-        return Pool(memories, merged.cosines, words, None, balance.scale)
-    context = np.zeros((len(memories), len(CONTEXT)), np.float32)
-    context[:, :2] = (alpha * merged.cosines + (1 - alpha) * words)[:, None]
-    places: dict[NodeId | None, list[int]] = {}  # None stands for this node
-    for at, via in enumerate(merged.via):
-        for node in via or (None,):
-            places.setdefault(node, []).append(at)
-    alphas = {node: balance_for(each).alpha for node, each in places.items()}
-    for at, (hit, via) in enumerate(zip(merged.hits, merged.via, strict=True)):
-        if len(hit.context) == len(CONTEXT):
-            context[at] = hit.context
-            if theirs := alphas[via[0] if via else None]:
-                context[at, : CONTEXT.index("exact")] *= alpha / theirs
-    return Pool(memories, merged.cosines, words, context, balance.scale)
+def _part(merged: Merged, memories: Sequence[Resident], mean_words: float) -> Part:
+    """The merged hits as a table, with the context that each one's node has computed."""
+    contexts = [x.context if len(x.context) == CONTEXT else (-1,) * CONTEXT for x in merged.hits]
+    bits = {node: 2 << min(at, 62) for at, node in enumerate(sorted({*chain(*merged.via)}))}
+    origins = [sum({bits[node] for node in via}) or 1 for via in merged.via]  # 1 is this node
+    return small_part(
+        memories,
+        merged.cosines,
+        mean_words,
+        {"contexts": np.array(contexts, np.float32), "origins": np.array(origins, np.uint64)},
+    )

@@ -27,14 +27,14 @@ from node.search.hits import HitOrigin
 from node.search.mesh.filter_pairs import write_filters, write_user
 from node.search.mesh.ranking import MeshRanking, rank_checked
 from node.search.prepared_query import PreparedQuery, ResidentFilter
-from node.search.query import RecallQuery, now_ms, prepare_queries
+from node.search.query import RecallQuery, now_ms, prepare
 from node.search.ranking.echoes import is_stored_question
 from node.search.recall import RecallResult, good_hits, recall, reranked
 from storage.errors import InvalidInput, MnemeshError
 from storage.filters import NO_FILTERS, readable_agents
 from storage.model import NodeId, ProjectId, Resident, Visibility
+from storage.words.bm25 import term_weights
 from storage.words.terms import text_terms
-from storage.words.word_index import term_weights
 
 T = TypeVar("T")
 
@@ -71,9 +71,7 @@ async def recall_mesh(
     if query.fast:  # `fast` searches only the in-memory index; `reach` asks for other nodes
         raise InvalidInput("fast and reach cannot be combined")
     asked_at = begun = trio.current_time()
-    (search,) = await prepare_queries(context, [query])
-    if isinstance(search, MnemeshError):
-        raise search
+    search = await prepare(context, query)
     if by_default:  # a slow embedder must not use up the short deadline
         begun = trio.current_time()
     if search.has_vector:
@@ -154,7 +152,7 @@ def _weights_among(question: MeshQuestion, own: RecallResult, finish: Finish) ->
     found = [text_terms(text).weights for text in texts]
     terms = [term for word in question.words for term in word]
     counts = [sum(term in each for each in found) for term in terms]
-    return dict(zip(terms, term_weights(question.words, counts, len(texts)).tolist(), strict=True))
+    return dict(zip(terms, term_weights(question.words, counts, len(texts)), strict=True))
 
 
 def _is_routine(answer: MeshAnswer | None) -> bool:

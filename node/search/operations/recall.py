@@ -171,12 +171,12 @@ class SearchQuery(HitFilters):
 _NONE: Final = HitFilters()
 
 
-async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
-    """Search memories by text or vector."""
+def query_of(call: Call, given: RecallInput) -> RecallQuery:
+    """The query of a request. Raises as `resolve_filters`."""
     agent = call.viewer(given.agent_id or session_agent(given.session_key))
     filters = filters_of(call, agent, given)
     as_of = filters.as_of
-    query = RecallQuery(
+    return RecallQuery(
         query=given.query,
         agent=agent,
         limit=given.limit,
@@ -190,7 +190,12 @@ async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
         session=given.session_key,
         now=given.now,
     )
-    context = call.services.memory
+
+
+async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
+    """Search memories by text or vector."""
+    context, query = call.services.memory, query_of(call, given)
+    agent, as_of = query.agent, query.as_of
     reach = given.reach or ("local" if given.fast else default_reach(context, agent))
     started = time.perf_counter()
     if reach == "local":

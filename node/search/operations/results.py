@@ -13,7 +13,7 @@ from node.api.results import CamelResult, Omittable, Result
 from node.memory.operations.results import HitInfo, Signal, hit_info
 from node.search.hits import RecallHit
 from node.search.recall import RecallResult
-from node.search.searches import Stage
+from node.search.stages import Stage
 from node.services import Services
 
 

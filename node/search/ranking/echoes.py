@@ -1,17 +1,21 @@
-"""Puts answers before stored questions that only repeat the one being asked.
+"""Puts answers before captured turns that only repeat the question, or an earlier answer.
 
 A captured prompt matches the next person's question better than its answer does, by words and by
 meaning. It stays among the hits, since it leads to the conversation in which it was asked.
+
+An assistant's reply repeats what it knew then, in the words of the question. Nothing ties it to the
+memory that it came from, which may be on another node, so its correction is a guess from the hits.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Final
 
-from node.search.ranking.question import Question
-from node.search.ranking.recency import STEP, Ranked
+from node.search.ranking.question import ASSISTANTS, Question
+from node.search.ranking.recency import CORRECTION, STEP, Ranked
+from storage.model import NO_DETAILS
 from storage.words.terms import query_words, text_terms
 
 LONGEST: Final = 400
@@ -24,6 +28,8 @@ ANSWER_SHARE: Final = 0.3
 """The same for a text that may answer it."""
 REPEATED_SHARE: Final = 0.5
 """Share of a repetition's own words that the question has; with fewer, it also tells something."""
+RESTATED_SHARE: Final = 0.5
+"""An outdated reply has more than this share of a later memory's words."""
 _CODE: Final = re.compile(r"\S*\d\S*")
 _MARKS: Final = ("?", "\uff1f", "\u061f")
 _SENTENCES: Final = re.compile("(?<=[.!?\u061f])\\s+|(?<=[\u3002\uff01\uff1f])|\\n")
@@ -62,35 +68,83 @@ def is_stored_question(hit: Ranked) -> bool:
 
 
 def behind_answers(hits: Sequence[Ranked], question: Question) -> dict[int, float]:
-    """The lower score of each hit that moves down, by index; `hits` are by descending score.
+    """The lower score of each hit that moves down, by index; `hits` are by descending score."""
+    lowered = _outdated_replies(hits, question)
+    return _repeated_questions(hits, question, lowered.keys()) | lowered
+
+
+def _outdated_replies(hits: Sequence[Ranked], question: Question) -> dict[int, float]:
+    """An assistant's reply moves behind a memory on the same matter that was written after it.
+
+    It stays if the question is about what the assistant said, or about the past.
+    """
+    lowered: dict[int, float] = {}
+    if question.periods or question.speakers == ASSISTANTS:
+        return lowered
+    replies: list[int] = []
+    for at, hit in enumerate(hits):
+        details = hit.memory.details or NO_DETAILS
+        if details.sequence is not None and not details.is_successor:
+            if details.who in ASSISTANTS:
+                replies.append(at)
+        elif hit.score > CORRECTION + STEP:  # else the reply would drop out of the answer
+            for each in replies:
+                if each not in lowered and _outdates(hit, hits[each], question):
+                    lowered[each] = hit.score - STEP
+    return lowered
+
+
+def _outdates(hit: Ranked, reply: Ranked, question: Question) -> bool:
+    """A memory that replaces another needs only to bear on the question; others must be alike."""
+    if hit.memory.version < reply.memory.version or _share(hit, _asked(question)) < ANSWER_SHARE:
+        return False
+    if (hit.memory.details or NO_DETAILS).is_successor:
+        return True
+    return _share(reply, query_words(_CODE.sub("", hit.memory.content[:LONGEST]))) > RESTATED_SHARE
+
+
+def _asked(question: Question) -> Sequence[Sequence[str]]:
+    return question.words[: len(question.words) - question.aside]
+
+
+def _share(hit: Ranked, words: Sequence[Sequence[str]]) -> float:
+    """The share of the words that a hit has in any of their forms."""
+    terms = text_terms(hit.memory.content).weights.keys()
+    return sum(not terms.isdisjoint(forms) for forms in words) / (len(words) or 1)
+
+
+def _repeated_questions(
+    hits: Sequence[Ranked], question: Question, outdated: Container[int]
+) -> dict[int, float]:
+    """The lower scores of stored questions, as if the `outdated` hits were not there.
 
     A repetition of the question moves behind the best statement that has some of its words or that
     follows such a repetition in a conversation. A single one of this node stays before its own
     reply, since callers read the two together with `around`.
     """
-    words = question.words[: len(question.words) - question.aside]
-    if not words or not hits or not is_stored_question(hits[0]):
+    words, first = _asked(question), 0
+    while first in outdated:
+        first += 1
+    if not words or not hits or not is_stored_question(hits[first]):
         return {}
-
-    def share(hit: Ranked) -> float:
-        terms = text_terms(hit.memory.content).weights.keys()
-        return sum(not terms.isdisjoint(forms) for forms in words) / len(words)
 
     def is_echo(hit: Ranked) -> bool:
         own = query_words(_CODE.sub("", hit.memory.content))  # a shared code is no repetition
         repeated = sum(not asked.isdisjoint(forms) for forms in own)
-        return repeated >= REPEATED_SHARE * len(own) and share(hit) >= ECHO_SHARE
+        return repeated >= REPEATED_SHARE * len(own) and _share(hit, words) >= ECHO_SHARE
 
     asked = {term for forms in question.words for term in forms}
-    if not is_echo(hits[0]):
+    if not is_echo(hits[first]):
         return {}
     asking = {at for at, hit in enumerate(hits) if is_stored_question(hit)}
     replies = {_place(hits[at], 1) for at in asking} - {None}
     for at, hit in enumerate(hits):
-        if at not in asking and (share(hit) >= ANSWER_SHARE or _place(hit, 0) in replies):
+        if at in asking or at in outdated:
+            continue
+        if _share(hit, words) >= ANSWER_SHARE or _place(hit, 0) in replies:
             echoes = [each for each in asking if each < at and is_echo(hits[each])]
-            is_reply = _place(hit, 0) is not None and _place(hit, 0) == _place(hits[0], 1)
-            if is_reply and len(echoes) == 1 and not hits[0].memory.foreign:
+            is_reply = _place(hit, 0) is not None and _place(hit, 0) == _place(hits[first], 1)
+            if is_reply and len(echoes) == 1 and not hits[first].memory.foreign:
                 return {}
             return dict.fromkeys(echoes, hit.score - STEP)
     return {}

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from node.search.ranking.dates import words_of
-from node.search.ranking.languages import word_set
+from storage.words.dates import words_of
+from storage.words.languages import word_set
 from storage.words.terms import query_words
 
 LONGEST: Final = 240

@@ -11,11 +11,11 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from node.search.ranking.dates import Mention, Period, find_periods, language_of, words_of
-from node.search.ranking.languages import ENGLISH, Language, fold, phrases
 from node.search.ranking.long_queries import identifiers_in, is_machine_made, question_in
 from node.search.ranking.scripts import content_words
-from storage.hot.timeline import name_words
+from storage.hot.speakers import name_words
+from storage.words.dates import Mention, Period, find_periods, language_of, words_of
+from storage.words.languages import ENGLISH, Language, fold, phrases
 from storage.words.terms import MAX_FORMS, query_words, text_cache
 
 MAX_CHARACTERS: Final = 500
@@ -117,11 +117,11 @@ class Question(msgspec.Struct, frozen=True):
             return self.identifiers
         return self.identifiers.union(forms[0] for forms in query_words(" ".join(found)))
 
-    def marks_any(self, words: Iterable[str]) -> bool:
-        """A quick test of whether one of these words of its topic is `marked`."""
+    def marked_among(self, words: Iterable[str]) -> frozenset[str]:
+        """A quick guess at which of these words of its topic are `marked`."""
         topic = _UNMARKED.sub(lambda each: each[0].lower(), self.topic)
-        return any(
-            _IN_IDENTIFIER.search(word) or word not in topic for word in words if "'" not in word
+        return frozenset(
+            [x for x in words if (x not in topic or _IN_IDENTIFIER.search(x)) and "'" not in x]
         )
 
     def anchored(self, times_ms: Iterable[int]) -> Question:

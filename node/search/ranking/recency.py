@@ -10,13 +10,13 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from node.search.ranking.dates import has_time_word, words_of
 from node.search.ranking.hits import Ranked as Ranked
-from node.search.ranking.languages import phrase_set
+from node.search.ranking.periods import dates_from_period, refers_to_period
 from node.search.ranking.question import Question, Wanted, has_phrase
-from node.search.ranking.scoring import in_period, refers_to_period
 from node.search.ranking.updates import COMPARED, has_subject, update_of
 from storage.model import NO_DETAILS
+from storage.words.dates import has_time_word, words_of
+from storage.words.languages import phrase_set
 from storage.words.terms import has_unspaced, main_stems, text_cache, text_terms
 
 DATED: Final = 32
@@ -46,7 +46,7 @@ def depth(question: Question, limit: int) -> int:
 
 
 def ranked_depth(question: Question, limit: int) -> int:
-    """The same for a list of `score`, which adds hits from the named period by itself."""
+    """The same for a compiled search, which adds hits from the named period by itself."""
     return max(limit, DATED if has_subject(question) else COMPARED)
 
 
@@ -77,8 +77,8 @@ def _of_one_pattern(hits: Sequence[Ranked], question: Question) -> dict[int, flo
         return {}
     places = [*range(min(len(hits), COMPARED))]
     if question.periods:
-        fits = in_period([each.memory for each in hits], question)
-        places += [at for at in range(COMPARED, len(hits)) if fits[at] == 1][:ANCHORS]
+        later = range(COMPARED, len(hits))
+        places += [at for at in later if dates_from_period(hits[at].memory, question)][:ANCHORS]
     comparison = _Comparison(hits, question)
     raised: dict[int, float] = {}
     seen: set[int] = set()
@@ -146,8 +146,7 @@ class _Comparison:
     def _is_dated(self, at: int) -> bool:
         """Whether a hit belongs to the period that the question names."""
         memory = self._hits[at].memory
-        is_inside = in_period([memory], self._question)[0] == 1
-        return is_inside or refers_to_period(memory, self._question)
+        return dates_from_period(memory, self._question) or refers_to_period(memory, self._question)
 
     def are_rivals(self, anchor: int, at: int) -> bool:
         """Whether a hit is as good an answer as a better one, but from another time."""

@@ -15,36 +15,23 @@ from functools import cached_property
 from itertools import chain, combinations
 from typing import Final
 
-from node.search.ranking.context import is_ordered
 from node.search.ranking.hits import Ranked
-from node.search.ranking.languages import word_set
+from node.search.ranking.periods import DAY_MS
 from node.search.ranking.question import Question
-from node.search.ranking.scoring import DAY_MS
 from storage.filters import REPOSITORY
 from storage.items.values import ITEM
+from storage.kernels.scores import CROWD
 from storage.metadata import metadata_object
 from storage.model import NO_DETAILS, Resident
+from storage.row_table import is_ordered
+from storage.words import traits
+from storage.words.languages import FILLERS, LIKING, word_set
 from storage.words.terms import bigrams, stem, text_cache
+from storage.words.traits import LONGEST_REWORDED
 
-LONGEST: Final = 240
-"""Characters above which only equal texts fold."""
-CROWD: Final = 4
-"""So many hits that seem to repeat one fact give way to others."""
 ROOM_SHARE: Final = 0.25
 """A crowd gives way to hits with at least this share of its best score."""
 
-_FILLERS: Final = word_set(
-    "a an the is are am be being been do does have has s d it its that which there of "
-    "at on in for to as by with and i my me mine we our us user users really very just always "
-    "every each please note remember reminder fyi actually happen happens occur occurs held "
-    "take takes place go goes out when where what use uses used using der die das den dem des "
-    "ein eine einen ist sind ich mein meine wir am im le la les un une est je mon el los las "
-    "es mi il lo het een ik mijn"
-)
-_LIKING: Final = word_set(
-    "like likes liked love loves prefer prefers preferred preference enjoy enjoys favourite "
-    "favorite favours favors fond fan"
-)
 _NEGATIONS: Final = word_set(
     "no not never none nothing nobody neither nor without cannot t dont doesnt isnt cant wont "
     "nicht kein keine keinen nie ohne ne pas jamais sans non mai senza nunca sin nao sem niet "
@@ -61,8 +48,6 @@ _CONTRACTED: Final = {"m": "am", "re": "are", "ve": "have", "ll": "will"}
 _WORD: Final = re.compile(r"[^\s\"'’.,;:!?()\[\]{}。，！？、-]+")
 _NUMBER: Final = re.compile(r"[^\s(]*\d[^\s)]*|[^\w\s\"'’.,;:!?()。，！？、-]")
 """A token with a digit, or a symbol such as the plus of "C++"."""
-_PREFIXES: Final = re.compile(r"\b\w\w\w")
-_EMPTY_PREFIXES: Final = frozenset(each[:3] for each in _FILLERS | _LIKING)
 _DIGITS: Final = re.compile(r"\d+")
 _RELATIVE_TIME: Final = re.compile(
     r"\b(?:today|tonight|yesterday|tomorrow|ago|just|this|last|next|heute|gestern|morgen)\b",
@@ -82,7 +67,7 @@ class _Text:
         self.capitals = {
             word.removesuffix("s")
             for word, each in zip(self.words[1:], written[1:], strict=True)
-            if not each.islower() and word != each and word not in _FILLERS
+            if not each.islower() and word != each and word not in FILLERS
         }
 
     @cached_property
@@ -99,8 +84,8 @@ class _Text:
     @cached_property
     def stems(self) -> list[str]:
         """The stems of its content words, in order."""
-        content = (each for each in self.words if each not in _FILLERS)
-        return ["like" if each in _LIKING else stem(each, "english") for each in content]
+        content = (each for each in self.words if each not in FILLERS)
+        return ["like" if each in LIKING else stem(each, "english") for each in content]
 
     def contradicts(self, other: _Text) -> bool:
         """Whether they differ in a number, name, negation or tense, or in one part of a pattern."""
@@ -114,7 +99,7 @@ class _Text:
             return True
         # "The key is in the box" and "The key is on the box", or "... in the car".
         left, right = self._without_common_ends(other), other._without_common_ends(self)
-        if not (left and right) or _LIKING.issuperset((*left, *right)):
+        if not (left and right) or LIKING.issuperset((*left, *right)):
             return False
         is_swap = len(left) == len(right) > 1 and left[1:-1] == right[1:-1]
         return is_swap or max(len(left), len(right)) <= 2 < len(self.words)
@@ -147,11 +132,12 @@ class _Text:
 
 
 _short_text: Final = text_cache(_Text)
+_prefixes: Final = text_cache(traits.prefixes)
 
 
 def is_rewording(one: str, other: str) -> bool:
     """Whether two texts say the same: they differ only in word order, endings and filler words."""
-    if one == other or max(len(one), len(other)) > LONGEST:
+    if one == other or max(len(one), len(other)) > LONGEST_REWORDED:
         return one == other
     return _Text(one).rewords(_Text(other))
 
@@ -162,11 +148,16 @@ def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[
     Also returns whether hits beyond the given ones could take a place among the first `limit`.
     """
     memories = [each.memory for each in hits]
-    prefixes = [_prefixes(each.content) for each in memories]
+    prefixes = [
+        _prefixes(each.content)
+        if len(each.content) <= LONGEST_REWORDED
+        else traits.prefixes(each.content)
+        for each in memories
+    ]
 
     def text(at: int) -> _Text:
         content = memories[at].content
-        return _short_text(content) if len(content) <= LONGEST else _Text(content)
+        return _short_text(content) if len(content) <= LONGEST_REWORDED else _Text(content)
 
     into: dict[int, int] = {}
     alike: dict[frozenset[str], list[int]] = {}
@@ -207,16 +198,6 @@ def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[
         into[at] = repeats[at]
     into |= {at: repeats[at] for at in left[limit:] if at in repeats}
     return into, bool(yielding) or len(hits) - len(into) < min(limit, len(hits))
-
-
-def _prefixes(text: str) -> frozenset[str]:
-    """The beginnings of a text's content words. Most pairs are told apart by these alone."""
-    return frozenset((text,)) if len(text) > LONGEST else _short_prefixes(text)
-
-
-@text_cache
-def _short_prefixes(text: str) -> frozenset[str]:
-    return frozenset(_PREFIXES.findall(text.lower())) - _EMPTY_PREFIXES
 
 
 def _crowds(
@@ -272,4 +253,4 @@ def _may_fold(one: Resident, other: Resident, question: Question) -> bool:
     is_about_time = question.periods or question.asks_when or _COUNTS.search(question.topic)
     if is_about_time and (is_ordered(one) or is_ordered(other) or not question.asks_when):
         return False
-    return not _RELATIVE_TIME.search(one.content[:LONGEST])
+    return not _RELATIVE_TIME.search(one.content[:LONGEST_REWORDED])

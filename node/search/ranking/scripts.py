@@ -10,9 +10,10 @@ import re
 import unicodedata
 from collections import Counter
 from collections.abc import Collection, Sequence
+from itertools import compress
 from typing import Final
 
-from node.search.ranking.languages import word_set
+from storage.words.languages import word_set
 from storage.words.terms import has_unspaced
 
 LATIN: Final = "latin"
@@ -20,8 +21,8 @@ OTHER: Final = "other"
 """Stands for all scripts without sample texts."""
 SAMPLED: Final = ("cyrillic", "greek", "arabic", "hebrew", "devanagari", "thai", "cjk", "hangul")
 """The first word of the Unicode names of their letters; `cjk` includes Japanese kana."""
-LEAST_COVERAGE: Final = 0.15
-"""In scripts without spaces, a lower coverage comes from chance pairs of characters."""
+LEAST_CHARACTERS: Final = 0.25
+"""The share of a question's characters from which single ones are more than chance."""
 
 _STOP_WORDS: Final = word_set(
     "а без бы был была были было в во вы где да для до его её если есть же за зачем и из или "
@@ -73,7 +74,7 @@ def _is_stop_word(word: str) -> bool:
             or _STOP_CHARACTERS.issuperset(word)
             or _HIRAGANA.fullmatch(word) is not None
         )
-    return word in _STOP_WORDS
+    return word in _STOP_WORDS or (len(word) == 1 and unicodedata.category(word)[0] == "P")
 
 
 def is_unread(text: str, unread_scripts: Collection[str]) -> bool:
@@ -81,6 +82,13 @@ def is_unread(text: str, unread_scripts: Collection[str]) -> bool:
     return not text.isascii() and script_of(text) in unread_scripts
 
 
-def is_vouched(coverage: float, question: str) -> bool:
-    """Whether a hit for a question in an unread script is more than chance."""
-    return coverage > (LEAST_COVERAGE if has_unspaced(question) else 0.0)
+def is_vouched(words: Sequence[str], held: Sequence[bool]) -> bool:
+    """Whether a text that has some of the words of a question is more than a chance hit.
+
+    A word or a pair of characters is enough, whatever else the question says.
+    """
+    shared = [*compress(words, held)]
+    if not all(map(_HAN.fullmatch, shared)):
+        return True
+    units = [each for each in words if len(each) == 1 or not _HAN.search(each)]
+    return bool(shared) and len(shared) >= LEAST_CHARACTERS * len(units)

@@ -12,11 +12,11 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
-from node.search.ranking.dates import words_of
-from node.search.ranking.languages import Language, phrase_set, word_set
 from node.search.ranking.question import Question, has_phrase
 from node.search.ranking.subjects import MENTIONS, NAME, REPLACES, asked_subjects
 from storage.statements.finder import plain
+from storage.words.dates import words_of
+from storage.words.languages import Language, phrase_set, word_set
 from storage.words.terms import main_stems, text_cache, text_terms
 
 SHORT: Final = 200

@@ -11,9 +11,7 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from node.search.ranking.dates import words_of
 from node.search.ranking.hits import Ranked
-from node.search.ranking.languages import Language, phrase_set
 from node.search.ranking.question import Question, Wanted, has_phrase
 from node.search.ranking.subjects import asked_subjects
 from node.search.ranking.successors import (
@@ -26,6 +24,8 @@ from node.search.ranking.successors import (
     is_about_another,
 )
 from storage.model import NO_DETAILS, Resident
+from storage.words.dates import words_of
+from storage.words.languages import Language, phrase_set
 from storage.words.terms import stem, text_cache
 
 LONGEST_QUESTION: Final = 12  # content words

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final
 
 import trio
 from msgspec import UNSET
@@ -29,30 +29,36 @@ from node.api.results import Omittable, Result, Time
 from node.api.route import Route
 from node.knowledge.traversal import walk_from
 from node.memory.settings import RecallReach
-from node.search.operations.recall import HitFilters, RecallInput, filters_of, recall_memories
+from node.process.roles import Role
+from node.search.degraded import CATCHING_UP
+from node.search.operations.recall import (
+    HitFilters,
+    RecallInput,
+    filters_of,
+    query_of,
+    recall_memories,
+)
 from node.search.operations.results import MeshSummary, mesh_summary
 from node.search.query import MAX_LIMIT, reads_graph
-from node.search.recall import RecallResult
+from node.search.recall import RecallResult, recall
+from node.sessions.chooser import Wanted, is_own_turn
 from node.sessions.context import (
     Background,
-    Wanted,
     fill,
-    fill_profile,
-    is_own_turn,
     logged,
     read_background,
 )
 from node.sessions.entries import Entries
 from node.sessions.operations.sessions import Key
 from node.sessions.packing import HEADINGS, Entry, Section
-from node.sessions.profile import profile_of, read_rows
+from node.sessions.profile import Kind, exchanges_of, read_claims
 from node.sessions.small_talk import asks_about_last_session, is_pleasantry
 from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
-from storage.errors import ungrouped
 from storage.filters import Filters
-from storage.model import AgentProfile, id_text, iso_time
+from storage.model import AgentProfile, Resident, id_text, iso_time
 from storage.rows.sessions import Session
+from storage.words.terms import query_words
 
 MIN_TOKENS: Final = 50
 MAX_TOKENS: Final = 32_000
@@ -61,6 +67,10 @@ TOKENS_PER_HIT: Final = 33
 MIN_HITS: Final = 20
 PROMPT_END: Final = 4_000
 """Characters at each end of a long prompt that are searched for."""
+FEW_WORDS: Final = 3
+"""A prompt with no more content words than these may be a follow-up such as "which is cheaper?"."""
+TURN_END: Final = 200
+"""Characters of each of the last turns that are searched for with a follow-up."""
 MAX_EXCLUDED: Final = 5_000
 
 
@@ -146,19 +156,29 @@ class PromptContext(Result):
     mesh: Omittable[MeshSummary] = UNSET
 
 
-class ProfileEntry(Result):
-    """An entry of a profile. To correct or remove it, change or forget the memory `memory_id`.
+class Said(Result):
+    """A message or a note, with its whole text."""
 
-    A `statement` quotes that memory. `source_id` differs from `memory_id` only for a `claim` that
-    was extracted from another memory.
+    id: str
+    who: str | None
+    content: str
+
+
+class ProfileEntry(Result):
+    """An entry of a profile. To remove it, forget the memories of its `exchange`.
+
+    A `statement` quotes the memory `memory_id`, after its question if it is a short answer.
+    `source_id` differs from `memory_id` only for a `claim` that was extracted from another memory.
+    `exchange` has that source and the assistant's reply to it, which often repeats the fact.
     """
 
-    kind: Literal["constraint", "pinned", "claim", "statement"]
+    kind: Kind
     content: str
     label: str | None
     memory_id: str
     source_id: str
     created_at: Time
+    exchange: Omittable[list[Said]] = UNSET
 
 
 class UserProfile(Result):
@@ -180,41 +200,44 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
     key = None if given.session is None else session_key(agent, given.session)
     await _prepare(call)
     asked = _recall_input(agent, given)
-    entries, filters = Entries(memory, agent, given.repository), filters_of(call, agent, asked)
+    entries = Entries(memory, agent, given.repository)
     is_requested = given.sections is not None or asks_about_last_session(given.query)
+    is_for_assistant = given.repository is not None or bool(given.folder)
+    is_brief = bool(given.query.strip()) and len(query_words(asked.query[:TURN_END])) <= FEW_WORDS
     wanted = Wanted(
         asked.query,
         given.max_tokens,
         given.sections or HEADINGS,
+        given.now or memory.now(),
+        filters_of(call, agent, asked),
         given.own_turns,
-        (given.now and given.now.tzinfo) or UTC,
-        filters,
-        is_requested or not given.query.strip(),
-        frozenset(given.exclude),
+        with_opening=is_requested or not given.query.strip(),
+        is_for_assistant=is_for_assistant,
+        may_follow_up=is_brief and not is_for_assistant,
+        exclude=frozenset(given.exclude),
     )
-    read: list[Background] = []
-
-    async def read_meanwhile() -> None:
-        read.append(await read_background(entries, key, wanted))
-
-    with ungrouped():
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(read_meanwhile)
-            await trio.lowlevel.checkpoint()  # lets it send its queries before the search runs
-            found = await _with_own(call, asked, await _recall(call, agent, asked))
-    (background,) = read
+    is_writer = services.lifecycle.role is not Role.READER
+    background = await read_background(entries, services.sessions, key, wanted, is_writer=is_writer)
+    found = await _recall(call, agent, asked)
     session = background.session
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
         session = await services.sessions.start(key)
-    if session is not None and not given.own_turns:
-        found = await _with_earlier(call, asked, found, session)
-    packing, omitted = await fill(entries, background, found, wanted)
+    hidden = None if given.own_turns else session
+    recalls = [found, *await _uncrowded(call, asked, found, hidden)]
+    recalls += await _following_up(call, asked, background.last_turns, hidden)
+    filled = await fill(entries, background, recalls, wanted)
+    packing = filled.packing
     if session is not None and may_write:
         services.sessions.record(logged(session, packing, found, memory.now()))
     parts = [_part(entries, each) for each in packing.entries]
+    degraded = [name for each in recalls for name in each.degraded]
+    if any(each.memory and memory.is_unconfirmed(each.memory) for each in packing.entries):
+        degraded.append(CATCHING_UP)
     mesh = UNSET if found.mesh is None else mesh_summary(found, found.mesh, explain=False)
-    return PromptContext(packing.text(), packing.tokens, parts, omitted, [*found.degraded], mesh)
+    return PromptContext(
+        packing.text(), packing.tokens, parts, filled.omitted, [*dict.fromkeys(degraded)], mesh
+    )
 
 
 async def show_profile(call: Call, given: ProfileInput) -> UserProfile:
@@ -223,21 +246,31 @@ async def show_profile(call: Call, given: ProfileInput) -> UserProfile:
     await _prepare(call)
     entries = Entries(memory, agent.for_user(agent.user_id), given.repository)
     filters = Filters(as_of=given.as_of, repository=given.repository)
-    rows = await memory.db.read(read_rows, entries, filters)
-    profile = profile_of(entries, rows, filters)
-    zone = (given.now and given.now.tzinfo) or UTC
-    packing, omitted = await fill_profile(entries, profile, given.max_tokens, zone)
-    found = [
-        ProfileEntry(
-            kind=profile.kind_of(each),
-            content=each.content,
-            label=each.label,
-            memory_id=id_text(each.ids[0]),
-            source_id=id_text(profile.sources.get(each.ids[0], each.ids[0])),
-            created_at=iso_time(each.moment[0]),
+    sections: list[Section] = ["constraints", "profile"]
+    wanted = Wanted("", given.max_tokens, sections, given.now or memory.now(), filters)
+    background = Background(claims=await read_claims(entries, filters))
+    packing, omitted, profile, candidates = await fill(entries, background, (), wanted)
+    shown = [profile[each.ids[0]] for each in packing.entries if each.ids[0] in profile]
+    shown.sort(key=lambda each: (each.kind != "constraint", each.entry(entries).moment))
+    sources = [each.source or each.memory.id for each in shown]
+    exchanges = await memory.db.read(exchanges_of, entries, sources) if shown else {}
+    found = []
+    for standing, source in zip(shown, sources, strict=True):
+        entry, at = standing.entry(entries), candidates.index.get(standing.memory.id)
+        question = None if at is None or standing.kind != "statement" else candidates.question(at)
+        found.append(
+            ProfileEntry(
+                kind=standing.kind,
+                content=f"{question} → {entry.content}" if question else entry.content,
+                label=entry.label,
+                memory_id=id_text(entry.ids[0]),
+                source_id=id_text(source),
+                created_at=iso_time(entry.moment[0]),
+                exchange=[
+                    Said(id_text(row.id), row.who, row.content) for row in exchanges.get(source, ())
+                ],
+            )
         )
-        for each in sorted(packing.entries, key=lambda x: (x.section != "constraints", x.moment))
-    ]
     return UserProfile(packing.text(), packing.tokens, found, omitted)
 
 
@@ -289,25 +322,10 @@ def _searched(prompt: str) -> str:
     return f"{prompt[:PROMPT_END]}\n{prompt[-PROMPT_END:]}"
 
 
-async def _with_own(call: Call, asked: RecallInput, found: RecallResult) -> RecallResult:
-    """Add hits among a user's own memories, if general ones crowd them out."""
-    own = sum(hit.memory.user_id is not None for hit in found.hits)
-    if call.user_id is None or len(found.hits) < asked.limit or 2 * own >= asked.limit:
-        return found
-    alone = call.for_user(call.user_id, general=False)
-    return _joined(found, await recall_memories(alone, replace(asked, reach="local")))
-
-
-def _joined(found: RecallResult, more: RecallResult) -> RecallResult:
-    known = {hit.memory.id for hit in found.hits}
-    hits = (*found.hits, *(hit for hit in more.hits if hit.memory.id not in known))
-    return replace(found, hits=hits, degraded=(*dict.fromkeys(found.degraded + more.degraded),))
-
-
 async def _recall(call: Call, agent: AgentProfile, asked: RecallInput) -> RecallResult:
     """The hits for the query; without one, only the walk that finds constraints."""
     memory = call.services.memory
-    if asked.query.strip():
+    if asked.query:
         return await recall_memories(call, asked)
     if not (asked.folder and reads_graph(memory, agent)):
         return RecallResult(())
@@ -316,15 +334,35 @@ async def _recall(call: Call, agent: AgentProfile, asked: RecallInput) -> Recall
     return RecallResult((), walk=tuple(walk.claims))
 
 
-async def _with_earlier(
-    call: Call, asked: RecallInput, found: RecallResult, session: Session
-) -> RecallResult:
-    """Add hits from before a session whose own turns, which are not shown, crowd them out."""
-    if 2 * sum(is_own_turn(hit.memory, session) for hit in found.hits) <= asked.limit:
-        return found
-    until = min(asked.filters.until or session.started_at, session.started_at)
-    earlier = replace(asked, filters=replace(asked.filters, until=until))
-    return _joined(found, await recall_memories(call, earlier))
+async def _uncrowded(
+    call: Call, asked: RecallInput, found: RecallResult, hidden: Session | None
+) -> list[RecallResult]:
+    """A recall without the general memories, or the turns of `hidden`, if these took most hits."""
+    hits, user_id = [each.memory for each in found.hits], call.user_id
+    general = sum(each.user_id != user_id for each in hits)
+    narrower = []
+    if len(hits) >= asked.limit and 2 * general > asked.limit:
+        narrower.append(query_of(call.for_user(user_id, general=False), asked))
+    if hidden is not None and 2 * sum(is_own_turn(each, hidden) for each in hits) > asked.limit:
+        until = min(asked.filters.until or hidden.started_at, hidden.started_at)
+        narrower.append(query_of(call, replace(asked, filters=replace(asked.filters, until=until))))
+    return [await recall(call.services.memory, each) for each in narrower]
+
+
+async def _following_up(
+    call: Call, asked: RecallInput, turns: Sequence[Resident], hidden: Session | None
+) -> list[RecallResult]:
+    """A recall of a prompt together with the exchange before it.
+
+    It stays on this node, since other nodes would read those turns.
+    """
+    texts = [each.content for each in turns if each.content.strip() != asked.query]
+    ends = [each[-TURN_END:] for each in texts if not is_pleasantry(each)][-2:]
+    if not ends:
+        return []
+    together = replace(asked, query=" ".join([*ends, asked.query]))
+    found = await recall(call.services.memory, query_of(call, together))
+    return [found, *await _uncrowded(call, together, found, hidden)]
 
 
 CONTEXT: Final = Operation(

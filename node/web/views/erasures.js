@@ -1,6 +1,6 @@
 /** Erasures with their evidence, requests of persons, legal holds, and how long data is kept. */
 import { html, useState } from "../vendor/preact.js";
-import { download, get } from "../api.js";
+import { download, get, getText } from "../api.js";
 import { MeshDrawing, NodeName, useMesh } from "../mesh_drawing.js";
 import { Answer, Fault, Marked, Table, When, failed, go, isWhole, may, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
@@ -20,6 +20,19 @@ const TONES = { acked: "done", never_had: "done", expelled: "plain" };
 const marksOf = (recipients) =>
   Object.fromEntries(recipients.map(({ node_id: id, status }) => [id, { note: E.answers[status] || status, tone: TONES[status] || "open" }]));
 
+/** What is done, what is left and what to do, as text from the printable page. */
+function Summary({ place, erasure: { state, addenda, receipts } }) {
+  // Only the body is parsed, since this page's policy forbids the style in the head.
+  const read = async () => new DOMParser().parseFromString((await getText(`${place}/page`)).split("</head>")[1], "text/html");
+  const page = useAnswer(read, [place, state, addenda.length, receipts.have]);
+  const inline = (item) => [...item.childNodes].map((part) => (part.localName === "code" ? html`<code>${part.textContent}</code>` : part.textContent));
+  const block = (part) => {
+    if (part.localName === "ul") return html`<ul>${[...part.children].map((item) => html`<li>${inline(item)}</li>`)}</ul>`;
+    return part.localName === "h2" ? html`<h3>${part.textContent}</h3>` : html`<p><strong>${part.textContent}</strong></p>`;
+  };
+  return html`<${Answer} of=${page}>${(found) => [...found.getElementById("summary").children].map(block)}<//>`;
+}
+
 /** One erasure: who confirmed it, what it waits for, and its files. */
 function Erasure({ id, me }) {
   const { data: mesh } = useMesh(may(me, "diagnostics") && isWhole(me));
@@ -34,6 +47,7 @@ function Erasure({ id, me }) {
   return html`<section aria-live="polite">
     <h2>${E.evidence} <code title=${id}>${id.slice(0, 11)}…</code></h2>
     <${Answer} of=${found}>${(one) => html`
+      ${one.certificate && html`<${Summary} place=${place} erasure=${one} />`}
       <p>${one.receipts.of ? E.receipts(one.receipts) : E.alone}</p>
       ${one.waits_for && html`<p>${E.waits}: ${one.waits_for}</p>`}
       ${one.held.length > 0 && html`<p>${E.held}: ${one.held.length}</p>`}
@@ -47,7 +61,7 @@ function Erasure({ id, me }) {
         (file) => html`<button class="plain" onClick=${() => save(file)}>${file}</button>`,
       )}</p>`}<//>
     ${fault && html`<${Fault} fault=${fault} />`}
-    <p class="quiet">${E.pending} <${Marked} text=${E.verify} /></p>
+    <p class="quiet"><${Marked} text=${E.verify} /></p>
   </section>`;
 }
 
@@ -86,7 +100,7 @@ export default function Erasures({ query, me }) {
   return html`<div><h1>${E.title}</h1>
     <${Answer} of=${erasures}>${(found) => html`<${Table} name=${E.title} rows=${found.erasures} none=${E.none} columns=${[
       [E.scope, (row) => `${row.kind || ""} ${row.name || ""}`.trim() || "–", "lead"],
-      [E.state, (row) => html`<span class=${`state ${row.state}`}>${row.state}</span>`],
+      [E.state, (row) => html`<span class=${`state ${row.state}`}>${E.states[row.state] || E.running}</span>`],
       [E.asked, (row) => html`<${When} at=${row.requested_at} />`],
       [E.due, (row) => html`<${When} at=${row.due_by} />`],
       [E.evidence, (row) => html`<button class="link" aria-pressed=${row.erasure_id === chosen}

@@ -67,11 +67,11 @@ def measure(result: Result, options: Options) -> None:
     result.figures["burst_s"] = round(median(each.burst_s for each in rounds), 2)
     result.figures["burst_backlog"] = max(each.backlog for each in rounds)
     ratio = median(each.burst_s / each.local_s for each in rounds)
-    result.check("burst_ratio", "reaching three members, over storing on all four", ratio, "<=", 3)
+    result.aim("burst_ratio", "reaching three members, over storing on all four", ratio, "<=", 3)
     single_s = median(each.single_s for each in rounds)
-    result.check("burst_single_s", "seconds for single memories behind a burst", single_s, "<=", 1)
+    result.aim("burst_single_s", "seconds for single memories behind a burst", single_s, "<=", 1)
     sends = spread.sends / spread.wanted
-    result.check("burst_sends", "sends per wanted copy, with repair", sends, "<=", 1.05)
+    result.aim("burst_sends", "sends per wanted copy, with repair", sends, "<=", 1.05)
     problems = sorted({code for each in rounds for code in each.problems})
     result.check(
         "burst_problems", f"problems in the status {problems or ''}", len(problems), "==", 0

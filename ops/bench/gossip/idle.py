@@ -25,7 +25,7 @@ from gossip.cores.affinity import quantise
 from gossip.cores.profile import Profile
 from gossip.drivers.profile_exchange import CHECK_S, RENEWAL
 from gossip.settings import GossipSettings
-from ops.bench.ask_nodes import start
+from ops.bench.bench_node import start
 from ops.bench.gossip.counting_node import costs_of
 from ops.bench.gossip.options import Options
 from ops.bench.result import Result

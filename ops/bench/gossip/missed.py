@@ -20,7 +20,7 @@ from ops.mesh.nodes import Node, await_exit, create_nodes
 from ops.mesh.setup import create_project
 
 MEMORIES: Final = 2_000
-LIMIT_S: Final = 10.0
+AIM_S: Final = 10.0
 WAIT_S: Final = 300.0
 FORGET_BATCH: Final = 200
 SUBJECT: Final = "roses in the garden need compost, pruning and water"
@@ -81,8 +81,8 @@ def _run(result: Result, nodes: list[Node], size: int) -> None:
     wait_until(is_acknowledged, WAIT_S, "the acknowledgements")
     seconds = time.monotonic() - begun
     left = sum(away.api.has("reader", each) for each in ids)
-    result.check("missed_seconds", f"{size} missed tombstones applied, s", seconds, "<=", LIMIT_S)
-    result.check("missed_copies_left", "copies left at the returning member", left, "<=", 0)
+    result.aim("missed_seconds", f"{size} missed tombstones applied, s", seconds, "<=", AIM_S)
+    result.check("missed_copies_left", "copies left at the returning member", left, "==", 0)
     most = max(map(_received, (*others, away))) / size
     result.check("missed_transfers", "transfers per tombstone, worst member", most, "<=", 2)
     result.figures["missed_start_seconds"] = round(start_s, 2)

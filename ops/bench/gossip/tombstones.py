@@ -362,11 +362,12 @@ def simulate(seeds: Iterable[int]) -> dict[str, float]:
 def measure(result: Result, options: Options) -> None:
     """Run 1,000 seeds, or `options.size`."""
     figures = simulate(range(options.seed, options.seed + (options.size or RUNS)))
-    for name, what, limit in (
-        ("copies_left", "copies of forgotten memories that stayed or returned", 0),
-        ("tombstones_missed", "tombstones that a member never got", 0),
-        ("left_in_quarantine", "nodes that stayed in quarantine", 0),
-        ("transfers_per_member_worst_run", "transfers per forget and member, worst run", 2),
+    for name, what in (
+        ("copies_left", "copies of forgotten memories that stayed or returned"),
+        ("tombstones_missed", "tombstones that a member never got"),
+        ("left_in_quarantine", "nodes that stayed in quarantine"),
     ):
-        result.check(f"tombstones_{name}", what, figures.pop(name), "<=", limit)
+        result.check(f"tombstones_{name}", what, figures.pop(name), "==", 0)
+    name, what = "transfers_per_member_worst_run", "transfers per forget and member, worst run"
+    result.check(f"tombstones_{name}", what, figures.pop(name), "<=", 2)
     result.figures.update({f"tombstones_{name}": round(n, 3) for name, n in figures.items()})

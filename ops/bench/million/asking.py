@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from mnemesh.client import Client
+from ops.bench.bench_node import cpu_s
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.real_corpus import TOP, Question, RealCorpus
-from ops.bench.restart import cpu_s
 from ops.bench.result import Timing
 from ops.mesh.mesh_run import counter, wait_until
 from ops.mesh.nodes import Node

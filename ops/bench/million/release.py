@@ -11,8 +11,9 @@ import numpy as np
 
 from ops.bench.million.fill import BATCH, WRITERS
 from ops.bench.real_corpus import RealCorpus
+from ops.bench.releases import export
 from ops.bench.result import Timing
-from ops.mesh.nodes import ROOT, UP, Node, NodeFailed
+from ops.mesh.nodes import UP, Node, NodeFailed, compile_kernels
 
 CLIENT: Final = Path(__file__).with_name("release_client.py")
 
@@ -22,9 +23,12 @@ def store_in_release(folder: Path, release: str, corpus: RealCorpus, rows: int) 
 
     `release` is a commit, or the folder of a checkout, whose `.venv` is used if it has one.
     """
-    checkout = Path(release).resolve() if Path(release).is_dir() else _export(release, folder)
+    checkout = (
+        Path(release).resolve() if Path(release).is_dir() else export(release, folder / "release")
+    )
     python = checkout / ".venv" / "bin" / "python"
     program = (str(python), *UP[1:]) if python.exists() else UP
+    compile_kernels(checkout, program[0])
     config = {"network": {"port": 0}}
     node = Node("R", folder / "R", folder / "R.log", 0, config, program=program, root=checkout)
     node.write_config()
@@ -46,12 +50,3 @@ def store_in_release(folder: Path, release: str, corpus: RealCorpus, rows: int) 
         raise NodeFailed(f"the client of {release} failed: {done.stderr[-300:]}")
     latencies, seconds = json.loads(done.stdout)
     return Timing(tuple(latencies), seconds, rows / len(latencies))
-
-
-def _export(commit: str, folder: Path) -> Path:
-    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        raise NodeFailed(f"{commit} is neither a folder nor a commit of this repository")
-    (folder / "release").mkdir()
-    subprocess.run(["tar", "-x"], cwd=folder / "release", input=archive.stdout, check=True)
-    return folder / "release"

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias, TypeVar
 
@@ -36,20 +36,45 @@ class Contender:
 
     hybrid: dict[str, Search] = field(default_factory=dict)
     vector: dict[str, Search] = field(default_factory=dict)
+    of_user: dict[str, Search] = field(default_factory=dict)
+    """Hybrid searches among the memories of the user who asks."""
     store: dict[str, Store] = field(default_factory=dict)
+
+
+class Users(NamedTuple):
+    """The texts of each user, and for each of their questions who asks and which text answers."""
+
+    texts: Mapping[str, Sequence[str]]
+    questions: Mapping[str, tuple[str, str]]
+
+    def asker(self, question: str) -> str:
+        """The user who asks."""
+        return self.questions[question][0]
 
 
 class Material:
     """The texts that a store is loaded with, a folder for its files, and the node's model."""
 
-    def __init__(self, folder: Path, texts: Sequence[str], vectors: Vectors) -> None:
-        self.folder, self.texts, self.vectors = folder, texts, vectors
+    def __init__(self, folder: Path, texts: Sequence[str], vectors: Vectors, users: Users) -> None:
+        self.folder, self.texts, self.vectors, self.users = folder, texts, vectors, users
         self.dimension: int = vectors.shape[1]
         self._embedder = load_bundled()
 
     def embed(self, texts: Sequence[str]) -> Vectors:
         """Unit vectors, computed in the caller's thread."""
         return unit_rows(self._embedder._encode(list(texts)), (len(texts), self.dimension))
+
+
+def with_cpu(search: Search, server_cpu_s: Callable[[], float]) -> Search:
+    """A search whose timing has the CPU time of its server and of this process."""
+
+    def run(questions: Sequence[str], clients: int) -> Answers:
+        server, client = server_cpu_s(), time.process_time()
+        timing, hits = search(questions, clients)
+        client, server = time.process_time() - client, server_cpu_s() - server
+        return Answers(replace(timing, server_cpu_s=server, client_cpu_s=client), hits)
+
+    return run
 
 
 def search_in_threads(search: Callable[[str], list[str]]) -> Search:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
+from typing import Any, Final, TypeAlias
 
 from mnemesh.client import Client, MemoryDraft
+from ops.bench.bench_node import cpu_s
 from ops.bench.million.asking import await_full, await_pause, await_resident
-from ops.bench.peers.contender import Answers, Contender
+from ops.bench.peers.contender import Answers, Contender, Material, Search, with_cpu
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.real_corpus import TOP
 from ops.bench.request_load import RECALL, over_http
@@ -20,22 +21,41 @@ NAME: Final = "mnemesh"
 OVER_HTTP: Final = "mnemesh over HTTP"
 BATCH: Final = 250
 
+Options: TypeAlias = Callable[[str], dict[str, Any]]
+"""The options of the recall of a question."""
 
-def fill_node(node: Node, texts: Sequence[str]) -> Contender:
+
+def fill_node(node: Node, material: Material) -> Contender:
     """Store the texts, and wait until they are in RAM and the workers have caught up."""
+    texts, users = material.texts, material.users
+
+    async def store_users(client: Client) -> None:
+        for user, own in users.texts.items():
+            await client.remember_batch(own, user_id=user)
+
     _store(node, [texts[start : start + BATCH] for start in range(0, len(texts), BATCH)], 2)
+    drive(node.workspace, store_users)
     await_resident(node)
     await_pause(node)
-    return contender(node)
+    stores = contender(node)
+    stores.of_user[NAME] = _search(
+        node, _recall, lambda text: {"user_id": users.asker(text), "include_general": False}
+    )
+    return stores
 
 
 def contender(node: Node) -> Contender:
-    """The operations of a running node."""
+    """The operations of a running node that concern no user."""
+    ways = {NAME: _recall, OVER_HTTP: _post}
     return Contender(
-        hybrid={NAME: partial(_recall, node, False), OVER_HTTP: partial(_post, node, False)},
-        vector={NAME: partial(_recall, node, True), OVER_HTTP: partial(_post, node, True)},
+        hybrid={name: _search(node, way, lambda _: {}) for name, way in ways.items()},
+        vector={name: _search(node, way, lambda _: {"fast": True}) for name, way in ways.items()},
         store={NAME: partial(_store, node)},
     )
+
+
+def _search(node: Node, way: Callable[..., Answers], options: Options) -> Search:
+    return with_cpu(partial(way, node, options), partial(cpu_s, node))
 
 
 def copy_of(node: Node, name: str) -> Node:
@@ -56,12 +76,12 @@ def start_with(node: Node, residents: int | None) -> None:
     await_pause(node)
 
 
-def _recall(node: Node, fast: bool, questions: Sequence[str], clients: int) -> Answers:
+def _recall(node: Node, options: Options, questions: Sequence[str], clients: int) -> Answers:
     hits = {}
 
     async def run(client: Client) -> Timing:
         async def recall(question: str) -> None:
-            answer = await client.recall(question, limit=TOP, fast=fast)
+            answer = await client.recall(question, limit=TOP, **options(question))
             if answer.degraded:
                 raise SystemExit(f"a recall was incomplete: {', '.join(answer.degraded)}")
             hits[question] = [hit.content for hit in answer.hits]
@@ -71,8 +91,8 @@ def _recall(node: Node, fast: bool, questions: Sequence[str], clients: int) -> A
     return Answers(drive(node.workspace, run), hits)
 
 
-def _post(node: Node, fast: bool, questions: Sequence[str], clients: int) -> Answers:
-    bodies = [{"query": question, "limit": TOP, "fast": fast} for question in questions]
+def _post(node: Node, options: Options, questions: Sequence[str], clients: int) -> Answers:
+    bodies = [{"query": question, "limit": TOP} | options(question) for question in questions]
     replies: list[tuple[dict[str, str], dict[str, list[dict[str, str]]]]] = []
     timing = over_http(node.api, RECALL, bodies, clients, replies=replies)
     found = {body["query"]: [hit["content"] for hit in reply["results"]] for body, reply in replies}

@@ -2,28 +2,33 @@
 
 A hybrid search is one statement that fuses both rankings by reciprocal rank, as pgvector's manual
 suggests. There a row must have all words of the question; a second form accepts any of them.
+The texts of users are in a table of their own, with a B-tree on the user and no other index.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import asyncpg
 from pgvector.asyncpg import register_vector
 
-from ops.bench.peer_postgres import BUILD_MEMORY
-from ops.bench.peers.contender import MOST_CLIENTS, Answers, Contender, Material
+from ops.bench.bench_node import cpu_s_of
+from ops.bench.peer_postgres import BUILD_MEMORY, FOLDER
+from ops.bench.peers.contender import MOST_CLIENTS, Answers, Contender, Material, Search, with_cpu
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Timing
+from ops.mesh.nodes import processes_below
 from storage.postgres.data_folder import DATABASE, ROLE
 from storage.postgres.embedded import PORT
 
 NAME: Final = "pgvector"
+ALL_WORDS: Final = f"{NAME}, all words"
+ANY_WORD: Final = f"{NAME}, any word"
 DEFAULT_EF: Final = 40
 _TABLE: Final = """
 CREATE TABLE texts (
@@ -31,21 +36,23 @@ CREATE TABLE texts (
     content text NOT NULL,
     embedding vector({dimension}) NOT NULL,
     words tsvector GENERATED ALWAYS AS (to_tsvector('english', content)) STORED
-)
+);
+CREATE TABLE user_texts (LIKE texts INCLUDING ALL, user_id text NOT NULL)
 """
 _INDEXES: Final = f"""
 SET maintenance_work_mem = '{BUILD_MEMORY}';
 CREATE INDEX ON texts USING gin (words);
 CREATE INDEX ON texts USING hnsw (embedding vector_ip_ops);
-ANALYZE texts
+CREATE INDEX ON user_texts (user_id);
+ANALYZE texts, user_texts
 """
 _INSERT: Final = "INSERT INTO texts (content, embedding) VALUES ($1, $2)"
 _NEAREST: Final = "SELECT content FROM texts ORDER BY embedding <#> $1 LIMIT 10"
 _HYBRID: Final = """
 WITH near AS (
-    SELECT content, embedding <#> $1 AS score FROM texts ORDER BY 2 LIMIT 40
+    SELECT content, embedding <#> $1 AS score FROM {rows} ORDER BY 2 LIMIT 40
 ), said AS (
-    SELECT content, -ts_rank(words, query) AS score FROM texts, {query} AS query
+    SELECT content, -ts_rank(words, query) AS score FROM {rows}, {query} AS query
     WHERE words @@ query ORDER BY 2 LIMIT 40
 ), ranked AS (
     SELECT content, rank() OVER (ORDER BY score) FROM near
@@ -53,8 +60,18 @@ WITH near AS (
 )
 SELECT content FROM ranked GROUP BY content ORDER BY sum(1.0 / (60 + rank)) DESC LIMIT 10
 """
-_ALL_WORDS: Final = "plainto_tsquery('english', $2)"
-_ANY_WORD: Final = f"CAST(replace({_ALL_WORDS}::text, ' & ', ' | ') AS tsquery)"
+_OF_USER: Final = "(SELECT * FROM user_texts WHERE user_id = $3) AS texts"
+_QUERIES: Final = {
+    ALL_WORDS: "plainto_tsquery('english', $2)",
+    ANY_WORD: "CAST(replace(plainto_tsquery('english', $2)::text, ' & ', ' | ') AS tsquery)",
+}
+_UNMATCHED: Final = """
+SELECT avg(((SELECT count(*) FROM texts WHERE words @@ plainto_tsquery('english', q)) = 0)::int)
+FROM unnest($1::text[]) AS q
+"""
+
+Arguments: TypeAlias = Callable[[str], tuple[str, ...]]
+"""What a statement takes for a question, after its vector."""
 
 
 class Table:
@@ -63,25 +80,39 @@ class Table:
     def __init__(self, runner: asyncio.Runner, pool: Any, material: Material) -> None:
         self._runner, self._pool, self._material = runner, pool, material
         self.ef = DEFAULT_EF
-        hybrid = {"all words": _ALL_WORDS, "any word": _ANY_WORD}
         self.contender = Contender(
-            hybrid={
-                f"{NAME}, {name}": partial(self._search, _HYBRID.format(query=query))
-                for name, query in hybrid.items()
-            },
-            vector={NAME: partial(self._search, _NEAREST)},
+            hybrid=self._hybrid("texts", lambda text: (text,)),
+            vector={NAME: self._timed(_NEAREST, lambda _: ())},
+            of_user=self._hybrid(_OF_USER, lambda text: (text, material.users.asker(text))),
             store={NAME: self._store},
         )
 
-    def _search(self, statement: str, questions: Sequence[str], clients: int) -> Answers:
-        is_hybrid, hits = statement != _NEAREST, {}
+    def unmatched(self, questions: Sequence[str]) -> float:
+        """The share of the questions of which no text has all words."""
+        return float(self._runner.run(self._pool.fetchval(_UNMATCHED, questions)))
+
+    def _hybrid(self, rows: str, arguments: Arguments) -> dict[str, Search]:
+        return {
+            name: self._timed(_HYBRID.format(rows=rows, query=query), arguments)
+            for name, query in _QUERIES.items()
+        }
+
+    def _timed(self, statement: str, arguments: Arguments) -> Search:
+        server = self._material.folder / FOLDER
+        search = partial(self._search, statement, arguments)
+        return with_cpu(search, lambda: cpu_s_of(processes_below(server)))
+
+    def _search(
+        self, statement: str, arguments: Arguments, questions: Sequence[str], clients: int
+    ) -> Answers:
+        hits = {}
 
         async def search(text: str) -> None:
             (vector,) = self._material.embed([text])
-            rows = await self._pool.fetch(statement, *((vector, text) if is_hybrid else (vector,)))
+            rows = await self._pool.fetch(statement, vector, *arguments(text))
             hits[text] = [row[0] for row in rows]
 
-        self._runner.run(self._set_ef(DEFAULT_EF if is_hybrid else self.ef))
+        self._runner.run(self._set_ef(self.ef if statement == _NEAREST else DEFAULT_EF))
         return Answers(self._runner.run(by_tasks(search, questions, clients)), hits)
 
     async def _set_ef(self, ef: int) -> None:
@@ -130,5 +161,9 @@ async def _filled(sockets: Path, material: Material) -> Any:
     await pool.execute(_TABLE.format(dimension=material.dimension))
     rows = zip(material.texts, material.vectors, strict=True)
     await pool.copy_records_to_table("texts", records=rows, columns=["content", "embedding"])
+    for user, texts in material.users.texts.items():
+        own = [(*each, user) for each in zip(texts, material.embed(texts), strict=True)]
+        columns = ["content", "embedding", "user_id"]
+        await pool.copy_records_to_table("user_texts", records=own, columns=columns)
     await pool.execute(_INDEXES)
     return pool

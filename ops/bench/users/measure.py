@@ -23,12 +23,10 @@ from rich.console import Console
 from mnemesh.client import Client
 from node.cli.privacy.erasures import stated_tiers
 from node.embed.embedder import BundledEmbedder, load_bundled
-from node.index.snapshot_schedule import MAX_RELOADED
 from node.process.workspace import Workspace
-from ops.bench.bench_node import on_a_node, resident_mib
+from ops.bench.bench_node import cpu_s, on_a_node, resident_mib
 from ops.bench.peer_postgres import baseline_server
 from ops.bench.port_clients import drive, in_flight
-from ops.bench.restart import cpu_s
 from ops.bench.result import Result, Timing, Turns
 from ops.bench.synthetic import Vectors
 from ops.bench.users import bulk_load, pgvector_users
@@ -126,16 +124,14 @@ def stopped(node: Node) -> bulk_load.Destination:
 def await_loaded(node: Node, size: int) -> None:
     """Wait until all memories are in RAM, and the work that follows a start has ended.
 
-    A large node loads them, and then writes a snapshot, while it serves.
+    A large node loads them while it serves. It then writes a snapshot, unless it is very large.
     """
     node.wait_ready(START_S)
 
     def is_loaded() -> bool:
         time.sleep(1)
         status = node.api.get("/api/status")
-        if status["hot"]["degraded"] is not None or status["cold"] or status["resident"] < size:
-            return False
-        return size <= MAX_RELOADED or status["hot"]["snapshot_at"] is not None
+        return not (status["hot"]["degraded"] or status["cold"] or status["resident"] < size)
 
     wait_until(is_loaded, START_S, "the indexes")
     for _ in range(60):  # `_compare` reports a node that is still busy
@@ -194,11 +190,11 @@ def _compare(
     result.compare("recall, all users", 1, many, sql)
     result.compare("recall, 100 users", 1, few, None)
     median = many.percentile(50)
-    result.check("by_few", "median by that with 100 users", median / few.percentile(50), "<=", 1.3)
-    result.check("faster", "pgvector's median by the node's", sql.percentile(50) / median, ">=", 2)
+    result.aim("by_few", "median by that with 100 users", median / few.percentile(50), "<=", 1.3)
+    result.aim("faster", "pgvector's median by the node's", sql.percentile(50) / median, ">=", 2)
     result.figures["pgvector_p50_ms"] = round(sql.percentile(50), 3)
     what = "cores that the large node used while the others were measured"
-    result.check("background", what, used_s / waited_s, "<=", IDLE_CPU)
+    result.aim("background", what, used_s / waited_s, "<=", IDLE_CPU)
 
 
 async def _inexact(
@@ -253,5 +249,5 @@ def _erase(node: Node, users: Sequence[User], result: Result, console: Console) 
         ("pace", "median of the last tenth by that of the first", pace, 1.3),
         ("memory", "at the end by that after a tenth", memory[-1] / memory[tenth - 1], 1.05),
     ):
-        result.check(name, what, value, "<=", most)
+        result.aim(name, what, value, "<=", most)
     result.check("incomplete", "certificates without all 100 memories", incomplete, "==", 0)

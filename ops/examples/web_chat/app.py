@@ -16,7 +16,11 @@ from starlette.routing import Route
 
 from mnemesh.client import Client, ClientError
 
-SYSTEM: Final = "You are a helpful assistant. Use what you know about the user where it matters."
+FORGET: Final = "FORGET:"
+SYSTEM: Final = (
+    "You are a helpful assistant. Use what you know about the user where it matters. If the user "
+    f"asks you to forget something, answer only {FORGET} followed by the words to be forgotten."
+)
 COOKIE: Final = "chat_user"
 YEAR_S: Final = 365 * 86_400
 HISTORY: Final = 20
@@ -38,7 +42,7 @@ class Chat:
             Route("/chats/{session}", self.answer, methods=["POST"]),
             Route("/profile", self.profile),
             Route("/profile", self.erase, methods=["DELETE"]),
-            Route("/profile/{id}", self.forget, methods=["DELETE"]),
+            Route("/messages", self.forget, methods=["DELETE"]),
         ]
         handlers = dict.fromkeys((ClientError, httpx.HTTPError), _failed)
         return Starlette(routes=routes, exception_handlers=handlers)
@@ -64,6 +68,9 @@ class Chat:
             "chat/completions", json={"model": self._model, "messages": messages}
         )
         reply = done.raise_for_status().json()["choices"][0]["message"]["content"] or ""
+        if reply.lstrip().startswith(FORGET):  # not stored, since it repeats what is to go
+            found = await _messages_about(user, reply.partition(FORGET)[2].strip() or text)
+            return JSONResponse({"forget": found})
         answered = {"role": "assistant", "content": reply}
         await user.append_turns(session, [asked, answered], position=position)
         return JSONResponse(answered)
@@ -80,8 +87,8 @@ class Chat:
         return JSONResponse([each.to_dict() for each in found.entries])
 
     async def forget(self, request: Request) -> Response:
-        """Forget the message behind an entry of the profile; only its user can."""
-        await self._memory.for_user(_user_id(request)).forget(request.path_params["id"])
+        """Forget the messages that the user has confirmed; only their user can."""
+        await self._memory.for_user(_user_id(request)).forget(*request.query_params.getlist("id"))
         return Response(status_code=204)
 
     async def erase(self, request: Request) -> Response:
@@ -102,6 +109,22 @@ async def _last_turns(user: Client, session: str) -> tuple[list[dict[str, str]],
     position = (await user.start_session(session)).next_position
     found = await user.api.get_session(session=session, position=max(position - HISTORY, 0))
     return [{"role": each.who or "user", "content": each.content} for each in found.turns], position
+
+
+async def _messages_about(user: Client, words: str) -> list[dict[str, str | None]]:
+    """The user's message that best matches some words, with the reply to it.
+
+    A search can be wrong, so the page shows them and asks before it forgets anything.
+    """
+    found = await user.api.recall(
+        query=words, limit=1, around=1, include_general=False, filters={"who": ["user"]}
+    )
+    messages: list[dict[str, str | None]] = []
+    for hit in found.results:
+        replies = [each for each in hit.around or () if (each.position or 0) > (hit.position or 0)]
+        messages.append({"id": hit.id, "who": hit.who, "content": hit.content})
+        messages += ({"id": each.id, "who": each.who, "content": each.content} for each in replies)
+    return messages
 
 
 async def _failed(request: Request, error: Exception) -> Response:

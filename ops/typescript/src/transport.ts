@@ -22,6 +22,22 @@ const UNSENT = [
 /** What a proxy answers when it has lost the node. */
 const GATEWAY = [502, 503, 504];
 
+/**
+ * Options without which `fetch` gives up after five minutes, although an erasure may take longer.
+ * The probes notice a node that has stopped. `timeout` is for Bun. Node.js takes the limits from its
+ * global dispatcher, which has one key for each version of its handlers.
+ */
+const PATIENT: object = {
+  timeout: false,
+  dispatcher: {
+    dispatch(options: object, handler: object): boolean {
+      const shared = (version: number) => Reflect.get(globalThis, Symbol.for(`undici.globalDispatcher.${version}`));
+      const dispatcher = ("onRequestStart" in handler && shared(2)) || shared(1);
+      return dispatcher.dispatch({ ...options, headersTimeout: 0, bodyTimeout: 0 }, handler);
+    },
+  },
+};
+
 /** The processes of one node, and the credential for them. */
 export interface Target {
   urls: string[];
@@ -41,7 +57,7 @@ export class Transport {
   constructor(locate: () => Target, timeoutMs: number, send: typeof fetch | undefined) {
     this.#locate = locate;
     this.#timeoutMs = timeoutMs;
-    this.#fetch = (url, options) => (send ?? fetch)(url, options);
+    this.#fetch = (url, options) => (send ? send(url, options) : fetch(url, { ...options, ...PATIENT }));
   }
 
   async send(request: Request, signal: AbortSignal | undefined): Promise<unknown> {
@@ -151,16 +167,25 @@ export class Transport {
   }
 }
 
+/** What each signal aborts. They share one listener, since Node.js warns of more than ten. */
+const followers = new WeakMap<AbortSignal, Set<AbortController>>();
+
+function abortFollowers(this: AbortSignal): void {
+  for (const each of followers.get(this) ?? []) each.abort(this.reason);
+}
+
 /** Runs `work` with a controller that is aborted with `outer`, and when the work ends. */
 async function within<T>(outer: AbortSignal | undefined, work: (inner: AbortController) => Promise<T>) {
   outer?.throwIfAborted();
   const inner = new AbortController();
-  const abort = () => inner.abort(outer?.reason);
-  outer?.addEventListener("abort", abort);
+  const following = (outer && followers.get(outer)) ?? new Set();
+  if (outer) followers.set(outer, following.add(inner));
+  outer?.addEventListener("abort", abortFollowers); // adding it again has no effect
   try {
     return await work(inner);
   } finally {
-    outer?.removeEventListener("abort", abort);
+    following.delete(inner);
+    if (!following.size) outer?.removeEventListener("abort", abortFollowers);
     inner.abort();
   }
 }

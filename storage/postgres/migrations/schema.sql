@@ -142,6 +142,7 @@ CREATE TABLE public.memories (
     corrects bytea[],
     corrected boolean DEFAULT false NOT NULL,
     standing smallint,
+    replaced boolean DEFAULT false NOT NULL,
     CONSTRAINT memories_agent_epoch_check CHECK ((agent_epoch >= 1)),
     CONSTRAINT memories_importance_check CHECK (((importance >= (0)::double precision) AND (importance <= (1)::double precision))),
     CONSTRAINT memories_kind_check CHECK ((kind = ANY (ARRAY['cell'::text, 'l1'::text, 'l2'::text, 'beacon'::text, 'agent'::text]))),
@@ -2453,7 +2454,7 @@ CREATE INDEX memories_agent ON public.memories USING btree (agent_id, created_at
 
 CREATE INDEX memories_changed ON public.memories USING btree (changed) WHERE (changed IS NOT NULL);
 
-CREATE INDEX memories_corrections ON public.memories USING btree (id) WHERE (corrected OR (corrects IS NOT NULL));
+CREATE INDEX memories_corrections ON public.memories USING btree (id) WHERE ((superseded_by IS NOT NULL) OR (corrects IS NOT NULL));
 
 CREATE INDEX memories_corrects ON public.memories USING gin (corrects) WITH (fastupdate=off) WHERE (corrects IS NOT NULL);
 

@@ -2,6 +2,8 @@
 
 DELETE and VACUUM leave such bytes in pages, indexes, the planner's statistics and the write-ahead
 log.
+
+The log is cycled by filling it with blank messages, which needs no superuser.
 """
 
 from __future__ import annotations

@@ -1,9 +1,12 @@
-"""Rows of `subject_requests`: the register of data subject requests (GDPR)."""
+"""Rows of `subject_requests`: the register of data subject requests (GDPR).
+
+Each change logs the whole request, which the log of deletions encrypts, so a restore loses none.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import datetime
 
 import msgspec
@@ -49,15 +52,23 @@ async def insert(
     identity_checked_at: datetime | None,
 ) -> int:
     """Insert a request that is due in a month; returns its number."""
-    return int(
-        await tx.fetchval(
-            SQL.insert,
-            reference=reference,
-            basis=basis,
-            received_at=received_at,
-            identity_checked_at=identity_checked_at,
-        )
+    number: int = await tx.fetchval(
+        SQL.insert,
+        reference=reference,
+        basis=basis,
+        received_at=received_at,
+        identity_checked_at=identity_checked_at,
     )
+    await _log(tx, number)
+    return number
+
+
+async def repeat(tx: Tx, request: SubjectRequest) -> None:
+    """Store a logged request. It gets a new number if another request has taken its own."""
+    values = asdict(request)
+    del values["last_at"]
+    await tx.execute(SQL.repeat, **values)
+    await tx.execute(SQL.skip_used_numbers)
 
 
 async def get(tx: Tx, number: int, *, lock: bool = False) -> SubjectRequest | None:
@@ -87,11 +98,13 @@ async def page(
 async def check_identity(tx: Tx, number: int, now: datetime) -> None:
     """Record that the identity of the person was checked."""
     await tx.execute(SQL.check_identity, number=number, now=now)
+    await _log(tx, number)
 
 
 async def extend(tx: Tx, number: int, due_at: datetime, reason: str) -> None:
     """Extend the due date."""
     await tx.execute(SQL.extend, number=number, due_at=due_at, reason=reason)
+    await _log(tx, number)
 
 
 async def decide(
@@ -101,14 +114,21 @@ async def decide(
     await tx.execute(
         SQL.decide, number=number, decision=decision, refusal_ground=refusal_ground, now=now
     )
+    await _log(tx, number)
 
 
 async def add_erasure(tx: Tx, number: int, erasure_id: str) -> None:
     """Record an erasure that fulfils the request. Idempotent."""
     await tx.execute(SQL.add_erasure, number=number, erasure_id=erasure_id)
+    await _log(tx, number)
 
 
 async def waiting(tx: Tx, now: datetime, limit: int) -> list[WaitingRequest]:
     """Unanswered requests, by due date."""
     rows = await tx.fetch(SQL.waiting, now=now, limit=limit)
     return [WaitingRequest(**dict(row)) for row in rows]
+
+
+async def _log(tx: Tx, number: int) -> None:
+    if (request := await get(tx, number)) is not None:
+        tx.log_deletion("request", request)

@@ -75,7 +75,8 @@ FROM unnest((SELECT :ids::bytea[])) AS a (id) CROSS JOIN LATERAL (
     SELECT m.id, m.kind, m.agent_id, m.project_id, m.visibility, m.content, m.created_at, m.type, m.tags,
            m.importance, m.origin_node, m.hlc, m.updated_at,
            m.source_type, m.source_id, m.sequence, m.position, m.metadata, m.scope_label, m.who, m.pinned,
-           m.superseded_by IS NOT NULL AS superseded, m.expires_at, m.superseded_at, m.restated_at, m.user_id
+           m.superseded_by IS NOT NULL AS superseded, m.expires_at, m.superseded_at, m.restated_at, m.user_id,
+           m.corrects IS NOT NULL AS is_successor
     FROM live_rows m WHERE m.id = a.id OFFSET 0
 ) m;
 

@@ -1,36 +1,74 @@
--- A correction is a shared memory whose `corrects` names memories of other agents in its project.
+-- A successor's `corrects` names the memories that it replaces. One of those is `replaced` on its home
+-- if the successor is of the same agent, and `corrected` otherwise. Any other `superseded_by` is final
+-- here, as for an abandoned turn or an earlier value of a claim.
 
 -- name: involved
--- The corrections, and the memories that are marked as corrected.
-SELECT id, corrects, corrected FROM memories WHERE corrected OR corrects IS NOT NULL;
+-- The successors, and the memories that are marked because of one.
+SELECT id, corrects, corrected OR replaced AS is_marked FROM memories
+WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT NULL;
 
 -- name: verdicts
--- For each of these memories, the present mark and the oldest correction in force. A memory that its
--- own agent replaced stays so. On its home, a memory stays current for an author that cannot read the
--- correction. Of two memories that correct each other, the newer version wins.
-SELECT o.id, o.superseded_by AS marked_by, o.superseded_at AS marked_at, n.id AS successor, n.expires_at,
-       CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at) END AS since
+-- For each of these memories, the present mark and the oldest successor in force. A colleague's counts
+-- only while it is shared, and on the memory's home only if the author can read it. Of two memories
+-- that name each other, the newer version wins; for one agent the newer memory, since marks change versions.
+SELECT o.id, o.agent_id, EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0) AS is_live, n.expires_at,
+       o.superseded_by, o.superseded_at, o.replaced,
+       n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at) END AS since,
+       coalesce(n.agent_id = o.agent_id, false) AS is_own
 FROM memories o LEFT JOIN LATERAL (
-    SELECT c.id, c.created_at, c.expires_at FROM live_rows c
-    WHERE c.corrects @> ARRAY[o.id::bytea] AND c.corrects IS NOT NULL AND c.id <> o.id
-      AND memory_shared(c, o.project_id, :now) AND c.user_id IS NOT DISTINCT FROM o.user_id
-      AND o.kind = 'cell' AND o.visibility = 'global' AND o.source_type IS DISTINCT FROM 'store-item'
-      AND NOT (coalesce(c.id::bytea = ANY (o.corrects), false) AND (o.hlc, o.id) > (c.hlc, c.id))
-      AND NOT EXISTS (
-          SELECT FROM agents a LEFT JOIN agents b ON b.agent_id = c.agent_id
-          WHERE a.agent_id = o.agent_id AND a.agent_id <> c.agent_id
-            AND NOT coalesce(a.project_id = o.project_id AND (
-                a.read_policy = 'shared' OR (a.read_policy = 'group' AND a.policy_group = b.policy_group)), false))
-    ORDER BY c.created_at, c.id LIMIT 1
+    SELECT c.id, c.agent_id, c.created_at, c.expires_at
+    FROM (SELECT s.id, s.created_at, s.first_hlc FROM (
+              SELECT id, created_at, first_hlc FROM memories
+              WHERE corrects @> ARRAY[o.id::bytea] AND corrects IS NOT NULL AND id <> o.id OFFSET 0) s
+          ORDER BY s.created_at, s.first_hlc, s.id OFFSET 0) s
+    CROSS JOIN LATERAL (
+        SELECT c.id, c.agent_id, c.created_at, c.expires_at FROM live_rows c
+        WHERE c.id = s.id AND c.user_id IS NOT DISTINCT FROM o.user_id
+          AND o.kind = 'cell' AND o.source_type IS DISTINCT FROM 'store-item'
+          AND NOT (coalesce(c.id::bytea = ANY (o.corrects), false) AND CASE WHEN c.agent_id = o.agent_id
+                   THEN (o.first_hlc, o.id) > (c.first_hlc, c.id) ELSE (o.hlc, o.id) > (c.hlc, c.id) END)
+          AND CASE WHEN c.agent_id = o.agent_id
+              THEN c.visibility <> 'archived' AND (c.expires_at IS NULL OR c.expires_at > :now)
+                   AND (o.project_id IS NULL OR c.project_id = o.project_id)
+              ELSE memory_shared(c, o.project_id, :now) AND o.visibility = 'global' AND NOT EXISTS (
+                  SELECT FROM agents a LEFT JOIN agents b ON b.agent_id = c.agent_id
+                  WHERE a.agent_id = o.agent_id AND NOT coalesce(a.project_id = o.project_id AND (
+                      a.read_policy = 'shared' OR (a.read_policy = 'group' AND a.policy_group = b.policy_group)), false))
+              END
+        OFFSET 0
+    ) c
+    ORDER BY s.created_at, s.first_hlc, s.id LIMIT 1
 ) n ON true
-WHERE o.id = ANY (:ids::bytea[]) AND (o.superseded_by IS NULL OR o.corrected);
+WHERE o.id = ANY (:ids::bytea[])
+  AND (o.superseded_by IS NULL OR ((o.corrected OR o.replaced) AND coalesce(o.source_id, '') NOT LIKE 'abandoned:%'));
+
+-- name: unnamed
+-- Memories that came here superseded by a live one of their agent, oldest first, with that successor.
+SELECT o.id, o.superseded_by FROM memories o
+WHERE o.superseded_by IS NOT NULL AND NOT o.corrected AND NOT o.replaced AND o.kind = 'cell'
+  AND coalesce(o.source_type, '') NOT IN ('ontology', 'consolidation', 'store-item')
+  AND coalesce(o.source_id, '') NOT LIKE 'abandoned:%'
+  AND EXISTS (SELECT FROM live_rows c
+              WHERE c.id = o.superseded_by AND c.id <> o.id AND c.agent_id = o.agent_id
+                AND c.user_id IS NOT DISTINCT FROM o.user_id AND (o.project_id IS NULL OR c.project_id = o.project_id)
+                AND c.visibility <> 'archived' AND (c.expires_at IS NULL OR c.expires_at > :now) OFFSET 0)
+  AND NOT EXISTS (SELECT FROM derived_memories d WHERE d.memory_id = o.id OFFSET 0)
+ORDER BY o.superseded_at, o.first_hlc;
+
+-- name: set_names
+-- Change what a memory names; its version stays.
+UPDATE memories SET corrects = :names WHERE id = :id;
+
+-- name: own_successors
+-- The memories of an agent that name one, deleted ones included.
+SELECT id FROM memories WHERE corrects @> ARRAY[:id::bytea] AND corrects IS NOT NULL AND agent_id = :agent_id;
 
 -- name: mark
--- Mark memories as corrected, or as current for a successor of NULL; their versions stay. One whose
+-- Mark locked rows as superseded, or as current for a successor of NULL; their versions stay. One whose
 -- text was stored again meanwhile loses its hash, which is unique among current memories.
-WITH locked AS MATERIALIZED (SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR NO KEY UPDATE)
 UPDATE memories m
-SET superseded_by = v.successor, superseded_at = v.since, corrected = v.successor IS NOT NULL,
+SET superseded_by = v.successor, superseded_at = v.since, corrected = v.successor IS NOT NULL AND NOT v.is_own,
+    replaced = v.is_own,
     content_hash = CASE WHEN v.successor IS NOT NULL OR m.dated OR m.source_id IS NOT NULL OR NOT EXISTS (
         SELECT FROM memories e
         WHERE e.content_hash = m.content_hash AND user_key(e.user_id) = user_key(m.user_id) AND e.id <> m.id
@@ -40,9 +78,9 @@ SET superseded_by = v.successor, superseded_at = v.since, corrected = v.successo
         SELECT FROM memories e
         WHERE e.id = ANY (:ids::bytea[]) AND e.id > m.id AND (e.content_hash, e.agent_id) = (m.content_hash, m.agent_id)
     ) THEN m.content_hash END
-FROM unnest(:ids::bytea[], :successors::bytea[], :times::timestamptz[]) AS v (id, successor, since)
-JOIN locked l ON l.id = v.id
-WHERE m.id = v.id AND (m.superseded_by IS NULL OR m.corrected);
+FROM unnest(:ids::bytea[], :successors::bytea[], :times::timestamptz[], :own::boolean[])
+     AS v (id, successor, since, is_own)
+WHERE m.id = v.id;
 
 -- name: claims
 -- The corrections in force that name any of these memories.

@@ -13,7 +13,7 @@ RETURNING diff_id;
 
 -- name: by_ids
 -- Signed diffs by id.
-SELECT diff_id, kind, project_id, agent_id, agent_epoch, project_epoch, memory_id, hlc, q8, body, sig, expires_at
+SELECT diff_id, kind, project_id, agent_id, agent_epoch, project_epoch, memory_id, hlc, model, q8, body, sig, expires_at
 FROM diffs WHERE diff_id = ANY (:ids::bytea[]);
 
 -- name: of_version

@@ -25,12 +25,22 @@ ORDER BY m.id;
 -- Put memories in a project, with the rows by which an erasure of the project finds their data.
 WITH events AS (
     UPDATE memory_history SET project_id = :project_id::bytea WHERE memory_id = ANY (:ids::bytea[])
+), vectors AS (
+    UPDATE embeddings SET project_id = :project_id::bytea, cluster_id = NULL WHERE memory_id = ANY (:ids::bytea[])
 ), jobs AS (
     UPDATE memory_jobs SET project_id = :project_id::bytea WHERE memory_id = ANY (:ids::bytea[])
 )
 UPDATE memories SET project_id = :project_id::bytea, project_epoch = :epoch WHERE id = ANY (:ids::bytea[]);
 
+-- name: in_project
+-- The memories of a project up to an epoch.
+SELECT id FROM memories WHERE project_id = :project_id AND project_epoch <= :epoch ORDER BY id;
+
 -- name: writers
 -- Those of the agents that have stored a memory.
 SELECT a.id FROM unnest(:agents::bytea[]) AS a (id)
 WHERE EXISTS (SELECT FROM memories m WHERE m.agent_id = a.id AND m.kind = 'cell' AND m.deleted_at IS NULL);
+
+-- name: left_by_erasure
+-- The projects of the erased agents whose home was this node.
+SELECT DISTINCT unnest(projects) AS id FROM fences WHERE scope_kind = 'agent' AND home = :node_id;

@@ -25,7 +25,8 @@ DELETE FROM generations;
 -- name: replica_snapshot
 -- A replica's own snapshots do not list the running transactions, so this one is made from their
 -- states. Those that `since` sees have ended. After a long pause it ends early, and a later one
--- covers the rest.
+-- covers the rest. Without the states, one open transaction would make a follower read all later
+-- changes again in every pass.
 WITH bounds AS MATERIALIZED (
     SELECT pg_snapshot_xmin(n)::text::bigint AS oldest, pg_snapshot_xmax(n)::text::bigint AS next,
            greatest(pg_snapshot_xmin(n), pg_snapshot_xmax(s))::text::bigint AS first,

@@ -1,4 +1,4 @@
--- For `erasure/tier_registry.py`: the rows of the knowledge graph that an erasure removes.
+-- For `storage/table_registry.py`: the rows of the knowledge graph that an erasure removes.
 
 -- name: plan_records
 -- Rows of the table `place` that belong to the erased agent, project or user, or were derived

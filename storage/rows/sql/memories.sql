@@ -213,7 +213,8 @@ RETURNING id;
 -- name: supersede
 -- Record the memories that replace others; a successor of NULL makes a memory current again. Without
 -- `at`, a memory ends when its successor begins, or now if the successor is the older one.
-UPDATE memories m SET superseded_by = s.successor, corrected = false, updated_at = :now, updated_by = :actor, hlc = :version,
+UPDATE memories m SET superseded_by = s.successor, corrected = false, replaced = false,
+    updated_at = :now, updated_by = :actor, hlc = :version,
     superseded_at = CASE WHEN s.successor IS NOT NULL THEN coalesce(
         :at::timestamptz,
         (SELECT n.created_at FROM memories n WHERE n.id = s.successor AND n.created_at >= m.created_at),

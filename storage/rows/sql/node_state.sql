@@ -88,3 +88,8 @@ SELECT setval('recv_seq', nextval('recv_seq') + :gap);
 -- name: drop_join_quarantines
 -- Delete the saved quarantines that end only with the tombstones of a member that is in sync.
 DELETE FROM node_state WHERE key LIKE 'quarantine:%' AND value = 'joined';
+
+-- name: migrated_from
+-- When the database left a schema version up to the given one; NULL if it was created with a later one.
+SELECT later.applied_at FROM public.schema_migrations later, public.schema_migrations first
+WHERE later.version = :version::integer + 1 AND first.version = 1 AND later.applied_at <> first.applied_at;

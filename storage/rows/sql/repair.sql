@@ -54,7 +54,8 @@ FROM (SELECT DISTINCT project_id FROM members) p;
 -- name: diffs_since
 -- A project's diffs in a range of numbers. Not listed are those of tombstoned memories, and the kept
 -- diffs of copies that are too old or that the peer is known to have. A fresh diff is in flight if
--- its walk has yet to start here, or the peer has not answered its copy.
+-- its walk has yet to start here, or the peer has not answered its copy. A memory that is signed only
+-- for other models than `model` comes with this node's vector.
 SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.kind,
        coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user,
        (:with_users OR (SELECT u.user_id FROM memories u WHERE u.id = d.memory_id) IS NULL)
@@ -69,7 +70,12 @@ SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.kind,
             WHEN (SELECT true FROM seen s WHERE s.diff_id = d.diff_id) IS NULL THEN d.origin_node = :node_id
             ELSE coalesce((SELECT v.status = 'intent' FROM deliveries v
                            WHERE v.diff_id = d.diff_id AND v.recipient = :peer_id ORDER BY v.seq DESC LIMIT 1), false)
-       END AS is_in_flight
+       END AS is_in_flight,
+       CASE WHEN d.model <> :model::text THEN (
+           SELECT e.vector FROM embeddings e
+           WHERE e.memory_id = d.memory_id AND e.model = :model
+             AND NOT EXISTS (SELECT FROM diffs k WHERE k.memory_id = d.memory_id AND k.model = :model))
+       END AS vector
 FROM diffs d
 WHERE d.project_id = :project_id AND d.seq > :after AND d.seq <= :upto
 ORDER BY d.seq LIMIT :limit;

@@ -143,12 +143,15 @@ DELETE FROM memory_jobs j USING due WHERE j.id = due.id AND j.status = 'dead' AN
 
 -- name: keep_diffs_of_copies
 -- Exempt one due diff of each copy from deletion by age. It goes with its memory, or its next version.
+-- One of a former model is kept unless its agent has signed the memory again.
 WITH due AS MATERIALIZED (
     SELECT d.diff_id, d.memory_id, d.model FROM diffs d
     WHERE d.drop_after < :before
       AND NOT EXISTS (SELECT FROM agents a WHERE a.agent_id = d.agent_id)
-      AND EXISTS (SELECT FROM memories m JOIN embeddings e ON e.memory_id = m.id AND e.model = d.model
-                  WHERE m.id = d.memory_id AND m.hlc = d.hlc AND m.deleted_at IS NULL)
+      AND EXISTS (SELECT FROM memories m JOIN embeddings e ON e.memory_id = m.id
+                  WHERE m.id = d.memory_id AND m.hlc = d.hlc AND m.deleted_at IS NULL
+                    AND (e.model = d.model
+                         OR NOT EXISTS (SELECT FROM diffs k WHERE k.memory_id = m.id AND k.model = e.model)))
       AND NOT EXISTS (SELECT FROM diffs k
                       WHERE k.memory_id = d.memory_id AND k.model = d.model AND k.drop_after = 'infinity')
     ORDER BY d.drop_after, d.diff_id LIMIT :limit FOR UPDATE SKIP LOCKED

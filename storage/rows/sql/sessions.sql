@@ -46,13 +46,28 @@ ORDER BY active_at DESC, id LIMIT :limit OFFSET :offset;
 -- Open sessions without activity since a time.
 SELECT * FROM sessions WHERE ended_at IS NULL AND active_at < :before ORDER BY active_at LIMIT :limit;
 
+-- name: rewind
+-- Let a session continue at an earlier position.
+UPDATE sessions SET next_position = :position::integer, summarised_to = least(summarised_to, :position::integer)
+WHERE agent_id = :agent_id AND key = :key
+  AND (user_id = :user_id::text OR (user_id IS NULL AND :user_id::text IS NULL))
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea;
+
+-- name: release_turns
+-- Free the source ids of the turns from a position on. A turn is abandoned once it is also superseded or deleted.
+UPDATE memories m SET source_id = 'abandoned:' || encode(m.id, 'hex')
+WHERE sequence = :key AND position >= :position::integer AND agent_id = :agent_id
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
+  AND kind = 'cell'
+RETURNING id, superseded_by IS NULL AND deleted_at IS NULL AS is_current;
+
 -- name: fingerprints
--- The live turns in a range of positions, the first or the last ones, with the digest of the text as it was sent.
+-- The turns in a range of positions that are not abandoned, with the digest of the text as it was sent.
 SELECT position, who, substring(source_digest FOR 8) AS digest, CASE WHEN dated THEN created_at END AS said_at
 FROM memories m
 WHERE sequence = :key AND position BETWEEN :first::integer AND :last::integer AND agent_id = :agent_id
   AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
-  AND source_type = 'turn'
+  AND source_type = 'turn' AND (source_id NOT LIKE 'abandoned:%' OR (superseded_by IS NULL AND deleted_at IS NULL))
 ORDER BY position;
 
 -- name: last_position
@@ -60,6 +75,7 @@ ORDER BY position;
 SELECT position FROM memories m
 WHERE sequence = :key AND position IS NOT NULL AND agent_id = :agent_id
   AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
+  AND (coalesce(source_id, '') NOT LIKE 'abandoned:%' OR (superseded_by IS NULL AND deleted_at IS NULL))
 ORDER BY position DESC LIMIT 1;
 
 -- name: turns

@@ -61,10 +61,22 @@ WHERE is_general(m.user_id) AND m.agent_id = :viewer::bytea AND m.kind = 'cell'
                      :with_superseded)
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit;
 
+-- name: history_of_user
+-- The newest memories of a user.
+SELECT id FROM memories WHERE user_id = :user_id::text ORDER BY created_at DESC, first_hlc DESC LIMIT :limit;
+
+-- name: history_general
+-- The turns among an agent's newest memories without a user.
+SELECT id FROM (
+    SELECT id, who, position FROM memories WHERE is_general(user_id) AND agent_id = :agent_id::bytea
+    ORDER BY created_at DESC, first_hlc DESC LIMIT :limit
+) m WHERE who IS NOT NULL AND position IS NOT NULL;
+
 -- name: unexamined
--- The memories after an id that may be a user's own words.
+-- The memories after an id. Of an assistant's turn only the end matters, which may be a question.
 SELECT id, hlc, who, user_id, source_type, sequence, metadata, standing,
-       CASE WHEN kind = 'cell' AND who IS DISTINCT FROM 'assistant' THEN coalesce(original, content) ELSE '' END AS content
+       CASE WHEN kind <> 'cell' THEN '' WHEN who = 'assistant' THEN right(coalesce(original, content), 400)
+            ELSE coalesce(original, content) END AS content
 FROM memories WHERE id > :after::bytea ORDER BY id LIMIT :limit;
 
 -- name: set_weights

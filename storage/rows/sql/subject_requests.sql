@@ -7,6 +7,30 @@ VALUES (:reference, :basis, :received_at,
         (:received_at::timestamptz AT TIME ZONE 'UTC' + interval '1 month') AT TIME ZONE 'UTC', :identity_checked_at)
 RETURNING number;
 
+-- name: repeat
+-- Insert or replace a request from the log. If its number is that of another request, it takes the
+-- number that it got before, or else a new one.
+INSERT INTO subject_requests (number, reference, basis, received_at, due_at, identity_checked_at, extension_reason,
+                              decision, refusal_ground, decided_at, erasures)
+OVERRIDING SYSTEM VALUE
+SELECT CASE WHEN NOT EXISTS (SELECT FROM subject_requests WHERE number = :number::bigint
+                             AND (reference, received_at) <> (:reference::text, :received_at::timestamptz))
+            THEN :number::bigint
+            ELSE coalesce((SELECT max(number) FROM subject_requests
+                           WHERE (reference, received_at) = (:reference::text, :received_at::timestamptz)),
+                          nextval('subject_requests_number_seq')) END,
+       :reference::text, :basis::text, :received_at::timestamptz, :due_at::timestamptz, :identity_checked_at::timestamptz,
+       :extension_reason::text, :decision::text, :refusal_ground::text, :decided_at::timestamptz, :erasures::text[]
+ON CONFLICT (number) DO UPDATE SET
+    due_at = excluded.due_at, identity_checked_at = excluded.identity_checked_at,
+    extension_reason = excluded.extension_reason, decision = excluded.decision,
+    refusal_ground = excluded.refusal_ground, decided_at = excluded.decided_at, erasures = excluded.erasures;
+
+-- name: skip_used_numbers
+-- Continue the numbers after the highest one.
+SELECT setval('subject_requests_number_seq', greatest(max(number), pg_sequence_last_value('subject_requests_number_seq')))
+FROM subject_requests;
+
 -- name: lock
 -- Lock a request until commit.
 SELECT FROM subject_requests WHERE number = :number FOR UPDATE;

@@ -14,10 +14,12 @@ from pathlib import Path
 import pytest
 
 import mnemesh
+from mnemesh import lease
 from node.process.workspace import Workspace
 from ops.mesh.nodes import await_exit, processes_below
 from tests.support import prepared_cluster
 from tests.support.mcp_calls import over_stdio
+from tests.support.onnx_models import write_encoder
 from tests.support.port import Port, port
 from tests.support.services import edge
 
@@ -35,6 +37,26 @@ with mnemesh.open("./memory") as memory:
     print("ready", flush=True)
     for query in sys.stdin:
         print(memory.recall(query).hits[0].content, flush=True)
+"""
+
+FORKING = """
+import os, mnemesh
+
+memory = mnemesh.open("./memory")
+ann, deliveries = memory.for_user("ann"), memory.watch()
+ann.remember("The parent was here")
+if os.fork() == 0:
+    ann.remember("A worker was here")
+    memory.run(lambda client: client.ping())
+    raise SystemExit  # closes its client
+os.wait()
+memory.run(lambda client: client.ping())
+print(len(ann.list().memories), flush=True)
+reading, writing = os.pipe()
+if os.fork() == 0:  # as a daemon, it outlives its parent
+    os.close(writing)
+    os.read(reading, 1)
+    print(len(ann.list().memories))
 """
 
 WITHOUT_LINUX = """
@@ -182,3 +204,50 @@ mnemesh.open, mnemesh.AsyncClient
 assert not {"node", "gossip", "erasure", "storage"} & sys.modules.keys()
 """
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_a_client_works_on_both_sides_of_a_fork(folder: Path) -> None:
+    command = [sys.executable, "-c", FORKING]
+    done = subprocess.run(
+        command, cwd=folder, capture_output=True, text=True, timeout=300, check=False
+    )
+    assert done.stdout.split() == ["2", "2"], done.stderr
+
+
+def test_an_import_fits_the_model_of_a_node_that_a_program_has_opened(folder: Path) -> None:
+    words = {"quay": [1, 0, 0], "[UNK]": [0, 1, 0]}
+    model = write_encoder(folder / "tiny", words, max_tokens=32)
+    (folder / "port.txt").write_text(" ".join(f"A ship is at quay {n}." for n in range(30)))
+    with mnemesh.open(folder / "memory", model=model) as memory:
+        command = [
+            *lease.PROGRAM,
+            "import",
+            "port.txt",
+            "--path",
+            "memory",
+        ]  # the first use of HTTP
+        subprocess.run(command, cwd=folder, check=True)
+        texts = [each.content for each in memory.list().memories]
+    assert sum(text.count("quay") for text in texts) == 30
+    assert max(len(text.split()) for text in texts) <= 30
+
+
+def test_only_a_first_start_explains_itself_on_a_terminal(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    for is_first in (True, False):
+        mnemesh.open(folder / "memory").close()
+        assert ("creating the database" in capsys.readouterr().err) is is_first
+
+
+@pytest.mark.parametrize(
+    ("module", "later"),
+    [
+        ("mnemesh.embedded", "anyio trio msgspec"),
+        ("node.runtime.run", "httpx uvicorn starlette networkx node.knowledge.relations"),
+    ],
+)
+def test_a_start_does_not_wait_for_what_can_be_imported_later(module: str, later: str) -> None:
+    command = [sys.executable, "-c", f"import sys, {module}; print(*sys.modules)"]
+    assert {*subprocess.check_output(command, text=True).split()} & {*later.split()} == set()

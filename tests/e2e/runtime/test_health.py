@@ -28,6 +28,7 @@ pytestmark = pytest.mark.e2e
 
 RULE_TESTS = Path(__file__).parents[3] / "ops" / "prometheus" / "rules_test.yml"
 FAILURES = "mnemesh_node_consecutive_failures"
+RETENTION_RUNS = "mnemesh_retention_runs_total"
 TIMEOUT_S = 60.0
 
 
@@ -100,10 +101,14 @@ def test_a_failing_embedding_server_is_a_problem_until_it_recovers(node: Node) -
 
 
 def test_a_failing_worker_shows_in_status_doctor_and_metrics_until_it_recovers(node: Node) -> None:
+    def failures() -> str:
+        return problems(node).get("worker_failed", {}).get("text", "")
+
+    # Retention uses the same table soon after the start, and then not for hours.
+    wait_until(lambda: counter(node.api.text("/metrics"), RETENTION_RUNS), TIMEOUT_S, "retention")
     sql(node, "ALTER TABLE memory_jobs RENAME TO hidden_jobs")
     try:
-        wait_until(lambda: "worker_failed" in problems(node), TIMEOUT_S, "the problem")
-        assert "pipeline failed" in problems(node)["worker_failed"]["text"]
+        wait_until(lambda: "pipeline failed" in failures(), TIMEOUT_S, "the problem")
         assert counter(node.api.text("/metrics"), FAILURES, task="pipeline") >= 2
         assert "pipeline failed" in node.command("doctor", "--json").stdout
     finally:

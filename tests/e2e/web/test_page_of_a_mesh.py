@@ -133,6 +133,8 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
             assert faults(page) == []
         page.get_by_role("button", name="Details").click()
         expect(page.get_by_text("2 of 2 nodes confirmed it.")).to_be_visible()
+        expect(page.get_by_text("2 other nodes confirmed the erasure")).to_be_visible()
+        expect(page.get_by_role("heading", name="What to do next")).to_be_visible()
         path = page.get_by_role("figure", name="Path of the erasure")
         expect(path.locator(".edge.done")).to_have_count(2)
         with page.expect_download() as saved:

@@ -40,6 +40,7 @@ __all__ = ["edge", "served"]
 pytestmark = pytest.mark.postgres
 
 
+@pytest.mark.slow
 async def test_tasks_of_both_bindings_can_be_read_again(
     served: Edge,
 ) -> None:
@@ -143,6 +144,7 @@ async def test_a_subscription_goes_on_where_it_broke_off_until_it_is_cancelled(
     await served.asyncio_thread.call(use)
 
 
+@pytest.mark.slow
 async def test_an_erasure_is_a_task_with_a_certificate_and_removes_those_of_its_agent(
     served: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:

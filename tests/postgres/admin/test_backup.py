@@ -162,6 +162,7 @@ def test_a_backup_is_not_written_into_the_workspace(workspace: Path) -> None:
     assert not (workspace / "backups").exists()
 
 
+@pytest.mark.slow
 def test_a_terminated_backup_leaves_no_copy(workspace: Path, tmp_path: Path) -> None:
     command = [sys.executable, "-m", "node.cli", "backup", tmp_path / "new", "--path", workspace]
     for _ in range(10):  # a backup may end before the signal arrives
@@ -252,3 +253,17 @@ async def test_a_restore_without_a_log_of_revocations_ends_all_tokens(edge: Edge
     assert await world.value("SELECT bool_and(revoked_at IS NOT NULL) FROM issued_tokens")
     again = await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=False)
     assert not again.ended_tokens
+
+
+def test_a_backup_never_takes_an_embedded_database_for_the_external_one(
+    workspace: Path, tmp_path: Path
+) -> None:
+    """The node last ran with MNEMESH_DSN, which this command lacks."""
+    assert command("init", "--path", tmp_path / "new").exit_code == 0
+    for place in (tmp_path / "new", workspace):  # the second had an embedded database before
+        reserve = Workspace(place).ledger / node_state.FILE_NAME
+        reserve.write_bytes(to_bytes(1 << 60))
+        done = command("backup", tmp_path / "backup", "--path", place)
+        reserve.unlink()
+        assert (done.exit_code, "set MNEMESH_DSN" in done.stderr) == (1, True)
+    assert not Workspace(tmp_path / "new").pg.exists()

@@ -20,6 +20,7 @@ from storage.rows import cold_rows, tombstones
 from storage.rows.tombstones import Tombstone
 from tests.support.memory import World, lit
 from tests.support.services import Edge, edge
+from tests.support.spies import reached
 
 __all__ = ["edge"]
 
@@ -137,6 +138,16 @@ async def put_cold_entry(world: World, memory: Memory, **changes: Any) -> None:
     cold.index.apply(keys_of_ids([entry.id]), [entry])
 
 
+async def change_cold_wording(world: World, memory: Memory) -> None:
+    assert await world.context.cold.catch_up()
+    for segment in world.context.cold.index.segments:
+        segment.wordings[segment.find(keys_of_ids([memory.id]))[1]] ^= 1
+
+
+async def change_traits(world: World, memory: Memory) -> None:
+    world.graph._state.rows.columns["traits"][world.graph.searcher.rows_of([memory.id])] ^= 1
+
+
 PLANTED: dict[str, tuple[Plant, str]] = {
     "row gone": (drop_row, graph_audit.NO_ROW),
     "row deleted": (delete_softly, graph_audit.DELETED),
@@ -157,6 +168,8 @@ PLANTED: dict[str, tuple[Plant, str]] = {
     "cold entry gone": (drop_cold_entry, cold_audit.MISSING),
     "cold words": (partial(put_cold_entry, text="other words"), cold_audit.OUTDATED),
     "cold access": (partial(put_cold_entry, is_global=False), cold_audit.OUTDATED),
+    "cold columns": (change_cold_wording, cold_audit.OUTDATED),
+    "hot columns": (change_traits, graph_audit.INDEX),
     "cold entry left": (partial(put_cold_entry, id=bytes(16)), cold_audit.SURPLUS),
 }
 
@@ -187,19 +200,30 @@ async def test_a_memory_that_is_being_stored_is_no_drift(
     """Its row is committed, and the graph gets it a moment later."""
     await filled(world)
     add = Residency.add
-    committed = trio.Event()
+    committed, added = trio.Event(), trio.Event()
+    compare, seen = graph_audit._compare_all, []
+
+    async def compare_then_add(context: Any) -> Any:
+        found = await compare(context)
+        seen.append(bool(graph_audit._counts(found)))
+        await added.wait()
+        return found
 
     async def add_late(residency: Residency, new: Any, **options: Any) -> None:
         committed.set()
-        await trio.sleep(graph_audit.RECHECK_DELAY_S / 2)
+        await reached(lambda: seen)
         await add(residency, new, **options)
+        added.set()
 
     monkeypatch.setattr(Residency, "add", add_late)
+    monkeypatch.setattr(graph_audit, "_compare_all", compare_then_add)
     nursery.start_soon(world.store, await world.agent("audited"), "a kettle on its way")
     await committed.wait()
     assert (await audit_graph(world.context)).drift == {}
+    assert seen == [True, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PLANTED)
 async def test_planted_drift_is_found_named_and_repaired(world: World, name: str) -> None:
     plant, kind = PLANTED[name]

@@ -153,6 +153,7 @@ async def test_a_sweep_removes_what_is_due(edge: Edge) -> None:
     assert (told["memoriesExpired"], told["failedSteps"]) == (1, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "reason"),
     [
@@ -188,6 +189,7 @@ async def test_a_token_without_one_scope_or_for_too_long_is_not_issued(
     assert (answer.status_code, answer.json()["error"]) == (400, reason)
 
 
+@pytest.mark.slow
 async def test_the_api_describes_itself(edge: Edge) -> None:
     start = (await edge.get("/", local=False)).json()
     schema = (await edge.get(start["openapi"])).json()

@@ -24,7 +24,7 @@ from node.services import Services
 from storage.health import TaskKind
 from storage.hot.snapshot import SnapshotFailed
 from storage.identity.keyring import NodeIdentity
-from storage.rows import ledger, outbox
+from storage.rows import ledger, node_state, outbox
 from storage.rows.ledger import WitnessedRow
 from storage.rows.outbox import OutboxTopic
 from tests.postgres.cli.test_cli_node import run
@@ -231,3 +231,13 @@ async def test_a_disk_that_became_read_only_is_named(
     found = SimpleNamespace(f_flag=os.ST_RDONLY, f_frsize=4096, **size)
     monkeypatch.setattr(os, "statvfs", lambda folder: found)
     assert list(await problems(edge)) == ["disk_read_only"]
+
+
+async def test_retention_that_a_wrong_clock_stops_is_a_problem(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("storage.identity.clock.largest_error_ms", lambda: None)
+    for is_ahead in (b"yes", b""):
+        await edge.services.db.transact(node_state.put, node_state.CLOCK_AHEAD, is_ahead)
+        await edge.services.workers.retention.tick()
+        assert ("retention_behind" in await problems(edge)) == bool(is_ahead)

@@ -15,6 +15,7 @@ import msgspec
 import numpy as np
 import pytest
 import trio
+import trio.testing
 
 from mnemesh.client import (
     BlockingClient,
@@ -177,7 +178,7 @@ async def test_a_bad_vector_is_refused_and_the_connection_goes_on(port: Port, ba
     async with port.client() as client:
         with pytest.raises((Refused, InvalidArgument)):
             await client.recall(vector=bad, fast=True)
-        assert await client.ping() < 5
+        await client.ping()
 
 
 async def test_a_request_that_no_frame_can_carry_is_refused_before_it_is_sent(port: Port) -> None:
@@ -187,7 +188,7 @@ async def test_a_request_that_no_frame_can_carry_is_refused_before_it_is_sent(po
                 await client.remember(content)
         with pytest.raises(InvalidArgument):
             await client.recall("x", limit=51)
-        assert await client.ping() < 5
+        await client.ping()
 
 
 async def test_a_content_of_a_mebibyte_fits(port: Port) -> None:
@@ -196,6 +197,7 @@ async def test_a_content_of_a_mebibyte_fits(port: Port) -> None:
         assert (await client.get(done.memory.id)).raw_id == done.memory.raw_id
 
 
+@pytest.mark.slow
 async def test_hits_that_fill_more_than_a_frame_are_cut_and_marked(port: Port) -> None:
     async with port.client() as client:
         for number in range(4):
@@ -361,16 +363,20 @@ async def test_a_number_in_use_may_not_be_used_again(port: Port) -> None:
 
 @pytest.mark.parametrize("said", [b"", b"\x00\x00", b"\x00\x00\x00\x20abc"])
 async def test_who_says_no_hello_in_time_is_let_go(port: Port, said: bytes) -> None:
+    await port.restart(hello_s=0.2)
     raw = await port.raw(hello=False)
-    if said:
+    with suppress(trio.BrokenResourceError):  # it may have been let go already
         await raw.say(said)
-    assert await raw.hear() is None
+    with trio.fail_after(60):
+        assert await raw.hear() is None
 
 
 async def test_a_frame_that_does_not_end_in_time_ends_the_connection(port: Port) -> None:
+    await port.restart(frame_s=0.2)
     raw = await port.raw()
     await raw.say(b"\x00\x00\x01\x00abc")
-    reply = await raw.hear()
+    with trio.fail_after(60):
+        reply = await raw.hear()
     assert isinstance(reply, messages.Failed)
     assert reply.code == "protocol"
 
@@ -381,17 +387,15 @@ async def test_a_client_that_reads_nothing_is_cut_off_and_the_others_are_served(
     async with port.client() as client:
         for number in range(3):
             await client.remember(f"harbour {number} " + "tide " * 60_000)
+        await port.restart(send_s=0.2)
         stalled = await port.raw()
         (vector,) = await port.edge.world.context.embedder.embed(["harbour tide"])
         ask = encode(messages.Recall(1, "", vector.tobytes(), 3, True))
-        with trio.move_on_after(5) as writing:
+        with trio.fail_after(60), pytest.raises(trio.BrokenResourceError):  # noqa: PT012
             while True:
-                try:
-                    await stalled.say(ask)
-                except trio.BrokenResourceError:
-                    break
-                assert await client.ping() < 2
-        assert not writing.cancelled_caught
+                await stalled.say(ask)
+                await client.ping()
+        await client.ping()
 
 
 LONG = "tide " * 120_000 + "end"
@@ -401,9 +405,7 @@ LONG = "tide " * 120_000 + "end"
 @pytest.mark.parametrize("kind", ["get", "remember"])
 async def test_a_request_keeps_its_slot_until_its_reply_is_sent(port: Port, kind: str) -> None:
     row = await port.edge.world.store(port.edge.world.context.agents.resolve(None), LONG)
-    await port.stop()
-    port.settings = replace(port.settings, in_flight=1, send_s=0.4)
-    await port.start()
+    await port.restart(in_flight=1, send_s=0.4)
     raw = await port.raw()
     await raw.say(messages.Get(1, row.id) if kind == "get" else remember(1, LONG))
     await raw.say(remember(2, TEXT))
@@ -416,9 +418,7 @@ async def test_a_request_keeps_its_slot_until_its_reply_is_sent(port: Port, kind
 
 async def test_a_pause_in_reading_does_not_count_for_the_deadline_of_a_frame(port: Port) -> None:
     row = await port.edge.world.store(port.edge.world.context.agents.resolve(None), LONG)
-    await port.stop()
-    port.settings = replace(port.settings, backlog_bytes=0, frame_s=0.3, send_s=60.0)
-    await port.start()
+    await port.restart(backlog_bytes=0, frame_s=0.3)
     raw = await port.raw()
     await raw.say(messages.Get(1, row.id))
     await trio.lowlevel.wait_readable(raw.stream.socket)
@@ -460,13 +460,11 @@ async def test_a_hundred_odd_clients_change_nothing_for_a_good_one(port: Port) -
             assert len((await client.recall(TEXT, fast=True)).hits) == 1
         for raw in odd:
             await raw.stream.aclose()
-        assert await client.ping() < 2
+        await client.ping()
 
 
 async def test_more_connections_than_allowed_are_turned_away(port: Port) -> None:
-    await port.stop()
-    port.settings = replace(port.settings, connections=2)
-    await port.start()
+    await port.restart(connections=2)
     async with port.client() as client:
         await client.ping()
         second = await port.raw()
@@ -478,9 +476,7 @@ async def test_more_connections_than_allowed_are_turned_away(port: Port) -> None
 
 async def test_connections_without_a_hello_make_room_for_new_ones(port: Port) -> None:
     """Silent connections delay no client."""
-    await port.stop()
-    port.settings = replace(port.settings, connections=2, hello_s=60.0)
-    await port.start()
+    await port.restart(connections=2)
     silent = [await port.raw(hello=False) for _ in range(5)]
     async with port.client() as client:
         await client.ping()
@@ -488,9 +484,7 @@ async def test_connections_without_a_hello_make_room_for_new_ones(port: Port) ->
 
 
 async def test_a_token_has_half_of_the_connections_at_most(port: Port) -> None:
-    await port.stop()
-    port.settings = replace(port.settings, connections=4)
-    await port.start()
+    await port.restart(connections=4)
     greedy, other = [port.edge.token("admin", id=name) for name in ("tok_greedy", "tok_other")]
     async with port.client(token=greedy) as first, port.client(token=greedy) as second:
         await first.ping()
@@ -512,7 +506,7 @@ async def test_a_client_goes_on_after_the_port_came_back(port: Port) -> None:
         await port.stop()
 
         async def come_back() -> None:
-            await trio.sleep(0.2)
+            await trio.testing.wait_all_tasks_blocked()
             await port.start()
 
         port.nursery.start_soon(come_back)
@@ -645,7 +639,7 @@ async def test_a_cancelled_call_leaves_the_connection_usable(port: Port) -> None
             await client.recall("harbour")
         with trio.move_on_after(0.003):
             await client.recall("harbour")
-        assert await client.ping() < 2
+        await client.ping()
 
 
 async def test_the_blocking_client_does_the_same_from_threads(port: Port) -> None:

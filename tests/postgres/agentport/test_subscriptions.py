@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from typing import Any
 
 import httpx
@@ -116,6 +115,7 @@ async def test_what_was_not_dealt_with_before_a_break_comes_again_and_nothing_el
     assert again[:2] == four[2:]
 
 
+@pytest.mark.slow
 async def test_a_resume_over_thousands_reads_page_by_page(port: Port) -> None:
     world = port.edge.world
     project, (ada, _) = await sailors(world, "ada", "bob")
@@ -208,6 +208,7 @@ def prompt(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery_feed, "POLL_S", 0.05)
 
 
+@pytest.mark.slow
 async def test_erasing_an_agent_ends_its_subscriptions_and_no_others(
     port: Port, served: Edge, prompt: None
 ) -> None:
@@ -313,9 +314,7 @@ async def test_a_subscription_over_tls_goes_on_when_the_node_is_back(port: Port)
     shown = fingerprint_of(world.node.identity.certificate_der).hex()
 
     async def listen(address: str) -> str:
-        await port.stop()
-        port.settings = replace(port.settings, listen=address)
-        await port.start()
+        await port.restart(listen=address)
         (place,) = [one for one in port.places if one.startswith("tls:")]
         return place
 

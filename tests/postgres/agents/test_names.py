@@ -20,6 +20,7 @@ pytestmark = pytest.mark.postgres
 MISLEADING = ["a/b", "..", "a\nb", "bob\u202egnp", "0" * 32, " "]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MISLEADING)
 @pytest.mark.parametrize("path", ["/api/agents", "/api/projects"])
 async def test_a_misleading_name_is_refused(edge: Edge, path: str, name: str) -> None:

@@ -15,7 +15,7 @@ from tests.support.services import Edge, edge, served, write_config
 
 __all__ = ["edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
 CHECKS = (

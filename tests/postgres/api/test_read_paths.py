@@ -30,7 +30,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "port", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 TEXT: Final = "the harbour opens at dawn"
 LAST: Final = "the harbour opens at dawn, said the crier last"

@@ -127,6 +127,7 @@ def check_client_types(responses: dict[str, list[httpx.Response]]) -> None:
     assert seen == {name for name, _ in inspect.getmembers(Api, inspect.iscoroutinefunction)}
 
 
+@pytest.mark.slow
 async def test_responses_keep_what_was_recorded_and_match_their_schemas_and_client_types(
     edge: Edge, tmp_path: Path
 ) -> None:

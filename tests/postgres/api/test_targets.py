@@ -342,6 +342,7 @@ def check(table: str, found: Mapping[tuple[str, str], tuple[str, str]], place: o
     assert {key: each for key, each in texts.items() if len(each) > 1} == {}, place
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "table",
     [AGENTS, DESTINATIONS, PROJECTS, MEMORIES, SELECTED, GRAPHS, ERASED, REPORTED, OF_USERS],
@@ -456,6 +457,7 @@ def message(kind: type[messages.Message], target: str) -> messages.Message:
     return kind(1, (memory_id,) if several else memory_id)  # type: ignore[call-arg]
 
 
+@pytest.mark.slow
 async def test_the_agent_port_judges_targets_as_http_does(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -521,6 +523,7 @@ NAMING: Final = {"project", "memories", "id", "ids"}
 """Arguments of tools that name a project or a memory."""
 
 
+@pytest.mark.slow
 async def test_tools_for_models_judge_targets_as_http_does(edge: Edge) -> None:
     assert {each.name: set(each.fields) & NAMING for each in TOOLS} == {
         name: set(named) for name, (_, named) in BY_TOOL.items()

@@ -97,6 +97,7 @@ def test_every_operation_that_acts_as_an_agent_takes_a_user() -> None:
     assert lacking == WITHOUT_USERS.keys()
 
 
+@pytest.mark.slow
 async def test_the_generated_reads_find_the_data_for_its_owner(edge: Edge) -> None:
     seeded = await seed(edge)
     silent = set()
@@ -205,6 +206,7 @@ def as_text(value: Any) -> str:
     return " ".join(map(as_text, value)) if isinstance(value, tuple | list) else str(value)
 
 
+@pytest.mark.slow
 async def test_no_message_leaks_on_the_agent_port(port: Port) -> None:
     edge = port.edge
     seeded = await seed(edge)
@@ -229,6 +231,7 @@ async def test_no_message_leaks_on_the_agent_port(port: Port) -> None:
     assert await rows_of_owner(edge) == before
 
 
+@pytest.mark.slow
 async def test_no_tool_or_skill_leaks(edge: Edge) -> None:
     seeded = await seed(edge)
     bound = await token_of(edge, user_id=OTHER)
@@ -285,6 +288,7 @@ def commands(
             yield (*path, name), command
 
 
+@pytest.mark.slow
 async def test_every_request_of_a_command_names_its_user(
     served: Edge, monkeypatch: pytest.MonkeyPatch, tmp_path: Any
 ) -> None:

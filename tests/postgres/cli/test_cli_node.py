@@ -288,6 +288,7 @@ async def test_a_chat_becomes_turns_with_speakers_and_times(served: Edge, tmp_pa
     assert "2026-07-01T08:00:00.000Z" in {row["created_at"] for row in rows}
 
 
+@pytest.mark.slow
 async def test_an_import_goes_on_where_it_broke_off(
     served: Edge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -320,6 +321,7 @@ async def test_an_import_goes_on_where_it_broke_off(
     assert (again["stored"], again["deduped"], again["resumed"]) == (0, 450, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["the file", "the node", "asked to"])
 async def test_an_import_begins_anew_when_what_it_did_no_longer_holds(
     served: Edge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: str
@@ -506,6 +508,7 @@ async def test_erase_prove_and_verify(served: Edge, tmp_path: Path) -> None:
     assert "bob" not in page.read_text()
 
 
+@pytest.mark.slow
 async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(
     served: Edge, tmp_path: Path
 ) -> None:
@@ -515,11 +518,14 @@ async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(
     assert left.exit_code == 2
     assert "physical at node" in left.stdout
     assert "backup at node" in left.stdout
+    for text in ("not finished yet", "Set `erasure.backup_window`", "`mnemesh erase physical er_"):
+        assert text in left.stdout
     unknown = await run(served, "erase", "physical", f"er_{'a' * 52}", "--yes")
     assert (unknown.exit_code, unknown.stderr) == (6, "Error: erasure not found\n")
     served.services.erasure.settings = ErasureSettings(backup_window_ms=0)
     nothing = await run(served, "erase", "physical", "bob", "--yes")
     assert (nothing.exit_code, "pending" in nothing.stdout) == (0, False), nothing.output
+    assert "The data is erased from every place that the certificate covers." in nothing.stdout
     folder = tmp_path / "evidence"
     await run(served, "certificate", "bob", "-o", str(folder))
     trust = ("--trust", str(folder / "trust.json"))
@@ -540,7 +546,7 @@ async def test_an_erase_that_takes_longer_than_its_timeout_ends_with_2(edge: Edg
             edge.url = await nursery.start(server.serve, edge.services)
             await done(edge, "agent", "add", "bob")
             late = await run(edge, "erase", "agent", "bob", "--yes", "--timeout", "0")
-            assert (late.exit_code, "its state is intended" in late.stdout) == (2, True)
+            assert (late.exit_code, "hiding the data" in late.stdout) == (2, True)
             nursery.cancel_scope.cancel()
 
 
@@ -565,6 +571,7 @@ async def test_an_officer_forgets_one_memory_with_a_certificate(served: Edge) ->
     assert [one["id"] for one in (await done(served, "list"))["memories"]] == [stays]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("label", ["--scope={}", "--metadata=user_id={}"])
 async def test_a_users_memories_are_forgotten_with_certificates(
     served: Edge, label: str, monkeypatch: pytest.MonkeyPatch

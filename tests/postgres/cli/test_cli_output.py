@@ -81,7 +81,7 @@ PRINTS = {
     "knowledge attributes": Prints("{other} run general db --agent {agent}", "17 active"),
     "knowledge hygiene": Prints("--agent {agent}"),
     "knowledge communities": Prints("--agent {agent}"),
-    "pipeline status": Prints("", "enabled pending"),
+    "pipeline status": Prints("", "compares pending"),
     "pipeline list": Prints("--agent {agent}"),
     "pipeline retry": Prints("", "retried 0"),
     "telemetry usage": Prints("", "/api/memory/recall p95"),
@@ -202,6 +202,7 @@ def test_every_command_is_judged() -> None:
     assert leaves == {*PRINTS, *ELSEWHERE}
 
 
+@pytest.mark.slow
 async def test_no_command_cuts_what_the_next_one_needs(served: Edge, tmp_path: Path) -> None:
     known = await filled(served, tmp_path)
     faults: list[str] = []

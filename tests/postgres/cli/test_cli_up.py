@@ -20,7 +20,7 @@ from tests.support import prepared_cluster
 from tests.support.mesh import until
 from tests.support.warm_program import WarmNode
 
-pytestmark = [pytest.mark.postgres, pytest.mark.e2e]
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[3]
 LIMIT_S = 60

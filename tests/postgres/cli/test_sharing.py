@@ -12,6 +12,7 @@ from gossip.cores.moment import Moment
 from node.monitoring.mesh_problems import FIRST_CONTACT
 from tests.postgres.cli.test_cli_node import run
 from tests.support.memory import other_identity
+from tests.support.onnx_models import write_encoder
 from tests.support.services import edge, served
 
 __all__ = ["edge", "served"]
@@ -34,6 +35,7 @@ async def announced(edge):
     return {row["content"] for row in rows}
 
 
+@pytest.mark.slow
 async def test_earlier_memories_are_shared_only_on_request(served):
     async def store(text, **fields):
         answer = await served.post("/api/memory/remember", {"content": text} | fields)
@@ -94,3 +96,27 @@ async def test_equal_texts_of_two_assistants_are_one_hit(served):
         assert (await served.post("/api/memory/remember", said)).is_success
     found = await served.post("/api/memory/recall", {"query": "pnpm", "agent_id": "ann"})
     assert [hit["content"] for hit in found.json()["results"]] == ["We use pnpm, not npm"]
+
+
+async def test_a_listening_node_whose_sharing_agent_was_erased_says_so(served, monkeypatch):
+    async def warnings():
+        return {each["code"] for each in (await served.get("/api/status")).json()["warnings"]}
+
+    monkeypatch.setattr(type(served.services.mesh), "address", lambda _: "127.0.0.1:3851")
+    await run(served, "project", "create", "team")
+    await admit_laptop(served)
+    assert "not_sharing" not in await warnings(), "it is a server"
+    await run(served, "project", "share", "team")
+    await served.post("/api/memory/remember", {"content": "Deploy on Fridays"})
+    assert (await run(served, "erase", "agent", "default", "--yes")).exit_code == 2
+    await served.services.registry.keep_default()
+    assert "not_sharing" in await warnings()
+
+
+async def test_a_switch_of_models_warns_that_it_cuts_a_member_off(served, tmp_path):
+    folder = str(write_encoder(tmp_path / "model", {"car": [1, 0, 0], "tea": [0, 1, 0]}))
+    await run(served, "project", "create", "team")
+    assert "cuts the node off" not in (await run(served, "model", "use", folder)).stderr
+    await run(served, "model", "cancel")
+    await admit_laptop(served)
+    assert "cuts the node off" in (await run(served, "model", "use", folder)).stderr

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import trio
@@ -213,3 +214,29 @@ async def test_a_node_that_is_away_and_a_wrong_argument_are_told(port: Port) -> 
 
     await in_asyncio(ask)
     await port.start()
+
+
+async def test_a_client_works_in_one_event_loop_after_another(port: Port) -> None:
+    client = AsyncClient(f"unix:{port.path}")
+    stored = await in_asyncio(lambda: client.remember("The loft key hangs by the door"))
+    assert (await in_asyncio(lambda: client.get(stored.id))).id == stored.id
+    await in_asyncio(client.aclose)
+    with pytest.raises(Closed):
+        await in_asyncio(client.ping)
+
+
+async def test_a_blocking_call_needs_no_other_thread(port: Port) -> None:
+    def threads() -> set[threading.Thread]:
+        return {each for each in threading.enumerate() if each.name == "mnemesh-client"}
+
+    def work() -> None:
+        before = threads()
+        with BlockingClient(f"unix:{port.path}") as client:
+            client.for_user("ann").remember("The loft key hangs by the door")
+            assert client.api.list_agents().agents
+            with pytest.raises(Refused):
+                client.get(bytes(16))
+            assert threads() <= before
+
+    with patch("mnemesh.client.blocking_route.DIAL_S", 60.0):
+        await trio.to_thread.run_sync(work)

@@ -5,8 +5,7 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from dataclasses import replace
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from mnemesh.client import (
     InvalidArgument,
     NodeUnavailable,
     Refused,
+    blocking_route,
     connection,
     open_client,
 )
@@ -211,9 +211,7 @@ async def test_a_node_that_never_gets_ready_refuses_by_name(
 
 
 async def test_a_call_that_meets_the_end_of_an_idle_connection_goes_through(port: Port) -> None:
-    await port.stop()
-    port.settings = replace(port.settings, idle_s=0.02)
-    await port.start()
+    await port.restart(idle_s=0.02)
     async with port.client() as client:
         for _ in range(60):
             await client.ping()
@@ -243,7 +241,7 @@ async def test_an_invalid_address_is_refused_at_once(place: str, said: str) -> N
 
 async def test_the_socket_itself_names_the_place_too(port: Port) -> None:
     async with open_client(port.path, connect_timeout_s=60) as client:
-        assert await client.ping() < 5
+        await client.ping()
 
 
 # --- the end --------------------------------------------------------------------------------------
@@ -355,9 +353,7 @@ async def test_subscriptions_that_were_dropped_make_room_for_others(port: Port) 
 
 
 async def test_more_connections_than_the_node_has_room_for_wait_their_turn(port: Port) -> None:
-    await port.stop()
-    port.settings = replace(port.settings, connections=1)
-    await port.start()
+    await port.restart(connections=1)
     order: list[str] = []
     async with trio.open_nursery() as nursery, port.client() as first:
         await first.ping()
@@ -371,3 +367,65 @@ async def test_more_connections_than_the_node_has_room_for_wait_their_turn(port:
         await trio.sleep(0.2)
         order.append("first leaves")
     assert order == ["first leaves", "second is answered"]
+
+
+@pytest.mark.parametrize("fault", ["closes", "is silent", "is starting"])
+@pytest.mark.parametrize("is_repeatable", [True, False])
+async def test_a_blocking_call_is_sent_again_only_if_that_is_safe(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, is_repeatable: bool
+) -> None:
+    monkeypatch.setattr(blocking_route, "DIAL_S", 60.0)
+    if fault == "is silent":
+        monkeypatch.setattr(blocking_route, "PING_S", 0.05)
+        monkeypatch.setattr(blocking_route, "SILENCE_S", 0.1)
+    connections = []
+
+    async def answer(stream: trio.SocketStream) -> None:
+        connections.append(stream)
+        with suppress(trio.BrokenResourceError), stream.socket:
+            await stream.receive_some()
+            await stream.send_all(encode(WELCOME))
+            number = read_request(FrameBuffer().feed(await stream.receive_some())[0]).id
+            if stream is not connections[0]:
+                await stream.send_all(encode(messages.Pong(number)))
+            elif fault == "closes":
+                return
+            elif fault == "is starting":
+                await stream.send_all(encode(messages.Failed(number, "unavailable", "wait", True)))
+            await trio.sleep_forever()
+
+    async with a_socket_where(tmp_path, answer) as place:
+        with BlockingClient(place) as client:
+            if is_repeatable:
+                await trio.to_thread.run_sync(client.ping)
+            else:
+                with pytest.raises((NodeUnavailable, Refused), match=r"may have taken effect|wait"):
+                    await trio.to_thread.run_sync(client.recover, bytes(16))
+    assert len(connections) == 1 + is_repeatable
+
+
+async def test_a_waiting_thread_holds_up_no_other_and_ends_with_the_client(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(blocking_route, "DIAL_S", 60.0)
+    waiting = trio.Event()
+
+    async def answer(stream: trio.SocketStream) -> None:
+        async with stream:
+            await stream.receive_some()
+            await stream.send_all(encode(WELCOME))
+            request = read_request(FrameBuffer().feed(await stream.receive_some())[0])
+            if waiting.is_set():
+                await stream.send_all(encode(messages.Pong(request.id)))
+            waiting.set()
+            await trio.sleep_forever()
+
+    def wait() -> None:
+        with pytest.raises(Closed):
+            client.ping()
+
+    async with a_socket_where(tmp_path, answer) as place, trio.open_nursery() as threads:
+        with BlockingClient(place) as client:
+            threads.start_soon(trio.to_thread.run_sync, wait)
+            await waiting.wait()
+            await trio.to_thread.run_sync(client.ping)

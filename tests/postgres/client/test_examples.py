@@ -64,6 +64,7 @@ async def test_a_graph_finds_what_another_agent_remembered_and_keeps_the_answer(
     assert texts == [question, "", found, answer, question, answer]
 
 
+@pytest.mark.slow
 async def test_a_host_of_a_model_finds_what_it_stored(served: Edge) -> None:
     root = str(Path(__file__).parents[3])
     text = await mcp_host.main(served.environment | {"PYTHONPATH": root})

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 import time
+import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -243,3 +245,16 @@ def test_paths_select_the_texts_that_langgraph_indexes(path: str) -> None:
     }
     found = item_content(json.dumps(value), item_options([path], None))
     assert found.storage.split() == get_text_at_path(value, path)
+
+
+async def test_a_store_keeps_no_closed_event_loop(port: Port) -> None:
+    store, loops = MnemeshStore(f"unix:{port.path}"), weakref.WeakSet()
+
+    async def put() -> None:
+        loops.add(asyncio.get_running_loop())
+        await store.aput(("notes",), "key", {"text": "tea"})
+
+    for _ in range(3):
+        await trio.to_thread.run_sync(asyncio.run, put())
+    gc.collect()
+    assert not loops

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.postgres
 
 ROOT = Path(__file__).parents[3]
 PACKAGE = ROOT / "ops" / "typescript"
-PAGES = (ROOT / "README.md", ROOT / "docs" / "typescript.md")
+PAGE = ROOT / "docs" / "typescript.md"
 TARBALL = f"mnemesh-{VERSION}.tgz"
 
 
@@ -40,21 +40,26 @@ async def run(folder: Path, *command: str | Path, **variables: str) -> str:
     return done.stdout.decode()
 
 
-@pytest.mark.skipif(not shutil.which("npm"), reason="needs Node.js and npm")
+@pytest.fixture
+def npm(optional_program) -> str:
+    return optional_program("npm")
+
+
 async def test_the_installed_package_runs_the_manual_and_its_tests(
-    served: Edge, tmp_path: Path
+    served: Edge, tmp_path: Path, npm: str
 ) -> None:
     source, project = tmp_path / "clone" / "ops" / "typescript", tmp_path / "project"
-    built = shutil.ignore_patterns("node_modules", "dist", "generated", "*.tgz")
+    built = shutil.ignore_patterns("node_modules", "dist", "generated", "*.tgz", "LICENSE")
     shutil.copytree(PACKAGE, source, ignore=built)
     (source.parent / "clients").symlink_to(ROOT / "ops" / "clients")
-    await run(source, "npm", "pack", PYTHON=sys.executable)
+    shutil.copy(ROOT / "LICENSE", tmp_path / "clone")
+    await run(source, npm, "pack", PYTHON=sys.executable)
 
     shutil.copytree(Path(__file__).with_name("typescript"), project)
     (project / "package.json").write_text("{}")
-    await run(project, "npm", "install", "--offline", "--no-audit", source / TARBALL)
+    await run(project, npm, "install", "--offline", "--no-audit", source / TARBALL)
     assert [each.name for each in (project / "node_modules").glob("[!.]*")] == ["mnemesh"]
-    text = "".join(page.read_text("utf-8") for page in PAGES)
+    text = PAGE.read_text("utf-8")
     examples = re.findall(r"^```ts\n(.*?)^```$", text, re.M | re.S)
     assert any("eraseUser" in example for example in examples)
     for number, example in enumerate(examples):
@@ -76,10 +81,10 @@ async def test_the_installed_package_runs_the_manual_and_its_tests(
             shown
         )
     await run(project, "node", "--test", "node.test.mjs", "retries.test.mjs", **node)
+    assert (project / "node_modules" / "mnemesh" / "LICENSE").exists()
 
 
 def test_the_package_has_this_version_and_names_no_registry() -> None:
     assert json.loads((PACKAGE / "package.json").read_text())["version"] == VERSION
     assert "://" not in (PACKAGE / "package-lock.json").read_text()
-    for page in PAGES:
-        assert set(re.findall(r"mnemesh-[\d.]+tgz", page.read_text("utf-8"))) == {TARBALL}
+    assert set(re.findall(r"mnemesh-[\d.]+tgz", PAGE.read_text("utf-8"))) == {TARBALL}

@@ -47,10 +47,16 @@ async def talk(address: str, chat: ChatServer) -> None:
         assert len((await ann.get("/chats/monday")).json()) == 4
 
         (entry,) = (await ann.get("/profile")).json()
-        assert entry["content"] == ALLERGY
-        assert (await bob.delete(f"/profile/{entry['source_id']}")).is_error
-        assert (await ann.delete(f"/profile/{entry['source_id']}")).is_success
+        shown = [each["content"] for each in entry["exchange"]]
+        assert shown == [entry["content"], "Sure."] == [f"{ALLERGY}, do you have socks?", "Sure."]
+        chat.script.append("FORGET: wool allergy")
+        answer = await ann.post("/chats/friday", content="Please forget what I said about wool")
+        assert answer.json() == {"forget": entry["exchange"]}
+        ids = {"id": [each["id"] for each in entry["exchange"]]}
+        assert (await bob.delete("/messages", params=ids)).is_error
+        assert (await ann.delete("/messages", params=ids)).is_success
         assert (await ann.get("/profile")).json() == []
+        assert "wool" not in await system_message(ann, "sunday", "Any socks for me?")
         assert (await ann.delete("/profile")).json()["state"] in ("certified", "closed")
         assert [len((await each.get("/chats/monday")).json()) for each in (ann, bob)] == [0, 2]
 

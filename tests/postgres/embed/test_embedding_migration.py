@@ -32,6 +32,8 @@ from storage.rows import memories
 from tests.support.embedding_server import embedding_server
 from tests.support.memory import FakeEmbedder, World, lit, make_world
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[3]
 
 

@@ -28,6 +28,8 @@ from tests.support.erasure_nodes import (
     vector_of,
 )
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 60
 K_MIN = 5
 

@@ -28,6 +28,8 @@ from tests.support.erasure_nodes import (
     request,
 )
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 60
 
 

@@ -46,7 +46,7 @@ from tests.support.evidence import verify
 from tests.support.killed_erasure import Killed
 from tests.support.memory import World, lit, make_world
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 POINTS = {state.value for state in State} - {State.REQUESTED.value} | {
     f"batch:{place}"

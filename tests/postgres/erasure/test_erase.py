@@ -220,6 +220,7 @@ async def test_the_certificate_of_a_project_says_that_its_agents_stay(origin: Er
         assert issue.PROJECT_AGENTS in predicate(done.certificate)["not_covered"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("invalid", ["", None, "*", "%", "all", 7, "00000000" * 4])
 async def test_an_invalid_scope_is_refused_and_changes_nothing(
     origin: ErasureNode, invalid: object
@@ -352,6 +353,7 @@ async def test_reopening_a_scope_that_was_never_erased_is_not_found(origin: Eras
         await requests.reopen(origin.ctx, agent(a1))
 
 
+@pytest.mark.slow
 async def test_two_erasures_give_the_same_rows_in_any_order(
     origin: ErasureNode, peer: ErasureNode
 ) -> None:

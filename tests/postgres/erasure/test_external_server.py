@@ -37,6 +37,8 @@ from tests.support.erasure_nodes import (
 )
 from tests.support.postgres import FOR_THE_OWNER, SETTINGS, run_sql
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 120
 
 

@@ -15,7 +15,7 @@ from tests.postgres.erasure.test_crash_points import populate
 from tests.support.erasure_nodes import agent, project, request
 from tests.support.memory import lit, make_world
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 HELD = {
     "the recalled text": "id IN (SELECT memory_id FROM memory_accesses)",

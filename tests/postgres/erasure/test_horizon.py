@@ -23,6 +23,8 @@ from tests.support.cluster import PostgresServer, make_server, readable_folder
 from tests.support.erasure_nodes import ErasureNode, add_agent, agent, remember, request
 from tests.support.postgres import SETTINGS
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 120
 READS = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1"
 WRITES = "BEGIN; SELECT pg_current_xact_id()"

@@ -1,11 +1,53 @@
 """The invariants of erasures hold in generated histories, and fail without any one guard.
 
-docs/design.md lists both. `ERASURE_SEEDS=100` runs more histories.
+The histories run on two nodes, with users, sessions, moves, crashes, and reordered, repeated and
+delayed frames. `SEED=0-99` runs more of them. A failure cites the number of its invariant:
+
+    I1             Repeating an erasure returns the same documents and changes nothing.
+    I2, I3         In each tier, found = removed + recomputed + dropped + retained, and every erased
+                   memory is counted.
+    I4, I5, I6     No read or profile returns an erased memory after the certificate, and no
+                   responding peer has one after the closure, in any delivery order.
+    I7, I8, I9     An erased epoch accepts no writes. Reopening needs authority, starts the next
+                   epoch and revives nothing.
+    I10            Age alone never removes a tombstone.
+    I11, I12, I13  Summaries and centroids are recomputed from the survivors, and the old ones are
+                   not kept.
+    I14, I15, I16  No file, table, document or log has erased text. Documents and the ledger have no
+                   agent ids.
+    I17, I18, I19  A flipped byte fails verification, ledger heads are consistent, and one witness
+                   exposes removed entries.
+    I20, I21, I22  An erasure survives any crash, only moves forward, and deletes nothing without a
+                   committed intent.
+    I23            Batches and memory use are bounded.
+    I24            A held memory stays hidden, and goes after its release.
+    I25            An unauthorised peer changes nothing, and its attempt is logged.
+    I26            A failing tier is never reported complete.
+    I27, I28       Other memories are unaffected, and the order of erasures does not matter.
+    I29            A backup that is restored with its keyring serves nothing erased, and names the
+                   memories whose removed text is back. Without one, the restore says what it cannot
+                   know.
+    I30            The verifier exits with a status for any input, and opens no socket.
+    I31            Turns that waited in a queue, and the file of a moving agent, bring back nothing
+                   that was erased meanwhile.
+    I32            After a failover or restore that its log covers, a node grants nothing that it
+                   refused before, and keeps its holds and certificates.
+    I33            Both indexes equal the rows after the database has gone back.
+
+Guards stop erased data from returning. A mutation test disables each one except G11 and expects an
+invariant to fail. G1, G4 and G9 also appear in the `guard` label of a metric. The guards block:
+
+    G1, G4, G5     late diffs, repair from a peer that missed the erasure, returning peers
+    G2, G3         a write or index insert that raced with the fence
+    G6, G7, G8     stale entries from a snapshot, a cold reload or the hot graph
+    G9, G12, G14   imports, re-read sources, re-embedding
+    G10, G11       serving or forwarding erased content to a peer
+    G13            a restored database, by comparison with the ledger file
+    G15, G16       the file of a moving agent; turns that waited
 """
 
 from __future__ import annotations
 
-import os
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
@@ -46,11 +88,11 @@ from tests.support.guards import replace_guard
 from tests.support.hostile_histories import HostileHistory
 from tests.support.memory import make_world
 from tests.support.postgres import SETTINGS, create_database, drop_database
+from tests.support.seeds import each_seed
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 Play = Callable[[str], Awaitable[HostileHistory]]
-SEEDS = range(int(os.environ.get("ERASURE_SEEDS", "1")))
 
 WORK = ["remember", "remember", "copy", "copy", "consolidate", "snapshot", "hold"]
 PRIVATE = ["confide", "confide", "capture", "capture", "hoard", "hoard", "hoard", "flush"]
@@ -91,12 +133,12 @@ async def play(db: Database, peer: ErasureNode, tmp_path: Path) -> AsyncIterator
         yield run
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@each_seed([0])
 async def test_the_invariants_hold_after_each_step_of_any_history(play: Play, seed: int) -> None:
     await play(f"{generate(seed)} tamper:{seed} shorten:{seed}")
 
 
-@pytest.mark.parametrize("seed", SEEDS[::3])
+@each_seed([0])
 async def test_erasures_in_any_order_leave_the_same_state(play: Play, seed: int) -> None:
     rng = random.Random(seed)
     work = " ".join(f"{step}:{rng.randrange(24)}" for step in rng.sample(WORK, len(WORK)))
@@ -133,7 +175,7 @@ async def state_of(history: HostileHistory) -> list[object]:
     return state
 
 
-@pytest.mark.parametrize("seed", SEEDS[::3])
+@each_seed([0])
 async def test_a_backup_from_any_step_serves_nothing_that_was_erased_later(
     asyncio_thread: AsyncioThread,
     postgres_server: EmbeddedServer,

@@ -28,6 +28,8 @@ from tests.support.erasure_nodes import (
 from tests.support.memory import World, lit, world
 from tests.support.services import Edge, edge
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["edge", "world"]
 
 LIMIT = 60

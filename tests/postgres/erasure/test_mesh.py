@@ -53,6 +53,8 @@ from tests.support.erasure_nodes import (
 )
 from tests.support.evidence import collect, verify
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 60
 
 

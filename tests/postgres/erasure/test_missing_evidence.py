@@ -15,6 +15,8 @@ from tests.postgres.erasure.test_mesh import shared_agent
 from tests.postgres.erasure.test_physical import deliver_all
 from tests.support.erasure_nodes import ErasureNode, agent, remember, request
 
+pytestmark = pytest.mark.slow
+
 
 async def test_evidence_without_any_one_file_is_not_complete(
     origin: ErasureNode, peer: ErasureNode, tmp_path: Path

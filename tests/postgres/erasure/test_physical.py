@@ -46,6 +46,7 @@ def files_with(folder: Path, text: str) -> set[str]:
     return found
 
 
+@pytest.mark.slow
 async def test_an_erasure_is_complete_after_all_nodes_rewrote_their_files(
     origin: ErasureNode, peer: ErasureNode, postgres_server: EmbeddedServer, tmp_path: Path
 ) -> None:
@@ -149,6 +150,7 @@ async def test_backups_are_pending_until_their_last_day_has_passed(origin: Erasu
         assert stances == ["beyond-use", "none"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_rewrite")
 async def test_a_run_for_a_finished_erasure_ends_those_that_wait(origin: ErasureNode) -> None:
     with trio.fail_after(LIMIT):
@@ -159,6 +161,7 @@ async def test_a_run_for_a_finished_erasure_ends_those_that_wait(origin: Erasure
         assert (await pending(origin, second))["physical"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_rewrite")
 async def test_files_are_rewritten_for_an_erasure_without_a_receipt(
     origin: ErasureNode, peer: ErasureNode, monkeypatch: pytest.MonkeyPatch

@@ -33,7 +33,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served", "town"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 def of_new_workspace(folder: Path) -> ErasureSettings:

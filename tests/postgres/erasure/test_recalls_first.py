@@ -14,6 +14,8 @@ from storage.foreground import Foreground
 from tests.support.erasure_nodes import ErasureNode, add_agent, agent, counts, remember, request
 from tests.support.services import Edge, edge
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["edge"]
 
 

@@ -1,11 +1,10 @@
 """Nothing that protects data is undone when the database goes back in time.
 
-`ERASURE_SEEDS=30` runs more histories.
+`SEED=0-29` runs more histories.
 """
 
 from __future__ import annotations
 
-import os
 import random
 import re
 from contextlib import AsyncExitStack
@@ -18,10 +17,11 @@ from storage.postgres.migrate import SCHEMA_FILE
 from storage.rows.deletion_log import open_deletion_log
 from tests.support.rollback_histories import RollbackHistory
 from tests.support.rollbacks import Site, servers, site
+from tests.support.seeds import each_seed
 
 __all__ = ["servers", "site"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 LOGGED = {
     "agents": "agent agent_removed",
@@ -34,8 +34,11 @@ LOGGED = {
     "issued_tokens": "issued",
     "issued_tokens.revoked_at": "revoked",
     "memories": "purged",
+    "memories.content": "edited",
+    "memories.project_id": "shared",
     "memories.deleted_at": "deleted recovered",
     "memories.restricted_at": "restricted",
+    "memories.user_id": "given",
     "memories.visibility": "visibility",
     "node_state": "ticket",
     "projects": "node_revoked",
@@ -47,6 +50,7 @@ LOGGED = {
     "scopes.restricted": "user_restricted",
     "selected_memories": "selected",
     "sessions": "sessions",
+    "subject_requests": "request",
     "suppressed_texts": "suppressed",
     "tombstones": "tombstones erased",
     "withdrawals": "withdrawal",
@@ -55,12 +59,12 @@ LOGGED = {
 OTHER_COLUMNS = {
     "agents": "agent_id name description delivered",
     "issued_tokens": "token_id role scope_id label created_at expires_at user_id",
-    "memories": """id kind agent_id project_id scope_label content normalized_content content_hash
+    "memories": """id kind agent_id scope_label normalized_content content_hash
         hash_version type tags who importance pinned source_type source_id idempotency_key
         seen_count superseded_by expires_at announced_at created_at updated_at updated_by
         origin_node agent_epoch project_epoch hlc indexed_chars first_hlc request_digest original
         metadata sequence position source_digest source_visibility words superseded_at dated
-        restated_at user_id changed corrects corrected standing""",
+        restated_at changed corrects corrected replaced standing""",
     "projects": "project_id name public_key acl acl_version",
     "scopes": "scope_id kind ext_id handle name_handle user_digest owner_kind owner_id",
 }
@@ -69,8 +73,7 @@ OTHER_TABLES = {
         entities entity_aliases entity_aspects entity_attributes entity_dependencies
         entity_dependency_history epistemic_assertions graphs memory_accesses
         memory_entity_mentions memory_history model_usage ontology_contradictions
-        ontology_proposals recall_log session_contexts session_memories subject_requests
-        task_meta""",
+        ontology_proposals recall_log session_contexts session_memories task_meta""",
     "computed again": """changed_topics clusters deleted_memories embeddings entity_communities
         entity_comparisons followers generations memory_hints memory_jobs node_lease providers
         reembeddings schema_migrations""",
@@ -108,9 +111,11 @@ PROTECT = [
     "erase_agent",
     "erase_listed",
 ]
-WORK = ["remember", "remember", "edit", "edit", "token", "talk", "save", "restart"]
-EVERY_KIND = f"""{BEFORE} talk token token ticket hold:17 save copy
-    edit:1 token delete:0 delete:9 recover:9 forget:1 seclude:10 restrict:3 end_talk revoke
+WORK = ["remember", "remember", "edit", "edit", "token", "talk", "save", "restart", "short_run"]
+SHARING = ["remember_alone", "request", *(["share", "edit", "erase_project"] * 2)]
+EVERY_KIND = f"""{BEFORE} talk token token ticket hold:17 remember_alone save copy
+    share request:1 edit:1 import_for_nobody import_for_user
+    token delete:0 delete:9 recover:9 forget:1 seclude:10 restrict:3 end_talk revoke
     revoke_ticket hold:4 release:0 hold_user:1 erase_listed:12 erase_user:0 erase_user:3
     restrict_user:0 restrict_user:4 isolate:0 remove:1 move:2 revoke_node save go_back"""
 
@@ -149,7 +154,7 @@ async def test_a_failover_repeats_every_kind_of_step(site: Site) -> None:
         assert {kind for _, steps in log.after(0, 10_000) for kind, _ in steps} == {*STEPS}
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("ERASURE_SEEDS", "1"))))
+@each_seed([0])
 async def test_no_history_with_a_restore_or_failover_undoes_a_protection(
     site: Site, seed: int
 ) -> None:
@@ -160,3 +165,26 @@ async def test_no_history_with_a_restore_or_failover_undoes_a_protection(
     print(history)
     async with AsyncExitStack() as stack:
         await RollbackHistory(site, stack).run(f"{BEFORE} {history}")
+
+
+@each_seed([1])
+async def test_no_history_with_an_encrypted_backup_serves_what_was_erased(
+    site: Site, seed: int
+) -> None:
+    rng, _ = random.Random(seed), site.use_keyring()
+    steps = ["talk", "token", "ticket", "remember_alone", "remember_alone", *rng.sample(WORK, 3)]
+    steps += ["backup", *rng.sample(SHARING + rng.sample(PROTECT + WORK, 8), 15), "go_back"]
+    history = " ".join(f"{step}:{rng.randrange(36)}" for step in steps)
+    print(history)
+    async with AsyncExitStack() as stack:
+        await RollbackHistory(site, stack).run(f"{BEFORE} {history}")
+
+
+async def test_short_runs_apply_retention_before_and_after_a_restore(site: Site) -> None:
+    site.use_keyring()
+    async with AsyncExitStack() as stack:
+        await (history := RollbackHistory(site, stack)).run(
+            "remember:0 remember:1 remember:2 remember:3 delete:0 backup delete:1 hold:2 delete:2 "
+            "short_run go_back short_run"
+        )
+        assert len(await history.edge.world.rows("SELECT id FROM memories")) == 2

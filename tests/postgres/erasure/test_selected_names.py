@@ -18,6 +18,8 @@ from tests.support.erasure_nodes import counts, request
 from tests.support.memory import Opened, World, world
 from tests.support.services import Edge, edge
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["edge", "world"]
 
 CELLS = "SELECT array_agg(id ORDER BY id) FROM memories WHERE kind = 'cell'"
@@ -85,7 +87,7 @@ async def test_a_name_goes_when_the_hold_on_its_last_memory_ends(edge: Edge) -> 
     await world.change("UPDATE erasure_holds SET released_at = now()")
     await supplement.remove_released(ctx, erasure_id)
     assert await tables_with(world, "alice|bergen|harbour") == []
-    assert b"Valid." in verified_page(await bundle.read_files(ctx, erasure_id))
+    assert b"<h2>Done</h2>" in verified_page(await bundle.read_files(ctx, erasure_id))
 
 
 async def test_a_deleted_memory_is_not_recovered_while_it_is_erased(world: World) -> None:

@@ -43,6 +43,8 @@ from tests.support.erasure_nodes import (
 )
 from tests.support.evidence import verify
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 60
 
 

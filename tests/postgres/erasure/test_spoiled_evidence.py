@@ -25,7 +25,9 @@ from storage.signers import peer_keys
 from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import ErasureNode, agent, carry, join, project, request
 
-VALID = "Valid. Pending items"
+pytestmark = pytest.mark.slow
+
+VALID = "<h2>Done</h2>"
 
 
 async def erased(origin: ErasureNode, peer: ErasureNode, agent_id: bytes) -> str:

@@ -21,6 +21,7 @@ from tests.support.services import Edge, edge, served
 __all__ = ["edge", "served", "world"]
 
 
+@pytest.mark.slow
 async def test_erased_texts_are_refused_from_any_agent_until_the_stated_day(
     served: Edge, tmp_path: Path
 ) -> None:

@@ -9,21 +9,14 @@ import trio
 
 from erasure import driver, requests
 from erasure.erasure_context import ResidueFound
-from erasure.tier_registry import (
-    EXEMPT,
-    GRAPH_TABLES,
-    REMOVAL_ORDER,
-    TABLE_TIERS,
-    UnknownTier,
-    check_catalog,
-    tier_named,
-)
+from erasure.tier_registry import REMOVAL_ORDER, TABLE_TIERS, UnknownTier, check_catalog, tier_named
 from storage.errors import MnemeshError
 from storage.model import MemoryKind, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
 from storage.rows import scopes
 from storage.rows.ledger import page
+from storage.table_registry import EXEMPT, GRAPH_TABLES
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -141,6 +134,7 @@ async def test_a_text_is_in_registered_tables_only_and_in_none_after_the_erasure
         assert verification["probes"] > 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in REMOVAL_ORDER if name not in CASCADING])
 async def test_the_counters_find_every_row_that_a_removal_left(
     origin: ErasureNode, monkeypatch: pytest.MonkeyPatch, name: str
@@ -230,6 +224,7 @@ async def test_deliveries_to_the_agent_are_removed_and_those_to_peers_retained(
         assert retained["tombstones"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("whole_project", [False, True])
 async def test_an_erasure_removes_the_profiles_that_describe_its_scope(
     origin: ErasureNode, peer: ErasureNode, whole_project: bool

@@ -47,6 +47,8 @@ from tests.support.port import Port, port
 from tests.support.postgres import USED
 from tests.support.services import Edge, bundled, edge, served, write_config
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["edge", "port", "served", "town", "world"]
 
 
@@ -76,9 +78,6 @@ async def test_a_copy_is_refused_and_counted_after_a_deletion_by_any_entry_point
     by_http, by_port, by_cli, by_a2a, by_retention = own.notes.values()
     await served.post("/api/memory/forget", {"ids": [id_text(by_http.row.id)], "agent_id": "a-0"})
     await push(by_http)
-    port.settings = replace(port.settings, hello_s=60.0, frame_s=60.0, send_s=60.0)
-    await port.stop()
-    await port.start()
     async with port.client("a-0") as client:
         await client.forget(by_port.row.id)
     await push(by_port)

@@ -21,6 +21,8 @@ from storage.rows.maintenance import retention
 from tests.support.memory import FakeEmbedder
 from tests.support.mesh import MeshNode, OtherEmbedder, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 SHIPS = "ships harbour crane"
 TEXTS = [f"{ROSES} bed {number}" for number in range(5)]

@@ -28,7 +28,7 @@ from tests.support.hostile_member import HostileMember
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 
 import pytest
@@ -15,10 +14,12 @@ from gossip.drivers import diff_repair
 from storage.model import AgentProfile, MemoryId
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.seeds import each_seed
+
+pytestmark = pytest.mark.slow
 
 TOPICS = ("roses garden soil", "boats harbour wind", "bread oven flour")
 STEPS = 30
-SEEDS = [int(os.environ["SEED"])] if "SEED" in os.environ else [11, 29]
 
 
 class History:
@@ -70,7 +71,7 @@ class History:
         }
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@each_seed([11, 29])
 async def test_after_any_history_each_node_holds_what_it_wants_and_nothing_forgotten(
     town: Town, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -99,7 +100,11 @@ async def test_after_any_history_each_node_holds_what_it_wants_and_nothing_forgo
             await until(lambda i=memory_id, n=node: _clean(n, i), f"SEED={seed}: no trace")  # type: ignore[misc]
         assert node.count("energy_violation_total") == 0
         assert node.count("session_failed_total") == 0
-    assert all(not node.mesh.replica.quarantined() for node in nodes)
+
+    async def released() -> bool:  # a node that has just started may lack no memory
+        return not any(node.mesh.replica.quarantined() for node in nodes)
+
+    await until(released, f"SEED={seed}: no node is in quarantine")
 
 
 async def _clean(node: MeshNode, memory_id: MemoryId) -> bool:

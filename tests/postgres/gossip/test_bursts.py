@@ -32,7 +32,7 @@ PATIENT = replace(
 )
 WINDOW = 8
 
-pytestmark = pytest.mark.usefixtures("walks_only")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("walks_only")]
 
 
 async def gardeners(town: Town, *nodes: MeshNode) -> AgentProfile:

@@ -13,6 +13,8 @@ from storage.signers import peer_keys
 from storage.signers.peer_keys import KeyProof
 from tests.support.mesh import Town, until
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_member_cannot_claim_the_keys_of_a_third(town: Town) -> None:
     """Not even before the third has shown them."""

@@ -18,6 +18,8 @@ from tests.support.erasure_nodes import request
 from tests.support.memory import lit
 from tests.support.mesh import SLOW_REPAIR, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 
 async def reports(node: MeshNode, agent: AgentProfile, copies: int) -> bool:
     found = await node.db.read(holdings.copies, agent.id, [])

@@ -2,68 +2,30 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
 from node.memory import forget as ending
 from node.memory import reads
 from node.memory.modify import Changes, modify
-from node.memory.superseding import corrections
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember
 from node.search.mesh.recall import recall_mesh
 from node.search.query import RecallQuery
-from node.search.recall import recall
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
-from storage.model import AgentProfile, ReadPolicy, Visibility
-from tests.support.mesh import FAST, MeshNode, until
+from storage.model import ReadPolicy, Visibility
+from storage.rows.maintenance import retention
+from tests.support.mesh import FAST, NarrowEmbedder, until
+from tests.support.team import all_find, member, pair
+
+pytestmark = pytest.mark.slow
 
 WRONG = "staging uses port 5432"
 RIGHT = "staging uses port 6543"
 NEWER = "staging uses port 7654"
-KEEPS_ALL = replace(FAST, keep_all=1_000)
-
-
-@dataclass
-class Member:
-    node: MeshNode
-    agent: AgentProfile
-
-    async def says(self, text, *replaced, **options):
-        ids = tuple(each.id for each in replaced)
-        return await self.node.remember(self.agent, text, replaces=ids, **options)
-
-    async def finds(self, **options):
-        query = RecallQuery(query="staging port", agent=self.agent, **options)
-        return {hit.memory.content for hit in (await recall(self.node.context, query)).hits}
-
-
-async def member(town, name, project=None, founder=None, settings=KEEPS_ALL):
-    node = await town.node(name, settings=replace(settings, name=name))
-    if founder is None:
-        project = await town.join("team", node)
-    else:
-        await town.admit("team", founder.node, node)
-    node.tasks.start_soon(corrections.run, node.context)
-    return Member(node, await node.agent(name, "knitting wool", project, ReadPolicy.SHARED))
-
-
-async def pair(town, settings=KEEPS_ALL):
-    ann = await member(town, "ann", settings=settings)
-    bob = await member(town, "bob", ann.agent.project_id, ann, settings)
-    await ann.node.linked(bob.node)
-    return ann, bob
-
-
-async def all_find(members, *texts):
-    for each in members:
-
-        async def found(each=each):
-            return await each.finds() == {*texts}
-
-        await until(found, f"{each.node.name} finds {texts}")
 
 
 async def test_a_correction_holds_on_every_node_while_it_exists(town):
@@ -104,6 +66,9 @@ async def test_a_correction_holds_on_every_node_while_it_exists(town):
     await until(lambda: late.node.has(wrong.id), "the corrected memory still travels")
     await all_find([late], NEWER)
     await bob.node.forget(bob.agent, newer.id)
+    assert await bob.finds() == {RIGHT}
+    await all_find([ann, late], RIGHT)
+    await bob.node.forget(bob.agent, right.id)
     assert await bob.finds() == {WRONG}
     await all_find([ann, late], WRONG)
 
@@ -166,12 +131,41 @@ async def test_nodes_without_copies_correct_what_they_find_by_asking(town):
         found = await recall_mesh(who.node.context, who.node.mesh, query, auto=False)
         return {hit.memory.content for hit in found.hits}
 
-    wrong = await ann.says(WRONG)
+    wrong = await ann.says(WRONG, type="constraint", pinned=True)
     await until(lambda: asks(bob), "bob finds it at ann")
-    await bob.says(RIGHT, wrong)
+    right = await bob.says(RIGHT, wrong)
+    assert (right.type, right.pinned) == ("constraint", True)
     assert await asks(bob) == {RIGHT}
 
     async def is_corrected():
         return await asks(ann) == {RIGHT}
 
     await until(is_corrected, "ann finds the correction at bob")
+
+
+async def test_peers_lose_a_memory_only_while_its_private_successor_lives(town):
+    team = ann, bob = await pair(town)
+    wrong = await ann.says(WRONG)
+    await all_find(team, WRONG)
+    right = await ann.says(RIGHT, wrong, visibility=Visibility.PRIVATE)
+    await all_find([bob])
+    await ann.node.forget(ann.agent, right.id)
+    await all_find(team, WRONG)
+
+
+async def test_a_former_members_memories_reach_newcomers_after_a_switch_of_the_model(town):
+    team = ann, bob = await pair(town)
+    long = f"{NEWER} " * 800 + "and no other"
+    wrong = await ann.says(WRONG)
+    await all_find(team, WRONG)
+    await bob.says(RIGHT, wrong)
+    await bob.says(long)
+    await all_find(team, RIGHT, long)
+    await bob.node.stop()
+    await ann.node.projects.revoke("team", bob.node.id.hex(), keep_memories=True)
+    await ann.restart(NarrowEmbedder())
+    await ann.node.db.transact(retention.drop_diffs, ann.node.wall() + timedelta(days=3), 100)
+
+    late = await member(town, "cy", ann.agent.project_id, ann)
+    await until(lambda: late.node.has(wrong.id), "the corrected memory has arrived")
+    await all_find([late], RIGHT, long)

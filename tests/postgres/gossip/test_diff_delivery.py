@@ -38,6 +38,7 @@ async def stored(a: MeshNode, memory_id: MemoryId, peer: NodeId) -> None:
     await until(noted, "the holder is stored")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("walks_only")
 async def test_a_memory_reaches_the_peer_that_wants_it_and_no_other(town: Town) -> None:
     a, b, c = [await town.node(name) for name in "abc"]
@@ -68,6 +69,7 @@ async def test_a_private_memory_stays_where_it_is(town: Town) -> None:
     assert await a.holders(hidden.id) == {}
 
 
+@pytest.mark.slow
 async def test_long_contents_are_fetched_by_those_who_want_them(town: Town) -> None:
     a, b, writer, project = await pair(town)
     c = await town.node("c")
@@ -86,6 +88,7 @@ async def test_long_contents_are_fetched_by_those_who_want_them(town: Town) -> N
     assert c.count("content_fetch_failed_total") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("walks_only")
 async def test_an_agent_beyond_its_rate_waits_and_delays_no_other(town: Town) -> None:
     slow = replace(
@@ -121,6 +124,7 @@ async def test_what_was_published_while_a_node_was_down_comes_by_repair(town: To
     assert a.count("copies_total", "out,sent") == before
 
 
+@pytest.mark.slow
 async def test_repair_goes_through_more_than_one_page(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -135,6 +139,7 @@ async def test_repair_goes_through_more_than_one_page(
     await until(lambda: _repaired(b, 90), "all came by repair, each once")
 
 
+@pytest.mark.slow
 async def test_a_late_member_gets_what_is_no_longer_announced_and_only_once(town: Town) -> None:
     a, b, writer, project = await pair(town)
     ids = await a.remember_many(writer, [f"{WORDS} number {n}" for n in range(5)])

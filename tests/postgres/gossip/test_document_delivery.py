@@ -11,6 +11,8 @@ from storage.rows import outbox
 from storage.rows.outbox import OutboxTopic
 from tests.support.mesh import FAST, until
 
+pytestmark = pytest.mark.slow
+
 PATIENT = replace(FAST, membership=MembershipSettings(suspect_s=60, dead_s=60))
 """A peer that is busy with a document answers no ping."""
 

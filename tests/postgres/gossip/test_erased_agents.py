@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from erasure import driver, requests
@@ -14,6 +15,8 @@ from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind, sel
 from storage.rows import registry
 from tests.support.erasure_nodes import counts
 from tests.support.mesh import MeshNode, Town, until
+
+pytestmark = pytest.mark.slow
 
 ROSES = "roses garden soil"
 

@@ -19,6 +19,8 @@ from tests.postgres.knowledge.test_remember_facts import TEXT
 from tests.postgres.privacy.test_forgotten_names import derive_facts
 from tests.support.mesh import MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 FACTS = HoldFacts(ground="gdpr-17-3-e", placed_by="file 1", review_at=None)
 TEXTS = "SELECT array_agg(content) FROM memories WHERE kind = 'cell'"
 

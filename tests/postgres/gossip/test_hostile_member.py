@@ -38,6 +38,8 @@ from tests.support.hostile_member import ATTACKS, HostileMember
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 

@@ -51,6 +51,8 @@ from storage.model import AgentProfile, MemoryId, MemoryKind, NodeId, ProjectId,
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 WORDS = "the garden soil for roses is dry"
 HOP = Hop(1_000, 1, 0, 0, 0, ())
 SETTINGS = replace(FAST, repair=replace(FAST.repair, period_s=600.0))

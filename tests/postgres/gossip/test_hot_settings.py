@@ -6,10 +6,14 @@ from collections.abc import Callable
 from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
+import pytest
+
 from gossip.gossip_context import GossipContext
 from gossip.settings import GossipSettings, RepairSettings
 from tests.support.memory import World
 from tests.support.mesh import SLOW_REPAIR, Town, until
+
+pytestmark = pytest.mark.slow
 
 PEER, AGENT = b"p" * 16, b"a" * 16
 

@@ -11,7 +11,7 @@ from tests.support.memory import World, world
 
 __all__ = ["world"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 async def test_a_diff_is_due_when_the_quarantine_ends(world: World) -> None:

@@ -23,6 +23,8 @@ from storage.postgres.queries import Query, load
 from tests.support.memory import lit, statement
 from tests.support.mesh import SLOW_REPAIR, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from node.search.mesh.default_reach import default_reach
 from storage.model import MemoryId, ReadPolicy, Visibility
 from storage.users import UserView
 from tests.postgres.gossip.test_questions import SHIPS
 from tests.support.mesh import FAST, MeshNode, Town, until
+
+pytestmark = pytest.mark.slow
 
 SOUP = "cooking soup with leeks and potatoes"
 

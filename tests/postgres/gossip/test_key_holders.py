@@ -25,6 +25,8 @@ from tests.support.evidence import verify
 from tests.support.memory import other_identity
 from tests.support.mesh import FAST, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 EARLIER = tuple(each for each in FEATURES if each != ROSTER)

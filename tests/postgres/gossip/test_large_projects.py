@@ -22,6 +22,8 @@ from storage.rows import registry
 from tests.support.mesh import MeshNode, Town, until
 from tests.unit.gossip_wire.wire_peers import certificate
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
+import pytest
+
 from erasure import requests
 from gossip.wire.hello import FEATURES, LARGE_PROFILES
 from node.embed.embedder import MAX_DIMENSION, make_model_id
@@ -11,6 +13,8 @@ from storage.model import Scope, ScopeKind
 from tests.support.erasure_nodes import request
 from tests.support.memory import FakeEmbedder
 from tests.support.mesh import Town, until
+
+pytestmark = pytest.mark.slow
 
 
 class WidestEmbedder(FakeEmbedder):

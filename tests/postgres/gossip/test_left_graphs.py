@@ -20,6 +20,8 @@ from tests.postgres.privacy.test_forgotten_names import derive_facts
 from tests.support.memory import statement
 from tests.support.mesh import MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 NAMES = "alice|harbour|she moved|orbit"
 WAITS = "SELECT EXISTS (SELECT FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid)))"
 BLOCKS_TOMBSTONES = """

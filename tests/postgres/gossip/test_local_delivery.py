@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from node.memory.delivery.feed import Feed
 from storage.model import ReadPolicy
 from tests.support.mesh import Town, until
+
+pytestmark = pytest.mark.slow
 
 
 async def test_a_peers_memory_is_delivered_to_the_agent_that_wants_it(town: Town) -> None:

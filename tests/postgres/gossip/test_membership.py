@@ -15,6 +15,7 @@ from msgspec import structs
 from gossip.cores.liveness import PeerState
 from gossip.drivers import peer_session
 from gossip.drivers.channel import LinkError, PeerChannel
+from gossip.drivers.dialer import Dialer
 from gossip.drivers.failure_detector import FailureDetector
 from gossip.drivers.membership import Membership
 from gossip.drivers.tombstone_repair import TombstoneRepair
@@ -26,6 +27,9 @@ from storage.model import NodeId, ProjectId
 from storage.postgres.database_errors import DatabaseUnavailable, ServerStopped
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
+from tests.support.spies import reached, spy
+
+pytestmark = pytest.mark.slow
 
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
@@ -67,35 +71,45 @@ async def test_a_link_that_ends_while_it_opens_leaves_the_queue_of_the_other(
     assert await _reads(b, a)
 
 
-async def test_an_address_of_the_configuration_is_dialled_once(town: Town) -> None:
+async def test_an_address_of_the_configuration_is_dialled_once(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rounds = spy(monkeypatch, Dialer, "targets")
     a = await town.node("a")
     port = a.mesh.links.bound[0].rpartition(":")[2]
     b = await town.node("b", settings=replace(FAST, peers=(f"localhost:{port}",), listen=None))
     await town.join("p", a, b)
     await a.linked(b)
-    await trio.sleep(2.5)
-    assert len(a.mesh.links.live(b.id)) == 1
-    # b may have found the address twice before it knew who answers there, but not every second
-    assert a.count("links_ended_total") <= 1
+    dialer = next(each for (each,) in rounds if each.links is b.mesh.links)
+    await reached(lambda: dialer.node_at and len(b.mesh.links.live(a.id)) == 1)
+    assert dialer.node_at == {f"localhost:{port}": a.id}
+    # Neither a back-off nor a running dial is what holds the next one back.
+    dialer.redials.reset()
+    assert replace(dialer, active=set()).targets() == []
 
 
-async def test_a_peer_that_cuts_each_link_is_not_dialled_each_second(town: Town) -> None:
+async def test_a_peer_that_cuts_each_link_is_not_dialled_each_second(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("gossip.cores.redial.FIRST_WAIT_MS", 100)
+    monkeypatch.setattr("gossip.drivers.dialer.DIAL_INTERVAL_S", 0.02)
     a, b = [await town.node(name) for name in "ab"]
     await town.join("p", a, b)
     await a.linked(b)
     await b.stop()
     await b.start(gossiping=False)
-    cuts = []
+    dials, cuts = a.mesh.members.dials, []
 
     async def cut(channel: PeerChannel) -> None:
-        cuts.append(trio.current_time())
+        cuts.append((dials.waited_ms(b.id), dials.due([b.id], a.mesh.replica.mono_ms())))
         await channel.aclose("test")
 
     assert b.settings.listen is not None
     await town.nursery.start(serve, b.settings.listen, b.mesh.links, cut)
-    await until(lambda: _reached(cuts), "a dials b")
-    await trio.sleep(3.5)
-    assert len(cuts) <= 3
+    await reached(lambda: len(cuts) >= 3)
+    first, _ = cuts[0]
+    assert first > 0
+    assert cuts[:3] == [(first, True), (2 * first, True), (4 * first, True)]
 
 
 async def test_a_revoked_node_is_cut_and_nothing_waits_for_it(town: Town) -> None:
@@ -286,10 +300,6 @@ async def test_a_peer_whose_link_is_stuck_delays_no_other(
             memory = await a.remember(writer, f"{WORDS} {n}")
             await until(lambda i=memory.id: _all_have(i, b), "b has it")  # type: ignore[misc]
             assert len(await a.holders(memory.id)) == 2
-
-
-async def _reached(cuts: list[float]) -> bool:
-    return bool(cuts)
 
 
 async def _drained(channel: PeerChannel) -> None:

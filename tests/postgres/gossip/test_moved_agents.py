@@ -40,6 +40,8 @@ from tests.support.erasure_nodes import request
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 ADMIN = Credential("admin", "admin", frozenset({Permission.ADMIN}), "all")

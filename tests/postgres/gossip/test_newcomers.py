@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -14,16 +15,22 @@ from erasure import driver, requests
 from erasure.requests import EraseRequest
 from erasure.tombstone import sign_tombstone
 from gossip import service, views
+from gossip.cores.liveness import PeerState
 from gossip.drivers.strangers import FirstContacts
-from gossip.drivers.tombstone_repair import TombstoneRepair
+from gossip.drivers.tombstone_repair import TombstonePuller, TombstoneRepair
 from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
 from storage.errors import ScopeErased
 from storage.identity import records
 from storage.model import AgentProfile, Memory, Scope, ScopeKind
-from tests.support.mesh import MeshNode, Town, until
+from tests.support.mesh import FAST, MeshNode, Town, until
+from tests.support.spies import reached, spy
+
+pytestmark = pytest.mark.slow
 
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
+PATIENT = replace(FAST, membership=replace(FAST.membership, suspect_s=600.0, dead_s=600.0))
+"""A node with these gives up on no member, however slow the machine is."""
 
 
 async def _erase(node: MeshNode, scope: Scope) -> None:
@@ -72,9 +79,11 @@ async def test_a_fence_reaches_later_members_and_no_other_project(town: Town) ->
 
 
 async def test_a_newcomer_takes_no_content_from_a_member_that_missed_a_deletion(
-    town: Town,
+    town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a, stale, new = [await town.node(name) for name in ("a", "stale", "new")]
+    monkeypatch.setattr("gossip.drivers.tombstone_repair.GIVE_UP_MS", 600_000)
+    a, stale = await town.node("a"), await town.node("stale", settings=PATIENT)
+    new = await town.node("new")
     project = await town.join("p", a, stale)
     writer = await a.agent("writer", ROSES, project)
     await stale.agent("gardener", ROSES, project)
@@ -88,13 +97,17 @@ async def test_a_newcomer_takes_no_content_from_a_member_that_missed_a_deletion(
     await a.forget(writer, memory.id)
     await a.stop()
 
+    pulls = spy(monkeypatch, TombstonePuller, "pull")
     await stale.start()
     await new.projects.join(invitation)
     await new.agent("florist", ROSES, project)
-    await until(lambda: _linked(new, stale), "the newcomer meets the stale member")
-    await trio.sleep(1.5)
+    await reached(lambda: new.mesh.members.liveness.state(a.id) is PeerState.DEAD)
+    pulls.clear()
+    # By its third round of repair with the only live member, it has acted on two answers.
+    await reached(lambda: sum(each._channel.peer_id == stale.id for each, _ in pulls) >= 3)
     assert not await new.has(memory.id)
     assert new.mesh.replica.quarantined()
+    assert not new.mesh.replica.quarantines.may_take_content(project)
 
     await a.start()
     await until(lambda: _free(new), "the newcomer is in sync")
@@ -107,7 +120,8 @@ async def test_one_member_that_claims_to_be_in_sync_brings_no_deleted_memory_in(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The newcomer waits for the tombstones of the other member, too."""
-    a, liar, new = [await town.node(name) for name in ("a", "liar", "new")]
+    monkeypatch.setattr("gossip.drivers.tombstone_repair.GIVE_UP_MS", 600_000)
+    a, liar, new = [await town.node(name, settings=PATIENT) for name in ("a", "liar", "new")]
     project = await town.join("p", a, liar)
     writer = await a.agent("writer", ROSES, project)
     await liar.agent("planter", ROSES, project)
@@ -148,10 +162,9 @@ async def test_one_member_that_claims_to_be_in_sync_brings_no_deleted_memory_in(
         return writer.id in new.access.current.projects[project].cards
 
     await until(has_card, "the newcomer knows who wrote it")
-    for _ in range(5):
+    while claims < 3:  # it pulls again only after it has acted on the last claim
         assert await refusal() == "joining"
-        await trio.sleep(0.3)
-    assert claims
+        await trio.sleep(0.3)  # below the rate limit
     answers.set()
     await until(lambda: _free(new), "the newcomer has the tombstones of both")
     assert await refusal() == "tombstoned"
@@ -171,27 +184,26 @@ async def test_a_member_that_never_answers_holds_no_newcomer_out(
     await liar.stop()
     await liar.start(gossiping=False)
 
+    links = []
+
     async def link_again() -> None:
         while True:
             channel = await liar.dial(a)
+            links.append(channel)
             await trio.sleep(1)
             await channel.aclose()
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(link_again)
-        await trio.sleep(1.5)
+        await reached(lambda: len(links) >= 2)
         await town.admit("p", a, new)
         await new.agent("florist", ROSES, project)
-        await until(lambda: _has(new, memory), "the newcomer takes content", 15)
+        await until(lambda: _has(new, memory), "the newcomer takes content")
         nursery.cancel_scope.cancel()
 
 
 async def _admitted(node: MeshNode, other: MeshNode) -> bool:
     return other.id in node.access.current.nodes()
-
-
-async def _linked(node: MeshNode, other: MeshNode) -> bool:
-    return bool(node.mesh.links.live(other.id))
 
 
 async def _free(node: MeshNode) -> bool:

@@ -41,6 +41,8 @@ from storage.rows.privacy.holds import HoldFacts
 from tests.support.erasure_nodes import counts, predicate
 from tests.support.mesh import MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 SHIPS = "ships harbour crane"
 ANN = "Ann Example"
 

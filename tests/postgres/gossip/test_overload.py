@@ -15,6 +15,8 @@ from tests.postgres.gossip.test_keep_all import holds
 from tests.postgres.gossip.test_questions import SHIPS
 from tests.support.mesh import FAST, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = replace(FAST, keep_all=1_000, ack=AckSettings(timeout_s=0.2, retries=0))
 
 

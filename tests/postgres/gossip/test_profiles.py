@@ -12,6 +12,8 @@ from gossip.drivers.profile_exchange import ProfileExchange
 from storage.model import ProjectId
 from tests.support.mesh import MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 

@@ -27,6 +27,8 @@ from tests.support.guards import replace_guard
 from tests.support.memory import lit
 from tests.support.mesh import Town
 
+pytestmark = pytest.mark.slow
+
 ANNOUNCED: Final = r"memory_(?:announced|shared)\([^)]*\)", r"(\g<0> OR true)"
 ROW_GUARDS: Final = {
     "visibility = 'private'": ANNOUNCED,

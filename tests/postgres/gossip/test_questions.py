@@ -48,6 +48,8 @@ from storage.model import (
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 SHIPS = "ships harbour crane"
 HONEST = QuestionServer.answer

@@ -20,6 +20,8 @@ from node.search.query import RecallQuery
 from storage.model import NodeId, ProjectId, ReadPolicy
 from tests.support.mesh import FAST, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 SHIPS = "ships harbour crane"
 NO_LISTENER = replace(FAST, listen=None)

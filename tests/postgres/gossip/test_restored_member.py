@@ -26,7 +26,7 @@ from tests.support.postgres import create_database, drop_database
 
 __all__ = ["town"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 async def start(*nodes: MeshNode) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 from dataclasses import replace
 from typing import Any
@@ -24,11 +23,13 @@ from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.rows import memories
 from tests.support.memory import lit
 from tests.support.mesh import FAST, SLOW_REPAIR, MeshNode, Town, until
+from tests.support.seeds import seeds
+
+pytestmark = pytest.mark.slow
 
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 BOATS = "boats sail in the harbour wind"
-SEEDS = [int(os.environ["SEED"])] if "SEED" in os.environ else list(range(10))
 
 State = tuple[str, tuple[str, ...], int]
 """Content, tags and version."""
@@ -272,7 +273,7 @@ async def step(rng: random.Random, node: MeshNode, writer: AgentProfile, memory:
                 await ending.forget(node.context, writer, [memory.id])
 
 
-async def test_any_order_repetition_and_loss_of_changes_ends_equal_after_repair(
+async def test_any_order_repetition_and_loss_of_changes_ends_equal_after_repair_for_each_seed(
     town: Town,
 ) -> None:
     """`SEED=n` replays one history."""
@@ -294,7 +295,7 @@ async def test_any_order_repetition_and_loss_of_changes_ends_equal_after_repair(
         await node.start(gossiping=False)
         await node.mesh.profile_exchange.publish()
 
-    for seed in SEEDS:
+    for seed in seeds(range(10)):
         rng = random.Random(seed)
         memories = [await a.remember(writer, f"{WORDS} seed {seed} {n}") for n in range(2)]
         sent = await frames(a)

@@ -13,6 +13,8 @@ from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind, Vis
 from tests.postgres.gossip.test_moved_agents import adopted, has_all, has_none, moved
 from tests.support.mesh import MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 

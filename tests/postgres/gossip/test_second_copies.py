@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from gossip import views
 from node.search.mesh.recall import recall_mesh
 from node.search.query import RecallQuery
@@ -11,6 +13,8 @@ from storage.model import ReadPolicy, Visibility
 from tests.postgres.gossip.test_keep_all import SOUP, holds
 from tests.postgres.gossip.test_questions import SHIPS
 from tests.support.mesh import FAST, Town, until
+
+pytestmark = pytest.mark.slow
 
 
 async def test_what_was_written_offline_reaches_a_server_that_does_not_want_it(town: Town) -> None:

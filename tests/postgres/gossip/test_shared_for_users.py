@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from erasure import requests
 from gossip.wire.hello import FEATURES, KNOWS_USERS
 from node.search.mesh.recall import recall_mesh
@@ -15,6 +17,8 @@ from tests.postgres.gossip.test_erased_users import ANN, CANARY, closed, erasing
 from tests.postgres.gossip.test_questions import QUESTION, SHIPS, WORDS, ask, two_nodes
 from tests.support.erasure_nodes import request
 from tests.support.mesh import MeshNode, Town, town, until
+
+pytestmark = pytest.mark.slow
 
 __all__ = ["town"]
 

@@ -28,6 +28,8 @@ from node.search.query import RecallQuery
 from storage.model import ProjectId, ReadPolicy, Scope, ScopeKind
 from tests.support.mesh import FAST, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 TWO_LINKS = replace(
     FAST,
     repair=RepairSettings(period_s=2.0),

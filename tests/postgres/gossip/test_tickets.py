@@ -17,6 +17,8 @@ from node.monitoring.problem_checks import check_problems
 from storage.errors import Conflict, Forbidden, InvalidInput
 from tests.support.mesh import FAST, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 SILENT = replace(FAST, listen=None)
 
 

@@ -69,6 +69,7 @@ async def test_forget_at_the_origin_removes_it_at_every_holder(town: Town) -> No
     assert set(await a.outbox(memory.id)) >= {b.id, c.id}
 
 
+@pytest.mark.slow
 async def test_a_second_forget_writes_no_further_row(town: Town) -> None:
     a, b, _, writer, _ = await three(town)
     memory = await a.remember(writer, WORDS)
@@ -81,6 +82,7 @@ async def test_a_second_forget_writes_no_further_row(town: Town) -> None:
     assert [dict(row) for row in again] == [dict(row) for row in rows]
 
 
+@pytest.mark.slow
 async def test_a_forwarded_copy_is_reached_through_the_node_that_forwarded_it(
     town: Town,
 ) -> None:
@@ -110,6 +112,7 @@ async def test_a_forwarded_copy_is_reached_through_the_node_that_forwarded_it(
     assert c.id in await b.outbox(memory.id)
 
 
+@pytest.mark.slow
 async def test_a_holder_that_was_down_serves_nothing_before_it_has_the_tombstones(
     town: Town,
 ) -> None:
@@ -136,6 +139,7 @@ async def test_a_holder_that_was_down_serves_nothing_before_it_has_the_tombstone
     assert await c.rows("SELECT seq FROM deliveries") == sent
 
 
+@pytest.mark.slow
 async def test_a_restart_in_quarantine_stays_in_quarantine(town: Town) -> None:
     a, b = [await town.node(name) for name in "ab"]
     await town.join("p", a, b)
@@ -154,6 +158,7 @@ async def test_a_restart_in_quarantine_stays_in_quarantine(town: Town) -> None:
     assert not b.mesh.replica.quarantined()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", sorted(set(permutations(("copy", "tomb", "copy")))))
 async def test_a_tombstone_and_its_content_in_any_order_end_in_absence(
     town: Town, order: tuple[str, ...]
@@ -210,6 +215,7 @@ async def test_a_copy_whose_sending_was_cut_is_followed_by_its_tombstone(
     await done(a, memory.id)
 
 
+@pytest.mark.slow
 async def test_outbox_rows_survive_a_restart(town: Town) -> None:
     a, b, _, writer, _ = await three(town, SLOW_REPAIR)
     memory = await a.remember(writer, WORDS)
@@ -224,6 +230,7 @@ async def test_outbox_rows_survive_a_restart(town: Town) -> None:
     await done(a, memory.id)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("walks_only")
 async def test_a_forget_and_a_walk_at_the_same_time_leave_no_copy(town: Town) -> None:
     a, b, c, writer, _ = await three(town, SLOW_REPAIR)
@@ -236,6 +243,7 @@ async def test_a_forget_and_a_walk_at_the_same_time_leave_no_copy(town: Town) ->
         assert await node.live() == set()
 
 
+@pytest.mark.slow
 async def test_a_tombstone_that_meets_a_copy_being_stored_waits_and_finds_it(town: Town) -> None:
     """Both transactions are open at once; neither may miss the other."""
     a, b = [await town.node(name, settings=SLOW_REPAIR) for name in "ab"]

@@ -14,6 +14,8 @@ from storage.model import ProjectId
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = replace(FAST, repair=replace(FAST.repair, period_s=600.0))
 
 

@@ -19,6 +19,8 @@ from storage.model import Memory, ReadPolicy
 from tests.support.erasure_nodes import agent, request
 from tests.support.mesh import FAST, MeshNode, Town, until
 
+pytestmark = pytest.mark.slow
+
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
 

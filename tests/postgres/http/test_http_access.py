@@ -83,11 +83,13 @@ async def test_a_used_up_allowance_is_told(edge: Edge) -> None:
     assert single.status_code == 404
 
 
+@pytest.mark.slow
 async def test_in_local_mode_the_user_has_no_limits_for_changes(edge: Edge) -> None:
     for _ in range(12):
         assert (await edge.post("/api/repair/retention-sweep")).status_code == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["local", "team"])
 async def test_remember_import_and_recall_have_limits_for_each_caller(
     edge: Edge, mode: str

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import select
 import threading
 import tracemalloc
 from collections.abc import AsyncIterator
@@ -15,6 +16,7 @@ from node.api.problems import BodyTooLarge
 from node.http import connections, endpoint, server
 from node.memory import reads
 from tests.support.services import LOCAL, Edge, asking, edge
+from tests.support.spies import reached, spy
 
 __all__ = ["edge"]
 
@@ -114,10 +116,10 @@ async def test_the_first_read_of_an_unfinished_head_counts_for_its_length(
     door: tuple[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(connections, "MAX_HEAD", 2_000)
+    monkeypatch.setattr(connections, "HEAD_S", 600.0)  # no timeout ends the connection instead
     stream = await trio.open_tcp_stream(*door)
     await stream.send_all(HEALTH[:-2] + b"q: " + b"a" * 2_000)
-    with trio.fail_after(connections.HEAD_S / 2):
-        assert await until_closed(stream) == b""
+    assert await until_closed(stream) == b""
 
 
 async def test_a_body_behind_its_answer_is_not_read_for_long(
@@ -157,12 +159,15 @@ async def test_an_answer_that_is_not_fetched_ends_its_use_case(
 async def test_a_quiet_connection_between_requests_stays_open(
     door: tuple[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connections, "HEAD_S", 0.1)
+    timers = spy(monkeypatch, connections.LimitedProtocol, "_limit_receive")
     stream = await trio.open_tcp_stream(*door)
     for _ in range(3):
         await stream.send_all(HEALTH)
         assert (await answer(stream)).startswith(b"HTTP/1.1 200")
-        await trio.sleep(0.2)
+        monkeypatch.setattr(connections, "HEAD_S", 0.05)
+        # The end of a later, silent connection shows that the time for a head has passed.
+        assert await until_closed(await trio.open_tcp_stream(*door)) == b""
+        assert [seconds for each, seconds in timers if each is timers[0][0]][-1] is None
 
 
 async def test_requests_sent_together_are_all_answered(door: tuple[str, int]) -> None:
@@ -178,6 +183,7 @@ async def test_silent_connections_make_room_for_new_ones(
 ) -> None:
     """Connections without a request shut out nobody."""
     monkeypatch.setattr(connections, "MAX_CONNECTIONS", 2)
+    monkeypatch.setattr(connections, "IDLE_GRACE_S", 600.0)
     known = await trio.open_tcp_stream(*door)
     await known.send_all(HEALTH)
     assert (await answer(known)).startswith(b"HTTP/1.1 200")
@@ -216,10 +222,12 @@ async def test_connections_with_a_request_are_not_replaced(
     monkeypatch.setattr(connections, "MAX_CONNECTIONS", 2)
     head = f"POST /api/memory/recall HTTP/1.1\r\nAuthorization: Bearer {LOCAL}\r\n".encode()
     head += b"Host: localhost\r\nContent-Length: 9\r\n"
+    monkeypatch.setattr(connections, "BODY_GRACE_S", 600.0)
+    heads = spy(monkeypatch, connections.LimitedProtocol, "on_headers_complete")
     busy = [await trio.open_tcp_stream(*door) for _ in range(2)]
     for stream in busy:
         await stream.send_all(head + b"Content-Type: application/json\r\n\r\n{")
-    await trio.sleep(0.1)
+    await reached(lambda: len(heads) == 2)
     third = await trio.open_tcp_stream(*door)
     assert await until_closed(third) == b""
     for stream in busy:
@@ -248,15 +256,15 @@ async def test_large_bodies_of_a_token_are_read_in_turn(
         return stream
 
     greedy, other = [edge.token("admin", id=name) for name in ("tok_greedy", "tok_other")]
+    rooms = spy(monkeypatch, endpoint.InFlightRequests, "room")
     first = await begin(greedy)
-    await trio.sleep(0.1)
+    await reached(lambda: rooms)
     second, third = await begin(greedy), await begin(other)
     for stream in (second, third):
         await stream.send_all(text[9:])
     assert (await answer(third)).startswith(b"HTTP/1.1 200")
-    with trio.move_on_after(0.2) as waiting:
-        await answer(second)
-    assert waiting.cancelled_caught
+    await reached(lambda: rooms[0][0]._changed._waiters)  # the second waits for room
+    assert not select.select([second.socket], [], [], 0)[0]
     await first.send_all(text[9:])
     for stream in (first, second):
         assert (await answer(stream)).startswith(b"HTTP/1.1 200")
@@ -268,13 +276,15 @@ async def test_busy_tokens_leave_connections_for_others_and_for_admins(
     monkeypatch.setattr(connections, "MAX_CONNECTIONS", 8)
     monkeypatch.setattr(endpoint, "RESERVED", 2)
     text = b'{"query":"tea","agent_id":"default"}'
+    entered = spy(monkeypatch, endpoint.InFlightRequests, "enter")
 
     async def begin(token: str) -> trio.SocketStream:
+        entered.clear()
         stream = await trio.open_tcp_stream(*door)
         head = f"POST /api/memory/recall HTTP/1.1\r\nAuthorization: Bearer {token}\r\n"
         head += f"Host: localhost\r\nContent-Length: {len(text)}\r\n"
         await stream.send_all(f"{head}Content-Type: application/json\r\n\r\n".encode() + text[:9])
-        await trio.sleep(0.05)
+        await reached(lambda: entered)
         return stream
 
     greedy, other = [edge.token("agent", id=name) for name in ("tok_greedy", "tok_other")]
@@ -286,8 +296,8 @@ async def test_busy_tokens_leave_connections_for_others_and_for_admins(
     assert (await answer(await begin(other))).startswith(b"HTTP/1.1 429")
     health = await trio.open_tcp_stream(*door)
     await health.send_all(HEALTH)
-    busy.append(await begin(edge.token("admin")))
     assert (await answer(health)).startswith(b"HTTP/1.1 200")
+    busy.append(await begin(edge.token("admin")))
     for stream in busy:
         await stream.send_all(text[9:])
         told = await answer(stream)
@@ -302,13 +312,15 @@ async def test_a_body_that_does_not_come_gives_way_at_last(
 ) -> None:
     """A token cannot take all connections with bodies that it never ends."""
     monkeypatch.setattr(connections, "MAX_CONNECTIONS", 2)
-    monkeypatch.setattr(connections, "BODY_GRACE_S", 0.1)
+    monkeypatch.setattr(connections, "BODY_GRACE_S", 0.0)
+    heads = spy(monkeypatch, connections.LimitedProtocol, "on_headers_complete")
     head = f"POST /api/memory/recall HTTP/1.1\r\nAuthorization: Bearer {LOCAL}\r\n".encode()
     head += b"Host: localhost\r\nContent-Length: 9\r\nContent-Type: application/json\r\n\r\n{"
     slow = [await trio.open_tcp_stream(*door) for _ in range(2)]
     for stream in slow:
+        heads.clear()
         await stream.send_all(head)
-    await trio.sleep(0.2)
+        await reached(lambda: heads)
     fresh = await trio.open_tcp_stream(*door)
     await fresh.send_all(HEALTH)
     assert (await answer(fresh)).startswith(b"HTTP/1.1 200")

@@ -80,7 +80,7 @@ async def test_the_command_line_trusts_the_certificate_of_its_own_node(
 async def test_a_silent_handshake_ends(
     edge: Edge, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(server, "HEAD_S", 0.2)
+    monkeypatch.setattr("node.http.asgi_server.HEAD_S", 0.2)
     make_certificate(edge.services.workspace.root)
     edge.configure(network={"port": 0, "tls": TLS})
     url = await nursery.start(server.serve, edge.services)
@@ -107,6 +107,7 @@ async def test_handshakes_that_do_not_end_make_room_for_new_ones(
         assert waiting.cancelled_caught
 
 
+@pytest.mark.slow
 async def test_an_address_has_a_limited_number_of_connections(
     edge: Edge, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:

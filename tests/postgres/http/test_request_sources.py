@@ -43,6 +43,7 @@ async def test_the_local_credential_admits_the_user_of_the_node(
     assert (await edge.get("/api/memories", token=f"{LOCAL}x")).status_code == 401
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "header",
     ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP"],
@@ -83,6 +84,7 @@ async def test_metrics_need_a_credential_unless_they_are_opened(edge: Edge) -> N
     assert (await edge.get("/api/status")).status_code == 401
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "origin",
     [

@@ -93,12 +93,17 @@ async def test_a_claim_has_the_time_of_its_source(edge: Edge) -> None:
 
 async def test_claims_and_links_end_when_their_source_is_replaced(edge: Edge) -> None:
     old = await store(edge, "Ada uses Vim in Nantes", "2023-01-01", facts=facts("Nantes"))
-    await store(edge, "Ada left", "2024-01-01", replaces=old)
+    new = await store(edge, "Ada left", "2024-01-01", replaces=old)
     assert (await values(edge), await links(edge)) == (set(), 0)
     then = {"as_of": "2023-06-01"}
     assert (await values(edge, **then), await links(edge, **then)) == ({"Nantes"}, 1)
     hits = (await post(edge, "memory/recall", query="Ada Nantes"))["results"]
     assert not [hit for hit in hits if "Nantes" in hit["content"]]
+    newer = await store(edge, "Ada travels", replaces=new)
+    await post(edge, "memory/forget", id=new)
+    assert (await values(edge), await links(edge)) == (set(), 0)
+    await post(edge, "memory/forget", id=newer)
+    assert (await values(edge), await links(edge)) == ({"Nantes"}, 1)
 
 
 async def test_derived_facts_follow_an_edit_of_their_source(edge: Edge) -> None:

@@ -184,6 +184,7 @@ async def test_a_recall_whose_walk_fails_still_answers(
     assert answer.hits
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "budget, wanted",
     [

@@ -280,6 +280,7 @@ async def test_proposals_are_reviewed_before_a_decision(edge: Edge) -> None:
     assert (await edge.get(names)).json()["items"] == []
 
 
+@pytest.mark.slow
 async def test_communities_are_groups_that_are_linked_with_each_other(edge: Edge) -> None:
     groups = ("Harbour", "Pilot", "Tide"), ("Garden", "Rose", "Spade", "Fence")
     links = [(one, other) for group in groups for one in group for other in group if one < other]
@@ -363,6 +364,7 @@ async def test_the_constellation_has_the_graphs_that_agents_share(edge: Edge) ->
     assert {each["name"] for each in known["entities"]} == {"Postgres"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["agent", "project"])
 async def test_an_erasure_removes_the_graph_and_counts_it(edge: Edge, kind: str) -> None:
     red = await edge.world.project("red")

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
+from tests.postgres.cli.test_cli_node import run
 from tests.postgres.knowledge.test_language_model import (
     EMPLOYER,
     WORKS,
@@ -15,10 +17,11 @@ from tests.postgres.knowledge.test_language_model import (
     tick,
     turn_on,
 )
-from tests.support.chat_server import ChatServer, Choice, Status, chat
-from tests.support.services import Edge, edge
+from tests.support.chat_server import NOTHING, ChatServer, Choice, Status, chat
+from tests.support.services import Edge, edge, served
+from tests.support.sessions import append
 
-__all__ = ["chat", "edge"]
+__all__ = ["chat", "edge", "served"]
 
 pytestmark = pytest.mark.postgres
 
@@ -122,3 +125,48 @@ async def test_refusals_stay_in_the_status_until_an_answer_comes(
     await post(edge, "pipeline/retry")
     await tick(edge)
     assert "refused to answer" not in await problems(edge)
+
+
+async def test_a_short_answer_is_sent_with_its_question(edge: Edge, chat: ChatServer) -> None:
+    await turn_on(edge, chat, profiles=True)
+    await append(edge, "s", "I need a meal plan.", "Gladly. Any allergies?", user_id="ann")
+    await tick(edge)
+    await append(edge, "s", "Yes, prawns.", "Noted.", user_id="ann")
+    chat.script.append({"claims": [claim("Yes, prawns.", "health", "allergy", "prawn allergies")]})
+    await tick(edge)
+    assert re.search(r"assistant: Any allergies\?\n.*Yes, prawns", chat.prompts[-1])
+    assert "prawn allergies" in (await edge.get("/api/profile", params={"user_id": "ann"})).text
+
+
+async def test_the_status_of_a_working_model_advises_nothing(served: Edge, chat) -> None:
+    assert "pipeline.enabled" in (await run(served, "pipeline", "status")).output
+    await turn_on(served, chat, profiles=True)
+    shown = (await run(served, "pipeline", "status")).output
+    assert ("scripted" in shown, "enabled" in shown) == (True, False)
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        Status(403, "This model requires moderation. Your input was flagged for harassment"),
+        Status(403, "Forbidden"),
+        Status(400, 'Failed to generate JSON: {"quote": "lost the API key of the schema"}'),
+        Status(400, "Cannot process: Gus lost the API key and his credit card"),
+        Status(400, 'Unexpected token in {"value": "an unpaid billing period"}'),
+    ],
+)
+async def test_a_text_that_the_provider_refuses_holds_up_no_other(
+    edge: Edge, chat: ChatServer, refusal: Status
+) -> None:
+    await turn_on(edge, chat, private=True)
+    chat.script += [lambda: refusal if "Gus" in chat.prompts[-1] else NOTHING] * 40
+    await store(edge, "Gus lost the API key and his credit card.", user_id="gus")
+    for number in range(4):
+        await store(edge, WORKS, user_id=f"user{number}")
+        for _ in range(2):
+            await tick(edge)
+            assert "refused the API key" not in await problems(edge)
+    jobs = await edge.world.rows(
+        "SELECT status FROM memory_jobs WHERE kind = 'extract' ORDER BY id"
+    )
+    assert [status for (status,) in jobs] == ["dead", *["completed"] * 4]

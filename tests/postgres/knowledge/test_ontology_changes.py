@@ -211,6 +211,7 @@ async def test_forget_takes_the_text_of_a_claim_out_of_the_log(world: World) -> 
     assert not any("4711" in row["text"] for row in rows)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "operation, payload, error, complaint",
     [

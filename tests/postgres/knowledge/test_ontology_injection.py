@@ -80,6 +80,7 @@ async def valid_payloads(world: World, agent: AgentProfile) -> dict[str, dict[st
     return {name: payload(name) | special.get(name, {}) for name in PAYLOADS}
 
 
+@pytest.mark.slow
 async def test_every_string_field_takes_hostile_text_or_refuses_it(world: World) -> None:
     """No refusal comes from the database, and none repeats a long text."""
     ann = await world.agent("ann")

@@ -42,6 +42,7 @@ async def fields(client: Client, name: str, **arguments: Any) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["http", "stdio"])
 @pytest.mark.parametrize("mode", ["2026-07-28", "legacy"])
 async def test_every_tool_does_what_http_does(served: Edge, way: str, mode: str) -> None:
@@ -261,6 +262,7 @@ async def test_only_posts_are_answered_and_only_with_a_credential(edge: Edge) ->
     assert large.status_code == 413
 
 
+@pytest.mark.slow
 async def test_without_a_node_the_server_starts_and_says_so(tmp_path: Path) -> None:
     secret = "canaryxyz"
     environment = {"MNEMESH_WORKSPACE": str(tmp_path), "PYTHONPATH": str(ROOT)}
@@ -288,6 +290,7 @@ async def test_without_a_node_the_server_starts_and_says_so(tmp_path: Path) -> N
         assert json.loads(line)["jsonrpc"] == "2.0"
 
 
+@pytest.mark.slow
 def test_the_sdk_is_imported_only_where_it_is_used() -> None:
     code = "import sys, node.cli.main, node.runtime.run; print('mcp' in sys.modules)"
     ended = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, check=True)

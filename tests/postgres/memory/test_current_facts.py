@@ -245,3 +245,12 @@ async def test_editing_a_correction_away_brings_back_what_it_hid(edge: Edge) -> 
         await post(edge, "memory/modify", id=wrong, content=text)
         await judge_all(edge)
         assert len(await found(edge, "The rent is, The deposit is")) == count
+
+
+async def test_forgetting_an_automatic_correction_brings_back_what_it_hid(edge: Edge) -> None:
+    await start_pipeline(edge)
+    for rent in (900, 950, 990):
+        last = await store(edge, f"The rent is {rent}")
+        await judge_all(edge)
+    await post(edge, "memory/forget", id=last)
+    assert await texts(edge) == ["The rent is 950"]

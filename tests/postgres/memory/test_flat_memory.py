@@ -45,6 +45,7 @@ async def store_and_erase(edge: Edge, name: str) -> int:
     return sys.getallocatedblocks()
 
 
+@pytest.mark.slow
 async def test_erased_memories_leave_no_objects_in_the_process(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:

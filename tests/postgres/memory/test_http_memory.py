@@ -2,19 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-import re
 from typing import Any
 
-import httpx
 import pytest
 
-from node.access.authority import TRUSTED_LOCAL
-from node.api.operation import Call
-from node.api.route import Reply
-from node.http.fast_recall import FastRecalls
-from node.search.operations.recall import RECALL
 from storage.model import ReadPolicy
 from tests.support.services import Edge, edge
 
@@ -27,11 +19,6 @@ async def remember(edge: Edge, content: str, **fields: Any) -> dict[str, Any]:
     answer = await edge.post("/api/memory/remember", {"content": content} | fields)
     assert answer.status_code == 200, answer.text
     return answer.json()  # type: ignore[no-any-return]
-
-
-def timeless(answer: httpx.Response) -> str:
-    """An answer without the time that its stages took."""
-    return re.sub(r'"durationMs":[0-9.e-]+', "", answer.text)
 
 
 async def count(edge: Edge) -> int:
@@ -151,6 +138,7 @@ async def test_times_are_instants_and_naive_ones_are_refused(edge: Edge) -> None
     )
 
 
+@pytest.mark.slow
 async def test_pages_have_no_gap_while_others_write(edge: Edge) -> None:
     wanted: list[str] = []
     for start in range(0, 1005, 335):
@@ -358,47 +346,9 @@ async def test_a_body_that_is_no_object_counts_as_an_empty_one(edge: Edge) -> No
     assert (answer.status_code, answer.json()["error"]) == (400, "content is required")
 
 
-@pytest.mark.parametrize(("by", "fast"), [("vector", True), ("query", True), ("query", False)])
-async def test_a_batched_answer_is_that_of_the_plain_way_to_the_byte(edge, by, fast) -> None:
-    edge.world.configure(recall_deadline_s=120.0)  # a late search would be named in one answer
-    await remember(edge, "The harbour — ünïcode", tags=["a"], who="eve", scope="x:y")
-    await remember(edge, "Cats sleep", importance=0.25, pinned=True, ttl_seconds=3_600)
-    (vector,) = await edge.world.context.embedder.embed(["when does the harbour sleep"])
-    asked = vector.tolist() if by == "vector" else " when does  the harbour sleep"
-    body = {by: asked, "fast": fast, "limit": 5}
-    plain = await edge.post("/api/memory/recall", body | {"explain": False})
-    for _ in range(2):
-        swift = await edge.post("/api/memory/recall", body)
-        assert (swift.status_code, timeless(swift)) == (200, timeless(plain))
-        own = {"x-request-id": "", "content-length": ""}
-        assert {**swift.headers, **own} == {**plain.headers, **own}
-    assert len(plain.json()["results"]) == 2
-
-
 @pytest.mark.parametrize("wrong", [{"vector": [1.0]}, {"vector": [0.0] * 256}, {"agent_id": ""}])
-async def test_a_fast_question_is_refused_as_on_the_plain_way(
-    edge: Edge, wrong: dict[str, Any]
-) -> None:
+async def test_a_fast_recall_is_refused_like_any_other(edge: Edge, wrong: dict[str, Any]) -> None:
     body: dict[str, Any] = {"vector": [1.0] * 256, "fast": True} | wrong
-    swift = await edge.post("/api/memory/recall", body)
-    plain = await edge.post("/api/memory/recall", body | {"explain": False})
-    assert swift.status_code == 400
-    assert (swift.status_code, swift.content) == (plain.status_code, plain.content)
-
-
-async def test_fast_questions_that_wait_together_share_a_search(edge: Edge) -> None:
-    row = await remember(edge, "The harbour opens at six")
-    (vector,) = await edge.world.context.embedder.embed(["harbour"])
-    recalls = FastRecalls(edge.services)  # type: ignore[arg-type]
-    raw = json.dumps({"vector": vector.tolist(), "fast": True}).encode()
-    call = Call(edge.services, edge.authority, TRUSTED_LOCAL, RECALL)  # type: ignore[arg-type]
-
-    async def ask_all() -> list[Reply[bytes] | None]:
-        return await asyncio.gather(*(recalls.answer(call, raw) for _ in range(16)))
-
-    replies = await edge.asyncio_thread.call(ask_all)
-    assert recalls.searches == 1
-    for reply in replies:
-        assert reply is not None
-        assert reply.raw is not None
-        assert [hit["id"] for hit in json.loads(reply.raw)["results"]] == [row["id"]]
+    fast = await edge.post("/api/memory/recall", body)
+    plain = await edge.post("/api/memory/recall", body | {"fast": False})
+    assert (fast.status_code, fast.content) == (400, plain.content)

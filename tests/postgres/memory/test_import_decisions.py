@@ -29,6 +29,7 @@ async def id_of(served: Edge, part: str) -> str:
     return row["id"].hex()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("visibility", ["private", "archived"])
 async def test_a_hidden_text_stays_hidden(served: Edge, tmp_path: Path, visibility: str) -> None:
     tmp_path /= "notes"

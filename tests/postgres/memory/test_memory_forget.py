@@ -468,6 +468,7 @@ async def deleted_and_forgotten(world: World, agent: AgentProfile, memory: Memor
     return await ending.forget(world.context, agent, [memory.id])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "act",
     [

@@ -31,6 +31,7 @@ async def drawn(edge: Edge, **options: Any) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.slow
 async def test_a_map_is_computed_once_and_again_after_a_change(edge: Edge) -> None:
     world = edge.world
     alice, red = await world.agent("alice"), await world.project("red")

@@ -32,6 +32,7 @@ def texts(rows: list[dict[str, Any]]) -> list[str]:
     return [row["content"].rpartition(" ")[2] for row in rows]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wanted", "expected"),
     [

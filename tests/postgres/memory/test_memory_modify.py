@@ -138,6 +138,7 @@ async def test_an_expired_text_makes_room_for_a_change(world: World) -> None:
     assert brief.id not in world.graph
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
@@ -356,6 +357,7 @@ async def test_tags_are_removed_before_others_are_added(world: World) -> None:
         await modify(world, agent, memory.id, tags=("x",), add_tags=("y",))
 
 
+@pytest.mark.slow
 async def test_a_new_text_is_delivered_again(world: World) -> None:
     project = await world.project("p1")
     writer = await world.agent("a1", project_id=project)

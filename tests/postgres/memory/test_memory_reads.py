@@ -138,6 +138,7 @@ STATES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", PATHS)
 async def test_a_live_memory_is_on_every_path(world: World, path: str) -> None:
     agent = await world.agent("a1")
@@ -210,6 +211,7 @@ async def four_rows(world: World) -> tuple[AgentProfile, AgentProfile, dict[str,
 LISTS = ("list", "recall", "hot", "cold", "words")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", LISTS)
 async def test_isolated_and_shared_readers(world: World, path: str) -> None:
     a, b, rows = await four_rows(world)
@@ -221,6 +223,7 @@ async def test_isolated_and_shared_readers(world: World, path: str) -> None:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", LISTS)
 async def test_a_group_reads_its_own_global_rows(world: World, path: str) -> None:
     _, _, rows = await four_rows(world)
@@ -233,6 +236,7 @@ async def test_a_group_reads_its_own_global_rows(world: World, path: str) -> Non
     assert rows["B-global"] not in await PATHS[path](world, d, b"")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", LISTS)
 async def test_no_reader_sees_archived_rows(world: World, path: str) -> None:
     a, b, rows = await four_rows(world)
@@ -455,7 +459,7 @@ async def test_a_search_that_fails_or_hangs_is_named_and_residents_answer(
     assert [(hit.memory.id, hit.words) for hit in answer.hits] == [(memory.id, 1.0)]
     world.context.cold.report_damage(OSError())
     answer = await world.recall(agent, TEXT)
-    assert answer.degraded == (f"text: {reason}", f"cold: {reason}")
+    assert answer.degraded == (f"cold: {reason}", f"text: {reason}")
     assert [hit.memory.id for hit in answer.hits] == [memory.id]
 
 

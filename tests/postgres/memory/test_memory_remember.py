@@ -299,6 +299,7 @@ async def test_a_bad_item_spoils_only_its_place(world: World) -> None:
         assert str(outcomes[1]) == "content contains a character that cannot be stored"
 
 
+@pytest.mark.slow
 async def test_limits_name_themselves_and_long_texts_are_found(world: World) -> None:
     agent = await world.agent("a1")
     with pytest.raises(ContentTooLarge, match="content exceeds 1048576 bytes"):

@@ -5,8 +5,6 @@ from __future__ import annotations
 import random
 from datetime import timedelta
 
-import pytest
-
 from storage.filters import visible
 from storage.model import (
     Memory,
@@ -19,6 +17,7 @@ from storage.model import (
 from storage.postgres.pool import Tx
 from storage.rows import memories, memory_lists
 from tests.support.memory import START, World
+from tests.support.seeds import each_seed
 
 AGENTS = [bytes([number]) * 16 for number in range(1, 5)]
 PROJECTS = [bytes([number]) * 16 for number in range(11, 14)]
@@ -57,7 +56,7 @@ def a_reader(rng: random.Random) -> Viewer:
     )
 
 
-@pytest.mark.parametrize("seed", range(3))
+@each_seed(range(3))
 async def test_both_twins_agree_on_random_rows_and_readers(world: World, seed: int) -> None:
     rng = random.Random(seed)
     rows = [a_row(rng, number, world.node.node_id) for number in range(1, 301)]

@@ -166,6 +166,7 @@ async def test_a_memory_that_cannot_be_judged_is_tried_three_times(
     assert [status for status, *_ in await jobs(world)] == ["completed"]
 
 
+@pytest.mark.slow
 async def test_a_pass_ends_when_many_writes_begin(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -27,6 +27,7 @@ from storage.rows import memories
 from tests.support.erasure_nodes import agent as scope_of
 from tests.support.erasure_nodes import request
 from tests.support.memory import World, make_world
+from tests.support.seeds import each_seed
 
 CEILING = 30
 KEPT = 60
@@ -40,7 +41,8 @@ async def change(world: World, agent: AgentProfile, memory_id: MemoryId, text: s
         await modify(world.context, agent, memory_id, Changes(content=text))
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.slow
+@each_seed(range(3))
 async def test_evicted_reloaded_changed_forgotten_and_erased_at_once_agree_with_the_rows(
     db: Database, tmp_path: Path, seed: int
 ) -> None:

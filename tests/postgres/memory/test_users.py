@@ -13,7 +13,6 @@ import trio
 from mnemesh.client import BlockingClient, InvalidArgument, MemoryDraft, Refused
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.codec import encode
-from node.search.sources import ram
 from tests.postgres.memory.test_memory_map import drawn
 from tests.support.a2a_calls import task
 from tests.support.port import Port, port
@@ -50,14 +49,10 @@ def evict_all(edge: Edge) -> None:
     residency.evict([each.id for each in residency.graph.residents()])
 
 
-@pytest.mark.parametrize("where", ["scan", "graph", "cold"])
-async def test_a_call_sees_its_user_and_the_general_memories(
-    edge: Edge, where: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("where", ["hot", "cold"])
+async def test_a_call_sees_its_user_and_the_general_memories(edge: Edge, where: str) -> None:
     for text, user in ((GENERAL, None), (ADAS, "ada"), (BOBS, "bob")):
         await remember(edge, text, user, tags=["all"])
-    if where == "graph":
-        monkeypatch.setattr(ram, "SCANNED", 0)
     if where == "cold":
         evict_all(edge)
     cases: list[tuple[dict[str, Any], set[str]]] = [
@@ -72,8 +67,7 @@ async def test_a_call_sees_its_user_and_the_general_memories(
     for given, expected in cases:
         assert await found(edge, **given) == expected, given
         assert await found(edge, **given, filters={"tags": ["all"]}) == expected, given
-        if where != "cold":
-            assert await found(edge, **given, fast=True) == expected, given
+        assert await found(edge, **given, fast=True) == expected, given
         listed = (await edge.get("/api/memories", params=given)).json()["memories"]
         assert {each["content"] for each in listed} == expected, given
     for given in ({"user_id": "ada"}, {"all_users": True}):

@@ -99,6 +99,7 @@ async def test_a_node_starts_while_its_own_agent_is_being_erased(world: World) -
     assert world.context.agents.resolve(None).id != own.id
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", ["quiesced", "batch:mem.words", "aggregated"])
 async def test_files_are_found_after_a_crash_at_any_point(world: World, point: str) -> None:
 

@@ -136,6 +136,7 @@ async def test_only_the_person_can_tell_that_the_evidence_is_theirs(
     assert verdict(ANN, "zz") == Verdict.MALFORMED
 
 
+@pytest.mark.slow
 async def test_a_returning_user_starts_empty_and_can_be_erased_again(node: Edge) -> None:
     await remember(node, ANN, "Ann likes tea")
     await remember(node, ANN, "Ann bought a kettle", agent_id="sales")
@@ -224,6 +225,7 @@ async def test_an_erasure_that_a_restored_backup_lacks_is_repeated_from_the_ledg
     assert await texts(edge, ANN) == ["Ann is back"]
 
 
+@pytest.mark.slow
 async def test_one_certificate_covers_more_memories_than_a_selection_may_have(node: Edge) -> None:
     memory = lit(bytes.fromhex((await remember(node, ANN, "Ann likes tea")).replace("-", "")))
     await node.world.change(
@@ -287,6 +289,7 @@ async def test_a_restricted_user_is_hidden_exported_and_not_written_to(node: Edg
     assert user_digest(ANN).hex().encode() not in await stored_bytes(node.world)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "scope", "status"),
     [
@@ -308,6 +311,7 @@ async def test_a_wrong_request_erases_nothing(
     assert await texts(node, ANN) == ["Ann likes tea"]
 
 
+@pytest.mark.slow
 async def test_the_commands_report_export_and_erase_a_user(node: Edge, served: Edge) -> None:
     await remember(node, ANN, "Ann likes tea")
     whose = (ANN, "--agent", "support")

@@ -154,6 +154,7 @@ async def test_a_declared_backup_window_gives_the_date(edge: Edge) -> None:
     assert stated["pending"]["backups"] == {"clear_after": day, "stance": "beyond-use"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error_ms", "stated"),
     [(40, {"source": "ntp", "uncertainty_ms": 40}), (None, {"source": "unsynced"})],
@@ -192,6 +193,7 @@ async def test_two_credentials_have_two_pseudonyms(edge: Edge) -> None:
     assert found[0] == found[2] != found[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "error"),
     [
@@ -243,6 +245,7 @@ async def test_a_dry_run_counts_and_changes_nothing(edge: Edge) -> None:
     assert await edge.world.value("SELECT count(*) FROM erasures") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scope", "status", "code"),
     [
@@ -336,6 +339,7 @@ async def test_a_cursor_out_of_range_is_refused(edge: Edge, cursor: str) -> None
     assert (answer.status_code, answer.json()["error"].partition(" must ")[0]) == (400, "cursor")
 
 
+@pytest.mark.slow
 async def test_erasures_are_listed_by_pages(edge: Edge) -> None:
     """The cursor of a page leads to the next."""
     ids = []
@@ -380,6 +384,7 @@ async def test_the_ledger_is_read_proven_and_checked(edge: Edge) -> None:
     assert (report["size"], report["fault"], report["forks"]) == (size, None, [])
 
 
+@pytest.mark.slow
 async def test_leaves_and_their_key_end_with_the_audit_period_unless_held(edge: Edge) -> None:
     await filled(edge, "bob")
     await filled(edge, "eve")

@@ -25,6 +25,7 @@ async def rows(edge: Edge, count: int) -> bool:
     return bool(await edge.world.value("SELECT count(*) FROM memories") == count)
 
 
+@pytest.mark.slow
 async def test_what_is_held_outlasts_an_erasure_until_its_release(
     served: Edge, tmp_path: Path
 ) -> None:

@@ -54,6 +54,7 @@ async def left_of_ann(node: Edge) -> list[bytes]:
     return [each for each in traces_of(ANN) if each in stored]
 
 
+@pytest.mark.slow
 async def test_an_erasure_for_one_agent_says_so_and_one_call_covers_all(
     node: Edge, served: Edge
 ) -> None:
@@ -101,6 +102,7 @@ async def in_team(node: Edge) -> None:
     await remember(node, ANN, "Ann likes tea")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wider", ["user", "agent", "project"])
 async def test_a_restriction_under_a_narrower_scope_ends_with_the_erasure(
     node: Edge, wider: str
@@ -138,6 +140,7 @@ async def test_a_hold_under_a_narrower_scope_is_stated_and_leaves_nothing(node: 
     await remember(node, ANN, "Ann is back")
 
 
+@pytest.mark.slow
 async def test_the_export_has_every_record_that_an_erasure_would_delete(
     node: Edge, served: Edge, tmp_path: Path
 ) -> None:

@@ -29,6 +29,7 @@ def turn(edge: Edge, text: str, minutes_ago: int) -> dict[str, Any]:
     return {"role": "user", "content": text, "created_at": iso_time(at)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("erased", ["user", "project's user", "agent", "project"])
 async def test_what_was_captured_before_an_erasure_is_refused(edge: Edge, erased: str) -> None:
     team = Scope(ScopeKind.PROJECT, await edge.world.project("team"))

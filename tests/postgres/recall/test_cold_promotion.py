@@ -30,6 +30,7 @@ async def indexed_after(workspace: Workspace, server: PostgresServer, text: str)
         return node.memory.cold.index.rows
 
 
+@pytest.mark.slow
 async def test_only_a_promotion_that_lost_indexed_rows_rebuilds_the_index(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

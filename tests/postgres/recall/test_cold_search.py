@@ -8,14 +8,17 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from storage.cold.search import Searcher, Selection
+from storage.cold.parts import Selection
 from storage.filters import NO_FILTERS, arguments
+from storage.kernels.tables import Scope
+from storage.kernels.vectors import nearest
 from storage.model import Memory, MemoryId, ReadPolicy, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
 from storage.rows import cold_rows, memories, memory_lists
 from tests.postgres.memory.test_memory_visibility import a_reader, a_row
 from tests.support.memory import START, World
+from tests.support.seeds import each_seed
 
 ROWS = 300
 
@@ -47,9 +50,9 @@ async def fill(world: World, seed: int) -> list[Memory]:
 async def scanned(world: World, vector: NDArray[np.float32], reader: Viewer) -> list[MemoryId]:
     """The nearest by the index alone, before any row is checked."""
     assert await world.context.cold.catch_up()
-    selection = Selection(reader, NO_FILTERS, False, world.ms())
-    searcher = Searcher(world.context.cold.index.segments, selection)
-    return searcher.ids(searcher.nearest(vector, ROWS).places)
+    selection = Selection(reader, NO_FILTERS, superseded=False, only_cold=False)
+    scope = Scope(selection.parts(world.context.cold.index.segments), world.ms())
+    return [part.ids[row].tobytes() for part, row, _ in nearest(scope, vector, ROWS)]
 
 
 async def compared(world: World, vector: NDArray[np.float32], reader: Viewer) -> list[MemoryId]:
@@ -65,7 +68,8 @@ async def compared(world: World, vector: NDArray[np.float32], reader: Viewer) ->
     return [each.memory.id for each in found]
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.slow
+@each_seed(range(2))
 async def test_the_index_finds_what_the_rows_show_to_any_reader(world: World, seed: int) -> None:
     await fill(world, seed)
     chance, rng, seen = random.Random(seed), np.random.default_rng(seed + 50), 0

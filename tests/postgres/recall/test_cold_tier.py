@@ -14,13 +14,12 @@ import pytest
 import trio
 
 from erasure import driver, requests
-from node.index import cold_tier, compiler, residency
+from node.index import cold_tier, residency
 from node.memory import forget
 from node.memory.modify import Changes, modify
 from node.memory.writing import writer
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember_batch
-from node.search.ranking.scoring import SHORTLIST
 from storage.cold.files import MANIFEST
 from storage.cold.segment import key_of_id, keys_of_ids
 from storage.filters import Filters
@@ -29,7 +28,6 @@ from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
 from storage.rows import new_memories
 from storage.rows.new_memories import NewMemory
-from storage.vectors import compiled
 from storage.words.terms import key_of
 from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent
@@ -80,7 +78,9 @@ async def test_hits_and_scores_are_the_same_hot_and_cold(world: World) -> None:
 
 
 @pytest.mark.parametrize("fast", [False, True])
-async def test_the_extract_follows_evictions_loads_and_erasures(world: World, fast: bool) -> None:
+async def test_a_memory_is_found_once_after_an_eviction_a_load_or_an_erasure(
+    world: World, fast: bool
+) -> None:
     agent, hot, index = await world.agent("a1"), world.context.residency, world.context.cold.index
     stored = await notes(world, agent)
 
@@ -88,37 +88,16 @@ async def test_the_extract_follows_evictions_loads_and_erasures(world: World, fa
         found = await world.recall(agent, stored[number].content, fast=fast)
         return [hit.tier for hit in found.hits if hit.memory.id == stored[number].id]
 
-    def extracted() -> int:
-        return sum(each.live for each in index.extract.segments)
-
     for number in range(3):
         hot.evict([stored[number].id])
-        assert (await tiers(number), await tiers(9), extracted()) == (["cold"], ["hot"], number + 1)
+        assert (await tiers(number), await tiers(9)) == (["cold"], ["hot"])
     await hot.reload(world.db, [stored[0].id])
-    assert await tiers(0) == ["hot"]  # once, although the extract still has it
-    await world.context.cold.tick()
-    assert extracted() == 2
+    assert await tiers(0) == ["hot"]
     await forget.forget(world.context, agent, [stored[1].id])
     await driver.resume(world.services.erasure)
     await world.context.cold.tick()
-    assert (await tiers(1), extracted()) == ([], 1)
+    assert await tiers(1) == []
     assert not any(stored[1].id in each.ids.tobytes() for each in index.unsaved_segments)
-
-
-async def test_a_large_node_compiles_its_searches_and_finds_the_same(world, monkeypatch) -> None:
-    monkeypatch.setattr(compiled, "kernels", None)
-    monkeypatch.setattr(compiled, "load", compiled.load.__wrapped__)
-    agent = await world.agent("a1")
-    await notes(world, agent)
-    evict_all(world)
-    await saved(world)
-    await compiler.tick(world.context)
-    assert compiled.kernels is None
-    before = await world.recall(agent, "word7 topic3")
-    monkeypatch.setattr(compiler, "FROM_ROWS", 30)
-    await compiler.tick(world.context)
-    assert compiled.kernels is not None
-    assert await world.recall(agent, "word7 topic3") == before
 
 
 async def test_word_scores_do_not_depend_on_which_memories_are_loaded_first(world: World) -> None:
@@ -138,8 +117,8 @@ async def test_word_scores_do_not_depend_on_which_memories_are_loaded_first(worl
     assert loaded == pytest.approx(cold, abs=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("filters", [Filters(), Filters(pinned=False)], ids=["all", "filtered"])
-@pytest.mark.usefixtures("either_search")
 async def test_conversations_rank_the_same_hot_and_cold(world: World, filters: Filters) -> None:
     agent, other = await world.agent("a1"), await world.agent("a2")
     said = ("do you like the {}?", "I saw the {} twice", "Thanks, Ann! A {}!", "the {} is mine")
@@ -176,7 +155,7 @@ async def test_conversations_rank_the_same_hot_and_cold(world: World, filters: F
         )
         assert cold.hits[0].memory == expected.hits[0].memory
         read = {stage.name: stage.count for stage in cold.stages}["cold"]
-        assert filters.has_other_filters or read <= SHORTLIST + 4
+        assert filters.has_other_filters or read <= 40
 
 
 async def test_the_index_follows_every_change_of_the_rows(world: World) -> None:
@@ -234,6 +213,7 @@ def _overwrite(folder: Path) -> None:
         file.write(b"\xff" * 2_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "damage",
     [
@@ -259,6 +239,16 @@ async def test_damaged_files_are_rebuilt_and_the_rows_answer_meanwhile(
         await world.context.cold.tick()
         assert await best(world, agent, "word7") == (expected, True)
         assert in_files(world, "word7") == [True]
+
+
+async def test_rows_that_repeat_residents_take_no_places(world: World, monkeypatch) -> None:
+    agent = await world.agent("a1")
+    await notes(world, agent)
+    world.context.cold.report_damage(OSError())
+    monkeypatch.setattr(residency.Residency, "has_words", False)
+    answer = await world.recall(agent, "note about")
+    assert "text" in [each.name for each in answer.stages]
+    assert len({hit.memory.id for hit in answer.hits}) == 10
 
 
 async def test_a_file_that_is_truncated_under_a_search_does_not_kill_the_node(world: World) -> None:

@@ -6,7 +6,6 @@ import pytest
 
 from erasure import requests
 from node.runtime.app import apply_config
-from storage.hot.searcher import Searcher
 from storage.model import ReadPolicy
 from tests.postgres.recall.test_cold_tier import best, notes
 from tests.support.erasure_nodes import agent as erased_agent
@@ -14,6 +13,7 @@ from tests.support.erasure_nodes import request
 from tests.support.memory import World, config
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "second"), [("graph", "scan"), ("scan", "graph")])
 async def test_either_index_serves_and_loads_the_snapshot_of_the_other(
     world: World, first: str, second: str
@@ -43,9 +43,13 @@ async def test_either_index_serves_and_loads_the_snapshot_of_the_other(
 async def test_one_memory_of_a_user_does_not_make_others_compare_every_row(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await world.restart(exact_limit=1)
+    await world.restart(exact_limit=1, index="graph")
     ann = await world.agent("ann", policy=ReadPolicy.SHARED)
     stored = await notes(world, ann)
     await world.store(ann.for_user("marta"), stored[7].content, user_id="marta")
-    monkeypatch.delattr(Searcher, "_compare_codes")
+    searched = []
+    index = type(world.graph._state.index)
+    nearest = index.nearest
+    monkeypatch.setattr(index, "nearest", lambda *given: searched.append(1) or nearest(*given))
     assert await world.found(ann, stored[7].content, fast=True, limit=1) == {stored[7].id}
+    assert searched == [1]

@@ -46,6 +46,7 @@ async def test_a_hit_brings_the_turns_before_and_after_it(port: Port) -> None:
     assert (hit["before"], hit["after"]) == ([TURNS[1]], [TURNS[3]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "other",
     [

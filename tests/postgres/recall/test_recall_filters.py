@@ -10,14 +10,16 @@ import numpy as np
 import pytest
 import trio
 
-from node.search.prepared_query import PreparedQuery, ResidentFilter, SearchAbandoned
-from node.search.query import RecallQuery, prepare_queries
+from node.search import finder
+from node.search.prepared_query import ResidentFilter, SearchAbandoned
+from node.search.query import RecallQuery, prepare
 from storage.filters import Filters, passes
 from storage.metadata import conditions_text, metadata_text
 from storage.model import Memory, MemoryKind, ReadPolicy, Resident, Viewer, Visibility
 from storage.postgres.pool import Tx
 from storage.rows import full_text, memories
 from tests.support.memory import START, World
+from tests.support.seeds import each_seed
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
@@ -111,8 +113,9 @@ def a_condition(rng: random.Random) -> Any:
     return {comparison: rng.choice([each for each in VALUES if type(each) in (int, float, str)])}
 
 
-async def test_a_caller_has_one_search_of_metadata_at_a_time(world: World) -> None:
+async def test_a_caller_has_one_slow_search_at_a_time(world: World, monkeypatch) -> None:
     """Conditions are checked for each row, and other recalls do not wait."""
+    monkeypatch.setattr(finder, "INLINE_S", -1.0)
     ann = await world.agent("ann")
     await world.store(ann, "the harbour opens", metadata=metadata_text({"year": 2024}))
     recent = Filters(metadata=conditions_text({"year": {"$gte": 2024}}))
@@ -135,8 +138,7 @@ async def test_a_caller_has_one_search_of_metadata_at_a_time(world: World) -> No
 async def test_a_search_that_nothing_waits_for_ends(world: World) -> None:
     ann = await world.agent("ann")
     memory = await world.store(ann, "the harbour opens")
-    (search,) = await prepare_queries(world.context, [RecallQuery(query="harbour", agent=ann)])
-    assert isinstance(search, PreparedQuery)
+    search = await prepare(world.context, RecallQuery(query="harbour", agent=ann))
     (resident,) = [r for r in world.context.residency.graph.residents() if r.id == memory.id]
     accept = ResidentFilter(search, 0)
     assert accept(resident)
@@ -145,7 +147,8 @@ async def test_a_search_that_nothing_waits_for_ends(world: World) -> None:
         accept(resident)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.slow
+@each_seed(range(3))
 async def test_both_searches_of_rows_and_the_twin_agree_on_random_filters(
     world: World, seed: int
 ) -> None:
@@ -255,6 +258,7 @@ async def remember(edge: Edge, content: str, **fields: Any) -> str:
     return str(answer.json()["id"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("filters", "query"),
     [
@@ -294,6 +298,7 @@ async def test_each_filter_works_in_a_body_and_in_a_query_string(
         assert [hit["id"] for hit in answer.json()["results"]] == [wanted], answer.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("filters", "text"),
     [

@@ -168,3 +168,21 @@ async def test_an_unrelated_question_in_another_script_finds_nothing(world):
     for note, unrelated, related in cases:
         assert await hits(world, agent, unrelated) == {}
         assert [*await hits(world, agent, related)] == [note]
+
+
+async def test_words_that_no_text_has_do_not_hide_a_name_in_another_script(world):
+    cases = [
+        ("小白最近过得怎么样啊？", ["我家的狗叫小白", "小白上周剪了毛"], "停车场在地下二层"),
+        ("猫叫什么名字？", ["家里的猫是花花"], "停车场在地下二层"),
+        (
+            "最近ポチの調子はどうですか？",
+            ["犬の名前はポチです", "ポチは散歩が好き"],
+            "駅の近くで働く",
+        ),
+        ("고양이 이름이 뭐예요?", ["우리 고양이는 나비다"], "회의는 화요일에 한다"),
+        ("Расскажи, как поживает Шарик?", ["Пса зовут Шарик", "Шарик боится грозы"], "Офис закрыт"),
+    ]
+    for number, (question, about, other) in enumerate(cases):
+        found = await hits(world, await agent_with(world, f"a{number}", [*about, other]), question)
+        assert {*found} == {*about}
+        assert min(each.relevance for each in found.values()) > 0.2

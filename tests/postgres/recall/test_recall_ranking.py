@@ -140,6 +140,7 @@ async def test_a_correction_in_other_words_is_listed(world):
         assert {*found}.isdisjoint(OTHERS)
 
 
+@pytest.mark.slow
 @both_tiers
 async def test_a_date_in_the_question_picks_one_of_many_alike(world, tier):
     agent = await world.agent("a1")
@@ -232,8 +233,7 @@ async def test_speakers_of_other_agents_and_forgotten_ones_are_unknown(world):
     (hit,) = (await world.recall(ours, "What does Mira play?")).hits
     assert (hit.cosine, hit.signals.keys()) == (before.hits[0].cosine, {"meaning", "words"})
     await forget.forget(world.context, theirs, [said.id])
-    timeline = vars(world.graph.lookup._state.residents.timeline)
-    assert not any(value for value in timeline.values() if isinstance(value, dict))
+    assert not any(vars(world.graph.lookup._state.residents.speakers).values())
 
 
 async def test_conversations_rank_alike_after_a_restart_from_the_snapshot(world):

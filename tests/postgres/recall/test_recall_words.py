@@ -123,10 +123,12 @@ async def test_an_erasure_clears_the_words_and_names_the_place(world: World) -> 
     tier = predicate(done.certificate)["tiers"]["mem.words"]
     assert (tier["found"], tier["removed"], tier["after"]) == (3, 3, 0)
     assert words.holds([each.id for each in (*erased, kept)]) == {kept.id}
-    key = np.array([key_of("quagga")], np.int64)
-    assert all(part.counts(key) == 0 for part in (*words._parts, words._buffer))
+    assert not any(
+        key_of("quagga") in each.keys for each in (*words._parts, words._buffer.as_segment())
+    )
 
 
+@pytest.mark.slow
 async def test_words_of_forgotten_and_erased_memories_leave_the_snapshot(world: World) -> None:
     """As texts and as keys of the index, also when the node crashes after the forget."""
     words = ["quagga", "okapi", "zebra"]
@@ -267,6 +269,7 @@ async def test_words_match_without_their_marks_and_prefixes(world: World, is_col
         assert [hit.memory.id for hit in hits if hit.words] == [wanted], query
 
 
+@pytest.mark.slow
 async def test_a_text_with_more_terms_than_a_row_holds_keeps_its_words(world: World) -> None:
     agent = await world.agent("a1")
     words = [f"l'ä{number:040}-d'ö{number:040}" for number in range(2_800)]

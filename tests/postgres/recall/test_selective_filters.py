@@ -69,10 +69,6 @@ async def test_a_recall_checks_no_resident_of_another_user(
         assert await found(world, agent, BY_USER[0], fast=fast) == OWN
     assert checked == {metadata_text({"app": "chat", "user": 7})}
     assert len(await found(world, agent, having(app="chat"), fast=True)) == 10
-    lookup = world.graph.lookup
-    chosen = lookup.selected(BY_USER[0])
-    assert chosen is not None
-    assert {each.content for each in lookup.records(chosen) if each} == OWN
 
 
 async def test_cold_rows_are_found_by_index(world: World) -> None:

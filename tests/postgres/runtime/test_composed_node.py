@@ -194,6 +194,7 @@ class Restarted:
             watching.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_a_reload_changes_every_part_that_a_restart_would(
     tmp_path: Path, database_target: dict[str, Any]
 ) -> None:
@@ -234,6 +235,7 @@ def test_a_value_that_was_copied_at_the_start_is_found() -> None:
     assert {path: held(running)[path] for path in configured} == {".0.fanout": 7, ".1.1": 6}
 
 
+@pytest.mark.slow
 async def test_metrics_show_an_erasure(tmp_path: Path, database_target: dict[str, Any]) -> None:
     restarted = Restarted(tmp_path / "node", database_target)
     restarted.write({})
@@ -273,6 +275,7 @@ async def test_metrics_show_the_work_of_embedder_graph_and_database(
     assert value("mnemesh_database_size_bytes") > 1 << 20
 
 
+@pytest.mark.slow
 async def test_a_database_belongs_to_one_node(
     tmp_path: Path, database_target: dict[str, Any]
 ) -> None:

@@ -23,7 +23,7 @@ from tests.support.rollbacks import CLUSTER_KEY, Site, as_world, servers, site
 
 __all__ = ["servers", "site"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 BURN = "DO $$ BEGIN FOR n IN 1..2000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
 PRIVILEGED = """SELECT format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', oid::regprocedure)

@@ -40,6 +40,8 @@ from storage.rows.node_files import ClusterKeyError
 from storage.settings import DatabaseSettings
 from tests.support.erasure_nodes import request
 
+pytestmark = pytest.mark.slow
+
 CLUSTER_KEY = bytes(range(32))
 ROWS = Query("rows", "SELECT id || sealed AS data FROM node_files", ())
 

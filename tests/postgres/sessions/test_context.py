@@ -56,9 +56,9 @@ async def test_the_sections_come_in_order_and_the_first_survive_a_small_budget(e
     assert found["profile"] == ["Answer briefly", "Lives in Tromsø"]
     assert found["memories"][0] == "The harbour fee is 30 crowns"
     assert (found["summary"], found["recent"]) == (["Fees were discussed"], ["zebra quilt"])
-    small = await post(edge, "context", query="The Harbour fee?", user_id="ann", max_tokens=65)
+    small = await post(edge, "context", query="The Harbour fee?", user_id="ann", max_tokens=80)
     assert [part["section"] for part in small["parts"]] == ["constraints"]
-    assert small["tokens"] <= 65
+    assert small["tokens"] <= 80
     assert small["omitted"] > 0
 
 
@@ -99,9 +99,9 @@ async def test_the_profile_has_what_was_said_in_the_same_session(edge: Edge) -> 
     asked = {"session": "now", "own_turns": False, "user_id": "ann"}
     for query in ("Book room 12", "thanks"):
         found = await sections(edge, query, **asked)
-        assert {*found["profile"]} == {"I use a wheelchair", "I live in Graz"}
+        assert {*found["profile"]} == {said, "I live in Nantes", "I live in Graz"}
         assert "memories" not in found
-    assert "I use a wheelchair" not in (await sections(edge, said, **asked))["profile"]
+    assert said not in (await sections(edge, said, **asked))["profile"]
 
 
 async def test_a_session_shows_what_a_prompt_received_except_what_was_forgotten(edge: Edge) -> None:

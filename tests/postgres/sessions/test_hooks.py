@@ -288,3 +288,73 @@ async def test_a_compaction_gives_a_summary_unless_text_was_private(
 async def test_a_hook_reports_bad_input_without_failing(edge: Edge, given: bytes) -> None:
     answer = await Harness.installed(edge, "codex").run("UserPromptSubmit", given)
     assert list(answer) == ["systemMessage"]
+
+
+async def test_a_ticket_piped_into_a_headless_session_is_nobodys_profile(
+    served: Edge, fire: Fire, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for entrypoint, text in (("sdk-cli", "I'm diabetic."), ("cli", "I'm colour-blind.")):
+        monkeypatch.setenv("CLAUDE_CODE_ENTRYPOINT", entrypoint)
+        await fire(prompt(text, tmp_path / "support", entrypoint))
+    start = await fire(prompt("", tmp_path / "shop") | {"hook_event_name": "SessionStart"})
+    assert ("colour-blind" in start, "diabetic" in start) == (True, False)
+    assert len((await transcript(served, "sdk-cli"))["turns"]) == 1
+
+
+@pytest.mark.parametrize("way", ["no transcript", "tool", "command", "url"])
+async def test_an_exchange_in_which_the_assistant_forgets_is_not_kept(
+    served: Edge, fire: Fire, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, way: str
+) -> None:
+    file, options = tmp_path / "transcript.jsonl", {}
+    if way == "url":
+        monkeypatch.setenv("MNEMESH_TOKEN", LOCAL)
+        for name in ("READY_S", "FORWARD_S"):
+            monkeypatch.setattr(hook, name, 60.0)
+        options = {"url": served.url, "path": str(tmp_path)}
+
+    async def forget() -> None:
+        if way == "no transcript":
+            note = await served.post("/api/memory/remember", {"content": "The client is Marlowe."})
+            params = {"name": "forget", "arguments": {"ids": [note.json()["id"]]}}
+            request = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}
+            link = NodeLink(None, served.url, LOCAL, None, folder=tmp_path)
+            await trio.to_thread.run_sync(link.ask, request)
+            return
+        command = {"name": "Bash", "input": {"command": "mnemesh forget 01ab --yes"}}
+        call = command if way == "command" else {"name": "mcp__mnemesh__forget"}
+        line = {"type": "assistant", "message": {"content": [{"type": "tool_use"} | call]}}
+        file.write_text(json.dumps(line) + "\n")
+
+    exchanges = [
+        ("Run the tests.", "They pass."),
+        ("Forget that the client is Marlowe.", "One note names Marlowe. Shall I delete it?"),
+        ("Yes.", "I no longer know that the client is Marlowe."),
+        ("Now deploy.", "It is live."),
+    ]
+    for asked, answer in exchanges:
+        event = prompt(asked, tmp_path) | {"transcript_path": str(file)}
+        await fire(event, **options)
+        if asked == "Yes.":
+            await forget()
+        await fire(event | {"hook_event_name": "Stop", "last_assistant_message": answer}, **options)
+    await fire(event | {"hook_event_name": "PostCompact", "compact_summary": "Marlowe"}, **options)
+    stored = await transcript(served, "s")
+    assert [each["content"] for each in stored["turns"]] == [*exchanges[0], *exchanges[-1]]
+    assert "Marlowe" not in str(stored)
+
+
+async def test_a_spooled_turn_is_stored_without_a_poll_or_a_read(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("RETRY_S", "REWATCH_S"):
+        monkeypatch.setattr(f"node.sessions.spool.{name}", 3_600.0)
+    services, event = edge.services, {"kind": "user", "session": "s", "harness": "codex"}
+    with trio.fail_after(120):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(services.spool.run, services.local.health)
+            for text in ("One", "Two"):
+                hook.spool(str(services.workspace.root), event | {"text": text})
+                while file_names(services.workspace.spool):  # noqa: ASYNC110
+                    await trio.sleep(0.01)
+            nursery.cancel_scope.cancel()
+    assert len((await transcript(edge, "s"))["turns"]) == 2

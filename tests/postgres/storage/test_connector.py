@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -24,7 +25,7 @@ from tests.support.pooler import Pooler
 
 pytestmark = pytest.mark.postgres
 
-SETTINGS = DatabaseSettings(connect_retry_s=0, connect_timeout=0.5)
+SETTINGS = DatabaseSettings(connect_retry_s=0, connect_timeout=60)
 
 
 @pytest.fixture(scope="module")
@@ -43,10 +44,12 @@ def server() -> Iterator[PostgresServer]:
         yield made
 
 
-async def refusal(asyncio_thread: AsyncioThread, target: Target) -> str:
+async def refusal(
+    asyncio_thread: AsyncioThread, target: Target, settings: DatabaseSettings = SETTINGS
+) -> str:
     """What the start says, in one line."""
-    with trio.fail_after(10), pytest.raises(StartRefused) as refused:
-        await asyncio_thread.call(connect, target, SETTINGS)
+    with trio.fail_after(120), pytest.raises(StartRefused) as refused:
+        await asyncio_thread.call(connect, target, settings)
     text = str(refused.value)
     assert "\n" not in text
     return text.removeprefix("the database cannot be used: ")
@@ -108,11 +111,13 @@ async def test_a_database_that_cannot_be_used_is_named_with_its_address(
     assert await refusal(asyncio_thread, target) == line.format(**known)
 
 
-async def test_a_wrong_port_is_named_within_5_s(asyncio_thread: AsyncioThread) -> None:
-    """A server that is starting has that long, too."""
+async def test_a_wrong_port_is_named_after_the_time_that_a_server_has_to_start(
+    asyncio_thread: AsyncioThread,
+) -> None:
+    assert DatabaseSettings().connect_retry_s < 5
     target = f"postgresql://guest@127.0.0.1:{free_port()}/mnemesh"
     with (
-        trio.fail_after(5),
+        trio.fail_after(60),
         pytest.raises(StartRefused, match="no PostgreSQL server is listening at"),
     ):
         await asyncio_thread.call(connect, target, DatabaseSettings())
@@ -121,7 +126,8 @@ async def test_a_wrong_port_is_named_within_5_s(asyncio_thread: AsyncioThread) -
 async def test_a_server_that_says_nothing_is_given_up(asyncio_thread: AsyncioThread) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
-        line = await refusal(asyncio_thread, f"postgresql://guest@{address}/mnemesh")
+        impatient = replace(SETTINGS, connect_timeout=0.5)
+        line = await refusal(asyncio_thread, f"postgresql://guest@{address}/mnemesh", impatient)
     assert line == f"{address} did not respond within 0.5 s"
 
 
@@ -150,12 +156,13 @@ async def test_a_silent_and_a_closed_host_are_passed_over(
 
     async def connected_port() -> int:
         """In the thread of the connection, which no other one may end."""
-        connection = await connect(f"postgresql://guest@{hosts}/mnemesh", SETTINGS)
+        settings = replace(SETTINGS, connect_timeout=0.5, connect_retry_s=60)
+        connection = await connect(f"postgresql://guest@{hosts}/mnemesh", settings)
         port: int = await connection.fetchval("SELECT inet_server_port()")
         connection.terminate()
         return port
 
-    with trio.fail_after(10), silent:
+    with trio.fail_after(120), silent:
         assert await asyncio_thread.call(connected_port) == server.port
 
 

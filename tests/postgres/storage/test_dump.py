@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
-import trio
 
+from storage.backups.tables import load_dump
 from storage.postgres import dump
 from storage.postgres.asyncio_thread import AsyncioThread
+from storage.postgres.database_errors import DatabaseError
 from storage.postgres.pool import Tx, open_database
 from storage.rows import node_state
 from tests.support.postgres import SETTINGS, run_sql
@@ -23,6 +25,7 @@ def dsn(target: dict[str, Any]) -> str:
     return f"postgresql://{target['user']}@/{target['database']}?host={target['host']}"
 
 
+@pytest.mark.slow
 async def test_a_database_named_by_its_address_is_dumped_and_restored(
     asyncio_thread: AsyncioThread,
     database_target: dict[str, Any],
@@ -33,17 +36,18 @@ async def test_a_database_named_by_its_address_is_dumped_and_restored(
 
     async def write(tx: Tx) -> None:
         facts = await node_state.describe(tx)
-        dump.dump(dsn(database_target), facts.snapshot, file, lambda: None)
+        dump.dump(dump.Source(dsn(database_target), facts.snapshot), file, lambda: None)
 
     async with open_database(asyncio_thread, database_target, SETTINGS) as db:
         await db.transact(node_state.put, "answer", b"42")
         await db.read(write)
-    await trio.to_thread.run_sync(dump.restore, dsn(empty_database), file, lambda: None)
+    load = partial(load_dump, dsn(empty_database), file, is_newer=False)
+    await asyncio_thread.call(load)
     async with open_database(asyncio_thread, empty_database, SETTINGS) as db:
         assert await db.read(node_state.get, "answer") == b"42"
 
-    with pytest.raises(dump.DumpFailed, match="already exists"):
-        await trio.to_thread.run_sync(dump.restore, dsn(empty_database), file, lambda: None)
+    with pytest.raises(DatabaseError):
+        await asyncio_thread.call(load)
     (count,) = await asyncio_thread.call(run_sql, empty_database, "SELECT count(*) FROM node_state")
     assert count[0] == 1
 
@@ -51,7 +55,7 @@ async def test_a_database_named_by_its_address_is_dumped_and_restored(
 def test_a_server_that_cannot_be_dumped_names_the_reason_and_what_to_do(tmp_path: Path) -> None:
     address = f"postgresql://me:secret@/x?host={tmp_path}"
     with pytest.raises(dump.DumpFailed) as failed:
-        dump.dump(address, "00000003-1", tmp_path / "dump", lambda: None)
+        dump.dump(dump.Source(address, "00000003-1"), tmp_path / "dump", lambda: None)
     assert "No such file or directory" in str(failed.value)
     assert "Put a pg_dump that matches the server's version on PATH" in str(failed.value)
     assert "secret" not in str(failed.value)
@@ -86,4 +90,4 @@ def test_the_error_of_the_tool_on_path_is_named_too(
     monkeypatch.setattr(dump, "_programs", lambda name, external: ["/bin/false"] * 2)
     monkeypatch.setattr(dump, "_first_error", Mock(side_effect=["no TLS", "wrong password"]))
     with pytest.raises(dump.DumpFailed, match="no TLS; on PATH: wrong password"):
-        dump.dump("postgresql://me@a/x", "00000003-1", tmp_path / "dump", lambda: None)
+        dump.dump(dump.Source("postgresql://me@a/x", "00000003-1"), tmp_path / "dump", lambda: None)

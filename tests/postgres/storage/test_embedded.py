@@ -16,7 +16,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from node.runtime.run import announce_added_user
+from node.runtime.start import announce_added_user
 from storage.errors import StartRefused
 from storage.postgres import data_folder, embedded, install
 from storage.postgres.asyncio_thread import AsyncioThread
@@ -33,7 +33,7 @@ from storage.settings import EmbeddedSettings
 from tests.support.memory import config
 from tests.support.postgres import run_sql
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 SETTINGS = EmbeddedSettings(durable=False)
 BOUND = 60.0

@@ -135,6 +135,7 @@ async def test_a_migration_under_way_is_waited_for_with_a_bound(
             nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_the_migrated_schema_equals_schema_sql(
     asyncio_thread: AsyncioThread,
     postgres_server: EmbeddedServer,

@@ -47,6 +47,7 @@ async def assert_no_other_login(thread: AsyncioThread, server: EmbeddedServer) -
             await thread.call(run_sql, server.connect_kwargs | {"user": user}, "SELECT")
 
 
+@pytest.mark.slow
 async def test_no_role_that_can_log_in_can_switch_the_triggers_off(
     asyncio_thread: AsyncioThread, server: EmbeddedServer
 ) -> None:

@@ -537,6 +537,7 @@ async def test_a_unit_that_goes_on_after_an_error_does_not_pass_for_stored(
         assert await notes.read(value, COUNT) == 0
 
 
+@pytest.mark.slow
 async def test_a_connection_is_whole_after_a_look_that_was_cancelled_anywhere(
     asyncio_thread: AsyncioThread, empty_database: dict[str, Any]
 ) -> None:

@@ -15,7 +15,7 @@ from tests.support.rollbacks import Site, servers, site
 
 __all__ = ["servers", "site"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 DELETE = "INSERT INTO deleted_memories VALUES (pg_current_xact_id(), {}, now());"
 NOTE = "INSERT INTO changed_topics VALUES (pg_current_xact_id(), '{}', now());"

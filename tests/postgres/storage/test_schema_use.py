@@ -21,7 +21,7 @@ from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.queries import SQL_DIR, load
 from tests.support.postgres import run_sql
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 Columns = set[tuple[str, str]]
 

@@ -21,6 +21,8 @@ from tests.support.cluster import PostgresServer, make_server, readable_folder
 from tests.support.memory import make_world
 from tests.support.postgres import SETTINGS
 
+pytestmark = pytest.mark.slow
+
 LIMIT = 120
 
 

@@ -1,8 +1,4 @@
-"""The files of the web page, and the page in a real browser on a real node.
-
-Chromium is needed: CHROMIUM, or `chromium` on the path. Without either the tests of the page are
-skipped, and `ops/dev test --browser` fails; the checks of a change install it.
-"""
+"""The files of the web page, and the page in a real browser on a real node."""
 
 from __future__ import annotations
 
@@ -21,7 +17,7 @@ from axe_playwright_python.base import AXE_SCRIPT
 from playwright.sync_api import ConsoleMessage, Error, Locator, Page, expect
 
 from node.http.browser_page import PREFIX, page_files
-from ops.browser import PROGRAM, chromium, loaded_bytes
+from ops.browser import chromium, loaded_bytes
 from ops.mesh.mesh_run import wait_until
 from storage.model import ReadPolicy
 from tests.postgres.admin.test_status_problems import quarantine
@@ -217,7 +213,7 @@ async def harbour(served: Edge) -> None:
     assert (await served.post("/api/erasures", erased)).is_success
 
 
-needs_browser = pytest.mark.skipif(PROGRAM is None, reason="chromium is not installed")
+needs_browser = pytest.mark.usefixtures("with_chromium")
 
 
 @needs_browser
@@ -353,6 +349,7 @@ async def test_a_reader_sees_what_it_may_read_and_no_buttons_for_the_rest(served
     await browse(served, walk, served.token("readonly", {"agent": "ann"}))
 
 
+@needs_browser
 async def test_a_view_that_loads_late_does_not_replace_the_next_one(served: Edge) -> None:
     def walk(page: Page) -> None:
         held = []
@@ -370,6 +367,7 @@ async def test_a_view_that_loads_late_does_not_replace_the_next_one(served: Edge
     await browse(served, walk)
 
 
+@needs_browser
 async def test_a_session_shows_its_turns_and_what_each_prompt_received(served: Edge) -> None:
     await served.world.remember(served.services.agents.resolve(None), SCRIPT)
     await served.post("/api/context", {"query": "Who rows?", "session": "trip/1"})

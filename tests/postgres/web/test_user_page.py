@@ -66,6 +66,10 @@ async def test_a_user_is_found_read_exported_and_erased(served: Edge) -> None:
         page.get_by_role("button", name=ANN).click()
         expect(page.get_by_role("region", name="Profile")).to_contain_text(ALLERGY)
 
+        page.get_by_role("button", name="Forget …").click()
+        expect(page.locator(".warning q")).to_have_text([f"user: {ALLERGY}", "assistant: Noted"])
+        page.get_by_role("button", name="Keep it").click()
+
         follow("This user", "Try a prompt")
         page.get_by_label("Prompt").fill("When does the shop open?")
         page.keyboard.press("Enter")

@@ -292,6 +292,7 @@ async def test_fewer_than_k_min_inputs_get_no_text(world: World) -> None:
     assert await world.value("SELECT count(*) FROM memories WHERE kind = 'l1'") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["forget", "delete", "supersede", "hide"])
 async def test_a_lost_input_takes_text_and_parents_along_in_its_own_transaction(
     world: World, how: str
@@ -341,6 +342,7 @@ async def many(world: World, agent: AgentProfile, project_id: ProjectId) -> list
     return [memory for topic in rows for memory in topic]
 
 
+@pytest.mark.slow
 async def test_an_untouched_second_level_becomes_a_beacon_and_promotes_its_inputs(
     world: World,
 ) -> None:
@@ -358,6 +360,7 @@ async def test_an_untouched_second_level_becomes_a_beacon_and_promotes_its_input
     assert await world.value("SELECT count(*) FROM diff_marks WHERE mark = 'promoted'") > 0
 
 
+@pytest.mark.slow
 async def test_a_pass_over_clean_clusters_changes_nothing(world: World) -> None:
     project = await world.project("team")
     a1 = await world.agent("a1", project_id=project)
@@ -376,6 +379,7 @@ async def test_a_pass_over_clean_clusters_changes_nothing(world: World) -> None:
     assert [tuple(row) for row in after] == [tuple(row) for row in before]
 
 
+@pytest.mark.slow
 async def test_clusters_that_did_not_change_are_not_read_again(world: World) -> None:
     project = await world.project("team")
     a1 = await world.agent("a1", project_id=project)
@@ -435,6 +439,7 @@ async def test_consolidation_gives_up_texts_of_an_erased_scope(world: World) -> 
     assert await world.value("SELECT count(*) FROM clusters") == 0
 
 
+@pytest.mark.slow
 async def test_forgetting_storing_and_consolidating_at_once_end_in_true_centroids(
     world: World,
 ) -> None:
@@ -495,6 +500,7 @@ async def test_a_memory_that_expires_lends_its_text_to_nothing(world: World) -> 
     assert await world.value("SELECT count(*) FROM memories WHERE kind = 'l1'") == 0
 
 
+@pytest.mark.slow
 async def test_an_item_that_outgrows_the_size_limit_when_normalised_stops_no_run(
     world: World,
 ) -> None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
+from unittest.mock import AsyncMock, patch
 
 import pytest
 import trio
@@ -12,6 +13,7 @@ import trio
 from node.config.load import Config
 from node.memory import forget as ending
 from node.memory import reads
+from node.process import periodic
 from node.workers import retention as worker
 from node.workers.retention import ALL, MESH, RESULT_NAMES
 from node.workers.settings import DAY_MS, HOUR_MS, RetentionSettings, retention_periods
@@ -92,14 +94,14 @@ async def test_a_clock_that_is_ahead_of_other_nodes_ends_no_recovery_window(
     assert (await ending.recover(world.context, agent, memory.id)).id == memory.id
 
 
-async def test_a_run_removes_no_more_than_its_batch(world: World) -> None:
+async def test_a_run_repeats_its_batches_until_nothing_is_due(world: World) -> None:
     agent = await world.agent("a1")
     world.retention_settings = replace(world.retention_settings, batch_limit=5)
     for number in range(12):
         await deleted(world, agent, f"many {number}")
     world.pass_time(days=31)
-    counts = [(await world.retention().sweep())["softDeletedPurged"] for _ in range(4)]
-    assert counts == [5, 5, 2, 0]
+    counts = [(await world.retention().sweep())["softDeletedPurged"] for _ in range(2)]
+    assert counts == [12, 0]
 
 
 async def test_slices_add_up_to_the_batch_and_leave_no_vector(world: World) -> None:
@@ -108,33 +110,60 @@ async def test_slices_add_up_to_the_batch_and_leave_no_vector(world: World) -> N
     end = START + timedelta(hours=1)
     ids = [(await world.store(agent, f"many {n}", expires_at=end)).id for n in range(37)]
     world.pass_time(days=1)
-    counts = [(await world.retention().sweep())["memoriesExpired"] for _ in range(3)]
-    assert counts == [20, 17, 0]
+    counts = [(await world.retention().sweep())["memoriesExpired"] for _ in range(2)]
+    assert counts == [37, 0]
 
     world.pass_time(days=31)
     await world.retention().sweep()
-    assert len(world.graph.occupants(ids)) == 17
+    assert len(world.graph.occupants(ids)) == 0
 
 
-async def test_a_full_batch_is_a_warning(world: World, caplog: pytest.LogCaptureFixture) -> None:
+async def test_what_a_run_cannot_remove_is_a_backlog_until_it_is_gone(world: World) -> None:
     world.retention_settings = replace(world.retention_settings, batch_limit=1)
     await deleted(world, await world.agent("a1"), "one")
     world.pass_time(days=31)
-    for _ in range(2):
-        await world.retention().sweep()
-    full = [vars(one)["data"] for one in caplog.records if "batch_limit" in one.getMessage()]
-    assert full == [{"step": "soft_deleted"}]
+    retention = world.retention()
+    with patch.object(worker.retention, "deleted", AsyncMock(return_value=[])):  # as if locked
+        await retention.sweep()
+    assert "deleted memories: 1" in retention.backlog
+    await retention.sweep()
+    assert retention.backlog is None
+
+
+async def test_short_runs_do_what_is_overdue_and_remember_it(world: World) -> None:
+    async def short_run() -> datetime | None:
+        """When all steps ran last, after a start that ends as soon as the worker is idle."""
+        retention, idle = world.retention(), trio.Event()
+
+        async def pause(*_: object) -> None:
+            idle.set()
+            await trio.sleep_forever()
+
+        with patch.object(periodic, "_pause", pause), trio.fail_after(60):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(retention.run, 0.0)
+                await idle.wait()
+                nursery.cancel_scope.cancel()
+        return (await retention.states())["deleted memories"].last_run
+
+    await deleted(world, await world.agent("a1"), "one")
+    world.pass_time(days=31)
+    first = await short_run()
+    assert await world.rows("SELECT id FROM memories WHERE kind = 'cell'") == []
+    for minutes in (10, 120):
+        world.pass_time(minutes=minutes)
+        assert await short_run() == first
+    world.pass_time(hours=4)
+    assert await short_run() == world.now[0]
 
 
 async def test_the_oldest_go_first(world: World) -> None:
     agent = await world.agent("a1")
-    world.retention_settings = replace(world.retention_settings, batch_limit=1)
     first = await deleted(world, agent, "first")
     world.pass_time(minutes=1)
     second = await deleted(world, agent, "second")
     world.pass_time(days=31)
-    await world.retention().sweep()
-    assert await world.rows("SELECT id FROM memories WHERE kind = 'cell'") == [(second.id,)]
+    assert await world.db.transact(worker.retention.deleted, world.now[0], 1) == [first.id]
     assert first.id != second.id
 
 
@@ -634,6 +663,7 @@ async def test_a_changed_age_counts_from_the_next_run(world: World) -> None:
     assert (await retention.sweep())["softDeletedPurged"] == 1
 
 
+@pytest.mark.slow
 async def test_every_step_succeeds_at_every_tick_while_others_write(world: World) -> None:
     agent = await world.agent("a1")
     retention = world.retention()

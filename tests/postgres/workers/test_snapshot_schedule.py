@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from dataclasses import replace
 from datetime import timedelta
-from functools import partial
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -16,16 +16,17 @@ import trio
 from erasure.tier_registry import Target
 from node.admin.doctor.graph_audit import audit_graph
 from node.memory.forget import forget
+from node.monitoring.node_problems import graph_problems
 from node.privacy.tiers import _snapshot
 from node.runtime.run import _save_clock_reserve
-from storage.hot.snapshot import NAME, REFUSED
+from storage.hot.snapshot import FORMAT, NAME, REFUSED
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.rows import memories, resident_rows
 from storage.rows.memories import with_vectors
 from tests.support.memory import World, lit
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -186,42 +187,78 @@ async def test_many_rows_that_changed_since_the_file_are_read_while_the_node_ser
     await equal_to_rows(saved)
 
 
-@pytest.mark.parametrize("evicts_idle", [True, False])
-async def test_a_large_graph_is_listed_and_loaded_while_the_node_serves(
-    saved: World, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch, evicts_idle: bool
+async def assert_serves_quietly_while_filled(
+    world: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Restart, and recall before, during and after the fill."""
+    monkeypatch.setattr("node.index.snapshot_schedule.MAX_RELOADED", 5)
+    monkeypatch.setattr("node.index.snapshot_schedule.every", AsyncMock())
+    monkeypatch.setattr("node.index.residency.LOAD_PAGE", 16)
+    caplog.clear()
+    await world.restart()
+    agent, snapshots = await world.agent("a"), world.services.workers.snapshots
+    words, answers = world.context.residency.words, []
+
+    async def recall_all() -> None:
+        for fast in (False, True):
+            answer = await world.recall(agent, "memory about subject", limit=50, fast=fast)
+            hits = [hit for hit in answer.hits if fast or hit.words > 0]
+            answers.append((len({hit.memory.id for hit in hits}), answer.degraded))
+        assert not [*graph_problems(world.services)]
+
+    def add_words_after_a_recall(*given: Any, add: Any = words.add) -> None:
+        trio.from_thread.run(recall_all)
+        add(*given)
+
+    assert (len(world.graph), snapshots.folder.file_names()) == (0, [])
+    status = snapshots.status()
+    assert [status[x] for x in ("started_from", "degraded", "snapshot_refused")] == [
+        "rows",
+        None,
+        None,
+    ]
+    await recall_all()
+    await snapshots.last_write()
+    assert snapshots.folder.file_names() == []
+    with monkeypatch.context() as patch:
+        patch.setattr(words, "add", add_words_after_a_recall)
+        await snapshots.run()
+    await recall_all()
+    assert answers == [(30, ())] * 8
+    assert not world.context.residency.has_cold
+    await equal_to_rows(world)
+    assert [each.message for each in caplog.records if each.levelno >= logging.WARNING] == []
+
+
+@pytest.mark.parametrize("at_stop", [True, False])
+async def test_a_large_graph_has_no_snapshot_and_is_filled_while_the_node_serves(
+    saved: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, at_stop: bool
 ) -> None:
     monkeypatch.setattr("storage.hot.graph.IMAGE_BYTES", 1)
-    monkeypatch.setattr("storage.hot.graph.HotGraph.evicts_idle", evicts_idle)
-    monkeypatch.setattr("node.index.snapshot_schedule.FEW_COLD", 0)
-    agent, (idle, gone, edited, old) = await saved.agent("a"), await some(saved, 4)
-    saved.context.residency.evict([idle])
-    snapshots, accessed = saved.services.workers.snapshots, last_access(saved, old)
-    await trio.to_thread.run_sync(
-        partial(snapshots.write_now, stamp=await saved.db.read(resident_rows.stamp, 0))
-    )
-    assert b"memory number" not in snapshots.folder.path.read_bytes()
-    holders = [snapshots.folder.holders_of({each}) for each in (idle, gone, agent.id)]
-    assert holders == [[], [NAME], [NAME]]
-    await forget(saved.context, agent, [gone])
-    await saved.change(f"UPDATE memories SET content = 'another text' WHERE id = {lit(edited)}")
-    new = await saved.store(agent, "a memory that came later")
-    saved.pass_time(days=1)
+    monkeypatch.setattr("node.index.snapshot_schedule.MAX_INTERVAL_S", 0)
+    agent, snapshots = await saved.agent("a"), saved.services.workers.snapshots
+    await forget(saved.context, agent, [(await saved.store(agent, "a mistake")).id])
+    assert (snapshots.folder.file_names(), snapshots.has_forgotten) == ([NAME], True)
+    assert not await (snapshots.last_write() if at_stop else snapshots.tick())
+    assert (snapshots.folder.file_names(), snapshots.has_forgotten) == ([], False)
+    assert (snapshots.status()["snapshot_at"], snapshots.status()["snapshot_bytes"]) == (None, None)
+    await assert_serves_quietly_while_filled(saved, monkeypatch, caplog)
+    assert not await saved.services.workers.snapshots.tick()
+    monkeypatch.setattr("storage.hot.graph.IMAGE_BYTES", 1 << 30)
+    await saved.store(agent, "one more")
+    assert await saved.services.workers.snapshots.tick()
+
+
+async def test_the_snapshot_of_an_older_release_is_replaced_while_the_node_serves(
+    saved: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    with monkeypatch.context() as older:
+        older.setattr("storage.hot.snapshot.FORMAT", FORMAT - 1)
+        await saved.services.workers.snapshots.write()
+    await assert_serves_quietly_while_filled(saved, monkeypatch, caplog)
+    await saved.services.workers.snapshots.last_write()
     await saved.restart()
-    assert len(saved.graph) == 0
-    answer = await saved.recall(agent, "a memory that came later")
-    assert (answer.hits[0].memory.id, answer.degraded) == (new.id, ())
-    await nursery.start(saved.services.workers.snapshots.run)
-    while saved.services.workers.snapshots._listed:  # noqa: ASYNC110  # the worker has no event for tests
-        await trio.sleep(0.01)
-    assert last_access(saved, old) == accessed
-    assert saved.context.residency.has_cold == (idle not in saved.graph) == evicts_idle
-    await saved.context.residency.reload(saved.db, [idle])
-    await equal_to_rows(saved)
-
-
-def last_access(world: World, memory_id: MemoryId) -> int:
-    state = world.graph._state
-    return int(state.rows.last_ms[state.residents.row_of(memory_id)])
+    assert saved.services.workers.snapshots.status()["started_from"] == "snapshot"
 
 
 async def test_rows_that_were_read_while_the_node_served_are_not_read_at_the_next_start(

@@ -17,6 +17,8 @@ from node.cli.main import cli
 from node.config.ports import owner
 from node.config.secret_store import SecretStore
 from node.process.workspace import Workspace
+from storage.hot.snapshot import FORMAT, MAGIC, NAME
+from storage.identity import records
 
 
 def run(workspace: Workspace) -> tuple[int, dict[str, dict[str, str]]]:
@@ -113,6 +115,13 @@ def test_each_cause_is_found(
     assert (found[check]["verdict"], code) == (verdict, 3 if verdict == "fault" else 0)
     assert words in found[check]["text"]
     assert found[check]["todo"]
+
+
+def test_the_snapshot_of_another_release_is_no_problem(workspace: Workspace) -> None:
+    header = records.pack({"format": FORMAT - 1})
+    (workspace.hot / NAME).write_bytes(MAGIC + len(header).to_bytes(4, "little") + header)
+    found = run(workspace)[1]["snapshot"]
+    assert (found["verdict"], "another release" in found["text"]) == ("ok", True)
 
 
 def test_a_busy_port_is_found_with_the_program_that_has_it(workspace: Workspace) -> None:

@@ -135,6 +135,7 @@ def test_a_cursor_comes_back_exactly(age: timedelta, stamp: int, memory_id: byte
     assert read_cursor(write_cursor(place)) == place
 
 
+@pytest.mark.slow
 @given(st.text(max_size=60))
 def test_any_cursor_is_read_or_refused_by_name(text: str) -> None:
     with suppress(PydanticCustomError):

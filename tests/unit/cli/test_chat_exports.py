@@ -805,6 +805,7 @@ SHAPES = [
 VALUES = st.sampled_from([None, 1, float("nan"), "x", [], {}, [[]], [None], {"type": []}, 1e300])
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.data())
 def test_no_value_makes_an_export_unreadable(

@@ -210,6 +210,7 @@ def test_an_age_is_short(ago: int, text: str) -> None:
     assert age((now - timedelta(seconds=ago)).isoformat(), now) == text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", COMMANDS)
 def test_every_option_has_a_help_text(name: str) -> None:
     options = [each for each in COMMANDS[name].params if isinstance(each, click.Option)]

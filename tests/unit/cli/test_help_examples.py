@@ -93,6 +93,7 @@ def test_every_option_is_in_the_help_once() -> None:
             assert listed == 1 + sum(not each.hidden for each in options), name  # with --help
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", COMMANDS)
 def test_every_command_has_an_example_that_parses(name: str) -> None:
     command = COMMANDS[name]

@@ -294,3 +294,51 @@ def test_a_footer_with_a_page_number_does_not_divide_a_sentence():
 
 def test_the_comparison_reads_numbers_by_value():
     assert numbers("1,200.50 and 007, 10²") == {"1200.5", "7", "10", "2"}
+
+
+@pytest.mark.parametrize(
+    "mark",
+    [
+        '<span epub:type="pagebreak">7</span>',
+        '<a role="doc-pagebreak">vii</a>',
+        '<span class="pagenum">[Pg 7]</span>',
+        '<span epub:type="pagebreak" title="7"/>',
+    ],
+)
+def test_the_number_of_a_printed_page_is_not_part_of_a_sentence(mark):
+    assert Read("a.html", f"<p>Built {mark}120 years ago.</p>").texts == ["Built 120 years ago."]
+
+
+@pytest.mark.parametrize(
+    ("base", "level", "is_heading"),
+    [("Heading 1", None, True), ("Normal", 0, True), ("Heading 1", 9, False)],
+)
+def test_a_style_is_a_heading_by_its_base_or_its_outline_level(base, level, is_heading):
+    document = docx.Document()
+    parent, style = (document.styles.add_style(name, 1) for name in ("Harbour", "Quay"))
+    parent.base_style, style.base_style = document.styles[base], parent
+    if level is not None:
+        outline = parse_xml(f'<w:outlineLvl {nsdecls("w")} w:val="{level}"/>')
+        parent.element.get_or_add_pPr().append(outline)
+    for quay in ("North", "South"):
+        document.add_paragraph(quay, style)
+        document.add_paragraph("It has ten berths.")
+    document.save("a.docx")
+    assert len(Read("a.docx").texts) == 1 + is_heading
+
+
+def test_a_form_field_with_several_widgets_has_its_value():
+    widget = "/Type /Annot /Subtype /Widget /Rect [0 0 9 9] /Parent"
+    objects = [
+        "/Type /Catalog /Pages 2 0 R /AcroForm << /Fields [4 0 R 7 0 R] >>",
+        "/Type /Pages /Kids [3 0 R] /Count 1",
+        "/Type /Page /Parent 2 0 R /MediaBox [0 0 99 99] /Annots [5 0 R 6 0 R 8 0 R]",
+        "/FT /Btn /Ff 32768 /T (boat) /V /1 /Opt [(Sail) (Motor)] /Kids [5 0 R 6 0 R]",
+        f"{widget} 4 0 R /AS /Off /AP << /N << /0 << >> >> >>",
+        f"{widget} 4 0 R /AS /1 /AP << /N << /1 << >> >> >>",
+        "/FT /Tx /T (owner) /V (Ida) /Kids [8 0 R]",
+        f"{widget} 7 0 R",
+    ]
+    body = "".join(f"{n} 0 obj\n<< {each} >>\nendobj\n" for n, each in enumerate(objects, 1))
+    read = Read("a.pdf", f"%PDF-1.4\n{body}trailer\n<< /Root 1 0 R >>\n%%EOF\n")
+    assert read.texts == ["boat: Motor\nowner: Ida"]

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from node.importing.fitting import tokens
 from tests.unit.cli.test_import_readers import Read, in_a_folder_in_utc
 
 __all__ = ["in_a_folder_in_utc"]
@@ -193,3 +194,47 @@ def test_a_short_chat_is_recognised_or_suggested() -> None:
 def test_the_citation_marks_of_an_assistant_are_removed(said: str) -> None:
     chat = {"messages": [{"role": role, "content": said} for role in ("user", "assistant")]}
     assert Read("a.json", json.dumps(chat)).texts == [said, "Ulm is old."]
+
+
+@pytest.mark.parametrize("units", [",,-,", "-,-,-,-", "---,---,---,---", ",,EUR,", "Unit,,[-],"])
+@pytest.mark.parametrize("first", ["item", "text"])
+@pytest.mark.parametrize("header_row", [None, 1])
+def test_a_row_of_units_is_no_memory(units: str, first: str, header_row: int | None) -> None:
+    table = f"{first},town,balance,bank\n{units}\nFigs,Holm,12,North\nPears,Ayr,7,South"
+    found = Read("a.csv", table, header_row=header_row)
+    assert (len(found.texts), found.errors) == (2, "")
+
+
+@pytest.mark.parametrize(
+    ("above", "wanted"),
+    [
+        ("Goods,,Money,", "Goods item: Figs\nGoods town: Holm\nMoney in: 12\nMoney out: 3"),
+        ("Goods,Place,Money,", "Goods item: Figs\nPlace town: Holm\nMoney in: 12\nMoney out: 3"),
+        ("Goods,Trade,,", "Goods item: Figs\nTrade town: Holm\nTrade in: 12\nTrade out: 3"),
+        ("Prepared by,Ann,,", "Prepared by Ann\n\nitem: Figs\ntown: Holm\nin: 12\nout: 3"),
+    ],
+)
+def test_a_group_heads_only_its_own_columns(above: str, wanted: str) -> None:
+    found = Read("a.csv", f"{above}\nitem,town,in,out\nFigs,Holm,12,3\nPears,Ayr,7,4")
+    assert found.texts[0] == wanted
+
+
+@pytest.mark.parametrize("groups", ["Goods,,Rules,", ",,Rules,", "Goods,Goods,Rules,Rules"])
+def test_a_group_does_not_hide_a_column_that_restricts(groups: str) -> None:
+    table = f"{groups}\nitem,price,visibility,days\nFigs,2,private,3\nPears,7,private,4"
+    assert Read("a.csv", table).field("visibility") == ["private"] * 2
+
+
+def test_sections_are_divided_for_a_model_that_reads_little() -> None:
+    prose = [f"The ferry number {n} leaves the quay at noon." for n in range(20)]
+    rows, code = [f"| Figs | {n} |" for n in range(30)], [f"load({n})" for n in range(30)]
+    head = "| Fruit | Fee |\n|---|---|"
+    text = "\n".join(["# Port", " ".join(prose), "", head, *rows, "", "```py", *code, "```"])
+    whole, found = Read("a.md", text), Read("a.md", model_tokens=60)
+    assert max(map(tokens, found.texts)) <= 60
+    assert all("".join(found.texts).count(each) == 1 for each in prose + rows + code)
+    for part in found.texts:
+        assert part.startswith("Port\n\n")
+        assert (head in part, part.count("```")) == ("Figs" in part, 2 * ("load(" in part))
+    assert {*whole.field("source_id")} < {*found.field("source_id")}
+    assert len({*found.field("source_id")}) == len(found.texts)

@@ -467,6 +467,7 @@ FORMS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FORMS)
 def test_no_visible_word_is_lost_unreported(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Every word is in a memory, or in a part of the file that the report names."""

@@ -45,6 +45,12 @@ def faults(found: list[Entry]) -> dict[str, str]:
     return {one.place: one.error for one in found if isinstance(one, ImportFault)}
 
 
+def test_rows_below_a_damaged_caption_are_refused_with_the_cause(tmp_path: Path) -> None:
+    (tmp_path / "a.csv").write_bytes(b"Prices \xff\nname,price\nkettle,4\npot,5\n")
+    found = items(tmp_path / "a.csv")
+    assert (contents(found), list(faults(found).values())) == ([], [NOT_UTF8, NOT_UTF8])
+
+
 def test_files_become_memories_by_heading_paragraph_and_line(tmp_path: Path) -> None:
     """Files of other kinds are listed."""
     (tmp_path / "a.md").write_text("intro\n\n# One\ntext\n\n## Two\nmore\n")
@@ -471,6 +477,7 @@ def test_what_no_request_can_carry_is_a_fault_of_its_line(tmp_path: Path) -> Non
     }
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=200))
 def test_no_bytes_make_a_file_unreadable(
     tmp_path_factory: pytest.TempPathFactory, raw: bytes
@@ -483,6 +490,7 @@ def test_no_bytes_make_a_file_unreadable(
             assert not isinstance(one, ImportItem) or one.body["content"].strip()
 
 
+@pytest.mark.slow
 @given(st.recursive(
     st.none() | st.booleans() | st.floats() | st.text(max_size=9),
     lambda inner: st.lists(inner, max_size=3)

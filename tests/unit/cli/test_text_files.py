@@ -42,7 +42,7 @@ def test_another_encoding_is_refused_with_its_line() -> None:
     [
         (b'{"a": NaN}', "contains NaN"),
         (b'{"a": 1e999}', "contains NaN or an infinite number"),
-        (b'{"a": ' + b"[" * 5_000, "is nested deeper"),
+        (b'{"a": ' + b"[" * 5_000 + b"]" * 5_000 + b"}", "is nested deeper"),
         (b'{"a": "\xe9"}', "is not UTF-8"),
         (b"[]", "is not a JSON object"),
     ],

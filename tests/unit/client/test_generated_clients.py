@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import mnemesh
 from ops.clients.files import generated_files
 
@@ -61,6 +63,7 @@ async def main() -> None:
 """
 
 
+@pytest.mark.slow
 def test_a_program_passes_mypy_strict_and_its_mistakes_are_found(tmp_path: Path) -> None:
     """With --strict, an ignore comment on a line without that error is itself an error."""
     (tmp_path / "program.py").write_text(PROGRAM)

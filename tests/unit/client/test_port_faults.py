@@ -10,23 +10,22 @@ import pytest
 import trio
 
 from mnemesh.client import Client, InvalidArgument, MemoryDraft, filters
-from mnemesh.client.address import NodeAddress
+from mnemesh.client.client import destination_of
 from mnemesh.client.connection import Connection
-from mnemesh.client.wire import messages
 
 MADE = datetime(2026, 8, 1)
 
 
-def nested(levels: int) -> dict[str, Any]:
-    value: dict[str, Any] = {}
-    for _ in range(levels):
-        value = {"a": value}
-    return value
+class Bottomless(dict):
+    """Nested without end, since each version of Python can serialise a different depth."""
+
+    def items(self) -> Any:
+        return [("a", Bottomless(a=1))]
 
 
 async def refusal(method: str, *given: Any, **options: Any) -> str:
     """The text of the InvalidArgument that a call gets before anything is sent."""
-    client = Client(Connection(NodeAddress(path="/nowhere"), messages.Hello(messages.VERSION), 1.0))
+    client = Client(Connection(destination_of("unix:/nowhere", None, None, None, 1.0)))
     with trio.fail_after(60), pytest.raises(InvalidArgument) as error:
         await getattr(client, method)(*given, **options)
     return str(error.value)
@@ -40,7 +39,7 @@ async def refusal(method: str, *given: Any, **options: Any) -> str:
         ("remember", ["x"], {"ttl_s": inf}, "ttl_s: expected a positive number of seconds"),
         ("put_item", ["a", "k", {}], {"ttl_s": nan}, "ttl_s: expected a positive number"),
         ("put_item", ["a", "k", {"a": nan}], {}, "value: expected an object of JSON values"),
-        ("put_item", ["a", "k", nested(5_000)], {}, "value: is nested too deeply"),
+        ("put_item", ["a", "k", Bottomless(a=1)], {}, "value: is nested too deeply"),
         ("put_item", ["a", 7, {}], {}, "items.0.key: Expected `str`, got `int`"),
         ("remember", ["x"], {"importance": "high"}, "importance: Expected `float`, got `str`"),
         ("remember", ["x"], {"tags": ["a", 1]}, "tags.1: Expected `str`, got `int`"),
@@ -76,7 +75,7 @@ async def test_an_error_names_the_field_of_the_wrong_value(
 
 
 async def test_a_credit_out_of_bounds_is_refused() -> None:
-    client = Client(Connection(NodeAddress(path="/nowhere"), messages.Hello(messages.VERSION), 1.0))
+    client = Client(Connection(destination_of("unix:/nowhere", None, None, None, 1.0)))
     for credit in (0, 1_001):
         with pytest.raises(InvalidArgument, match="expected 1 to 1000"):
             async with client.watch(credit=credit):

@@ -113,7 +113,7 @@ def test_bad_size_is_refused(value: object) -> None:
         (b"a: b: c", "line 1, column 5: is not valid YAML"),
         (b"a: [1,", "line 1, column 7: is not valid YAML"),
         (b"a: " + b"9" * 5000, "is not valid YAML"),
-        (b"a: \x00", "is not valid YAML"),
+        (b"a: \x00", "line 1, column 4: remove the control character (U+0000), or use spaces"),
         (b"\xff", "is not UTF-8 text (line 1); save the file as UTF-8"),
         (b"- a", "must be a map at the top level"),
     ],

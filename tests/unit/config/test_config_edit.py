@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from node.config.edit import with_keys
+from node.config.load import ConfigError, load_config
 from node.config.yaml_file import YamlProblem, parse_yaml_map
 from storage.errors import Conflict
 
@@ -47,3 +48,21 @@ def test_a_section_that_a_script_appended_adds_to_the_first(tmp_path: Path) -> N
     assert changed == {"gossip": {"keep_all": 5, **VALUES}, "version": 1}
     with pytest.raises(YamlProblem, match="line 2, column 10: key kappa appears twice"):
         parse_yaml_map(b"gossip: {kappa: 5}\ngossip: {kappa: 6}")
+
+
+@pytest.mark.parametrize(
+    ("text", "named"),
+    [
+        ("network:\n\tport: 1", "line 3, column 1: remove the tab"),
+        ("network:\n  port:\t1", "line 3, column 8: remove the tab"),
+        ("network:\n  port:\xa01", "line 3, column 8: remove the no-break space"),
+        ("network:\n\xa0\xa0port: 1", "line 3, column 1: remove the no-break space"),
+        ("auth:\n  mode: local\u200b", "line 3, column 14: remove the zero width space"),
+        ("version:\u30001", "line 2, column 9: remove the ideographic space"),
+    ],
+)
+def test_a_character_that_looks_like_a_space_is_named(tmp_path, text: str, named: str) -> None:
+    (tmp_path / "agent.yaml").touch(0o600)
+    (tmp_path / "agent.yaml").write_text(f"# a\tharmless\xa0comment\n{text}\n", encoding="utf-8")
+    with pytest.raises(ConfigError, match=named):
+        load_config(tmp_path, {})

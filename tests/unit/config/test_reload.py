@@ -10,10 +10,9 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from erasure import settings as erasure_settings
 from gossip.settings import GossipSettings
 from node.config.load import Config, load_config, parse_config
-from node.config.reload import HOT_KEYS, Reloader, flatten, is_hot, make_plan
+from node.config.reload import Reloader, flatten, is_hot, make_plan
 from storage.errors import Conflict
 from storage.postgres.database_errors import DatabaseUnavailable
 
@@ -35,12 +34,6 @@ def reloader_on(folder: Path) -> Reloader:
     return Reloader(load().config, load)
 
 
-def test_every_hot_key_exists() -> None:
-    known = flatten(Config())
-    for hot in HOT_KEYS:
-        assert any(key == hot or key.startswith(hot + ".") for key in known), hot
-
-
 def test_hot_keys_of_gossip_are_those_its_settings_mark() -> None:
     def marked(settings: Any, path: str) -> set[str]:
         found = set()
@@ -57,9 +50,11 @@ def test_hot_keys_of_gossip_are_those_its_settings_mark() -> None:
     assert hot == marked(GossipSettings(), "gossip")
 
 
-def test_hot_keys_of_erasure_are_those_its_settings_name() -> None:
-    hot = {key for key in flatten(Config()) if key.startswith("erasure.") and is_hot(key)}
-    assert hot == {f"erasure.{name.removesuffix('_ms')}" for name in erasure_settings.RELOADABLE}
+@pytest.mark.parametrize(
+    "key", ["log.level", "erasure.backup_window", "quotas.user.bytes", "auth.rate_limits.admin.max"]
+)
+def test_a_key_is_hot_if_it_or_a_section_above_it_is_marked(key: str) -> None:
+    assert is_hot(key)
 
 
 @pytest.mark.parametrize(

@@ -98,6 +98,7 @@ async def test_parts_of_a_long_text_are_near_the_whole(bundled: BundledEmbedder)
     assert parts @ whole / np.linalg.norm(whole) > 0.97
 
 
+@pytest.mark.slow
 async def test_bundled_vectors_equal_the_packages_own(bundled: BundledEmbedder) -> None:
     texts = ["a cat sat on the mat", "forget what I said", "東京 v1.2.3"]
     script = (

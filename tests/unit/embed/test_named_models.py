@@ -24,10 +24,10 @@ from node.embed import catalog
 from node.embed.choose import open_embedder
 from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
-from node.embed.onnx_model import external_data
+from node.embed.onnx_model import external_data, import_runtime
 from node.process.workspace import Workspace
 from storage.errors import StartRefused
-from tests.support.model_hub import REVISION, open_hub
+from tests.support.model_hub import REVISION, Hub, open_hub
 from tests.support.onnx_models import write_encoder
 
 
@@ -67,6 +67,25 @@ async def test_a_workspace_with_a_named_model_can_move(tiny, tmp_path: Path) -> 
     again = run(moved, "init", "--model", "tiny")
     assert (again.exit_code, again.stderr) == (0, "")
     assert await model_of(moved) == tiny.model_id
+
+
+@pytest.mark.parametrize("needed", [None, "Bearer saved"])
+def test_a_saved_token_is_sent_only_to_a_hub_that_needs_it(
+    tiny, tmp_path: Path, monkeypatch, needed
+) -> None:
+    monkeypatch.setenv("HF_TOKEN", "saved")
+    monkeypatch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", False)
+    monkeypatch.setattr(Hub, "authorization", needed)
+    result = run(tmp_path / "ws", "init", "--model", "tiny")
+    assert result.exit_code == 0, result.stderr
+
+
+def test_the_runtime_is_imported_with_its_telemetry_off(monkeypatch) -> None:
+    monkeypatch.delenv("ORT_DISABLE_TELEMETRY")
+    monkeypatch.setattr(
+        "node.embed.onnx_model.import_module", lambda _: os.environ.get("ORT_DISABLE_TELEMETRY")
+    )
+    assert import_runtime("a test") == "1"
 
 
 async def test_a_folder_works_too(tiny, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -154,3 +173,13 @@ def test_the_names_stand_for_fixed_files() -> None:
     graph = catalog.MODELS["multilingual"].files["model.onnx"]
     assert external_data(graph) == ["model.safetensors"]
     assert hashlib.sha256(graph.read_bytes()).hexdigest()[:16] == "3a278b32e60c5806"
+
+
+def test_a_download_turns_the_telemetry_of_the_hub_off(tiny, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("HF_HUB_DISABLE_TELEMETRY", "0")
+    monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", False)
+    assert run(tmp_path / "ws", "init", "--model", "tiny").exit_code == 0
+    assert (os.environ["HF_HUB_DISABLE_TELEMETRY"], constants.HF_HUB_DISABLE_TELEMETRY) == (
+        "1",
+        True,
+    )

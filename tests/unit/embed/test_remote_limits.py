@@ -26,6 +26,7 @@ from tests.support.embedding_server import embedding_server, vector_of
 NOTES = [f"note {number}" for number in range(70)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "limits",
     [

@@ -162,6 +162,21 @@ ATTACKS: dict[str, tuple[int, str, Callable[[Folder], object]]] = {
         "erasure_id does not match the certificate",
         with_files(closure_json=resigned("closure.json", "erasure_origin", **MIXED)),
     ),
+    "closure of another mesh": (
+        1,
+        "mesh_id does not match the certificate",
+        forged("closure.json", "erasure_origin", mesh_id="mesh-demo-2"),
+    ),
+    "receipt of another mesh": (
+        1,
+        "mesh_id does not match the certificate",
+        forged("receipts/b.json", "erasure_peer_b", mesh_id="mesh-demo-2"),
+    ),
+    "addendum of another mesh": (
+        1,
+        "mesh_id does not match the certificate",
+        forged("addenda/2.json", "erasure_origin", mesh_id="mesh-demo-2"),
+    ),
     "addendum signed by another node": (
         3,
         "has role erasure at node",
@@ -251,6 +266,7 @@ ATTACKS: dict[str, tuple[int, str, Callable[[Folder], object]]] = {
 """Exit code, a part of what the verifier says, and the change of the complete files."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ATTACKS)
 def test_an_attack_ends_with_its_exit_code_and_is_named(name: str, tmp_path: Path) -> None:
     code, named, attack = ATTACKS[name]

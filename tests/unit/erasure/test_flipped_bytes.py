@@ -24,6 +24,8 @@ from erasure.offline.verify import _Verification
 from tests.unit.erasure import files
 from tests.unit.erasure.files import Folder
 
+pytestmark = pytest.mark.slow
+
 GOOD = files.complete()
 TRUST = Trust.from_bytes(GOOD["keys.json"])
 SIGNED = ("cert.json", "receipts/b.json", "receipts/notice.json", "closure.json", "addenda/1.json")

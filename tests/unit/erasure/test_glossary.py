@@ -1,19 +1,17 @@
-"""Plain words for every tier, level and pending item that documents can name."""
+"""Plain words for every tier and level that documents can name."""
 
 from __future__ import annotations
 
 import re
 
-from erasure.offline.glossary import LEVELS, PENDING_ITEMS, TIERS, tier_lines
-from erasure.offline.report import PendingKind
+from erasure.offline.glossary import LEVELS, TIERS, tier_lines
 from erasure.offline.schema import LEVELS as STATED
 from erasure.tier_registry import TierRegistry
 
 
-def test_every_tier_level_and_pending_item_has_plain_words() -> None:
+def test_every_tier_and_level_has_plain_words() -> None:
     assert set(TierRegistry().treatments("rebuilt")) == set(TIERS)
     assert tuple(LEVELS) == STATED
-    assert set(PENDING_ITEMS) == {kind.value for kind in PendingKind}
 
 
 def test_records_are_listed_with_number_meaning_and_level_within_80_columns() -> None:

@@ -27,6 +27,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(VALUES)
 def test_what_is_written_reads_back(value: Any) -> None:
     assert signed_json.decode(signed_json.encode(value)) == value
@@ -116,6 +117,7 @@ def test_brackets_inside_text_are_not_depth() -> None:
     assert signed_json.decode(signed_json.encode(["[" * 99 + '\\"{'])) == ["[" * 99 + '\\"{']
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unit", [b"[", b'{"a":', b'\\"', b'"', b"\\"])
 def test_a_mebibyte_of_hostile_bytes_is_refused(unit: bytes) -> None:
     with pytest.raises(Malformed):

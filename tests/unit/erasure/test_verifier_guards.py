@@ -20,6 +20,8 @@ from erasure.offline.log_anchor import LogAnchor
 from tests.unit.erasure import test_bad_documents as bad
 from tests.unit.erasure import test_evidence_attacks as attacks
 
+pytestmark = pytest.mark.slow
+
 REPORTERS = ((Crosscheck, "_add_error"), (LogAnchor, "_error"))
 CASES = [
     *(

@@ -79,6 +79,15 @@ def test_all_documents_are_complete(folder: Folder) -> None:
     assert report.lines()[0] == "result: valid and complete (exit 0)"
 
 
+def test_only_the_json_uses_the_terms_of_the_documents(folder: Folder) -> None:
+    report = folder.verify()
+    printed = "\n".join(report.lines())
+    assert "kept: A marker of this erasure" in printed
+    for term in ("epoch", "fence"):
+        assert term not in printed
+        assert term in json.dumps(report.as_json())
+
+
 def test_without_proof_the_tail_is_not_witnessed(folder: Folder) -> None:
     del folder.files["proof.json"]
     report = folder.verify()

@@ -20,6 +20,8 @@ from tests.unit.erasure import example, files
 from tests.unit.erasure.example import EXAMPLE
 from tests.unit.erasure.files import Folder
 
+pytestmark = pytest.mark.slow
+
 GOOD = files.complete()
 SIGNERS = {
     "certificate": "erasure_origin",

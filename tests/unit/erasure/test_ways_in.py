@@ -90,6 +90,7 @@ def inserting() -> set[str]:
     }
 
 
+@pytest.mark.slow
 def test_every_way_in_is_listed() -> None:
     doors = {*inserting(), "Draft()"}
     assert {"memories.insert", "new_memories.insert", "sessions.open_session"} <= doors

@@ -8,20 +8,15 @@ from tests.support.ask_cores import hit, node
 
 
 def merged(own: list[MemberHit], *told: list[MemberHit]) -> Merged:
-    """The hits with the length of a text as its word score; members are 1, 2 ..."""
+    """The hits of this node, and those of members 1, 2 ..."""
     answers = [MemberReply(node(member), tuple(hits)) for member, hits in enumerate(told, 1)]
-    return merge(own, answers, len)
+    return merge(own, answers)
 
 
 def test_each_memory_is_there_once_with_those_that_gave_it() -> None:
     made = merged([hit(5), hit(3)], [hit(3), hit(9)], [hit(9)])
     assert [each.memory_id for each in made.hits] == [node(3), node(5), node(9)]
     assert made.via == ((node(1),), (), (node(1), node(2)))
-
-
-def test_words_are_scored_by_the_asker_and_divided_by_the_best() -> None:
-    made = merged([hit(1, "ab")], [hit(2, "abcd")])
-    assert made.words.tolist() == [0.5, 1.0]
 
 
 @pytest.mark.parametrize(
@@ -43,16 +38,16 @@ def test_the_order_of_answers_changes_nothing() -> None:
         MemberReply(node(2), (hit(1, "two", verified=False), hit(3, "c", version=4))),
         MemberReply(node(3), (hit(1, "three", version=1), hit(3, "cc", version=4))),
     ]
-    first, second = merge([], answers, len), merge([], answers[::-1], len)
+    first, second = merge([], answers), merge([], answers[::-1])
     assert (first.hits, first.via) == (second.hits, second.via)
-    assert np.array_equal(first.words, second.words)
+    assert np.array_equal(first.cosines, second.cosines)
 
 
 def test_cosines_outside_0_to_1_are_cut() -> None:
     hits = [MemberHit(node(number), 1, "a", cosine) for number, cosine in ((1, -0.3), (2, 7.0))]
-    assert merge(hits, [], len).cosines.tolist() == [0.0, 1.0]
+    assert merge(hits, []).cosines.tolist() == [0.0, 1.0]
 
 
 def test_no_hits_are_no_candidates() -> None:
-    made = merge([], [], len)
-    assert (made.hits, made.words.size, made.cosines.size) == ((), 0, 0)
+    made = merge([], [])
+    assert (made.hits, made.via, made.cosines.size) == ((), (), 0)

@@ -8,6 +8,7 @@ from itertools import pairwise
 import pytest
 
 from gossip.cores.redial import Redials
+from tests.support.seeds import each_seed
 
 PEER = b"p" * 16
 HOUR_MS = 3_600_000
@@ -26,7 +27,7 @@ def dials(redials: Redials, until_ms: int, lasted_ms: int = 0) -> list[int]:
 
 
 @pytest.mark.parametrize("lasted_ms", [0, 20, 59_999])
-@pytest.mark.parametrize("seed", range(5))
+@each_seed(range(5))
 def test_a_peer_that_refuses_or_cuts_each_link_is_dialled_more_and_more_rarely(
     lasted_ms: int, seed: int
 ) -> None:

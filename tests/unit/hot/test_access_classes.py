@@ -2,28 +2,33 @@
 
 from __future__ import annotations
 
+import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from storage.filters import visible
-from storage.hot.access_mask import HIDDEN, UNTIL_EXPIRY, VISIBLE, AccessMask
+from storage.hot.access_mask import AccessMask
+from storage.hot.graph import HotGraph
 from storage.hot.residents import SPARE_ENTRIES, AccessClass, AccessClasses
+from storage.hot.settings import HotSettings
 from storage.model import Resident, Viewer
-from tests.support.hits import AGENT, NOW, readers, residents
+from tests.support.hits import AGENT, NOW, by_vector, readers, residents
 
 
 @given(residents, readers, st.booleans())
 def test_the_mask_and_the_expiry_agree_with_visible(
     one: Resident, reader: Viewer, superseded: bool
 ) -> None:
-    classes = AccessClasses()
-    number = classes.add(one)
-    mask = AccessMask(lambda each: visible(each, reader, NOW, superseded=superseded)).of(classes)
-    expired = one.expires_ms is not None and one.expires_ms <= NOW
-    allowed = mask[number] != HIDDEN and not (mask[number] == UNTIL_EXPIRY and expired)
-    assert allowed == visible(one, reader, NOW, superseded=superseded)
+    graph, vector = HotGraph(8, HotSettings(threads=1), lambda: NOW), np.ones(8, np.float32)
+    graph.insert([one], vector[np.newaxis])
+    mask = AccessMask(lambda each: visible(each, reader, NOW, superseded=superseded))
+    assert len(by_vector(graph, vector, 1, mask)) == visible(
+        one, reader, NOW, superseded=superseded
+    )
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(residents, st.booleans()), max_size=60))
 def test_a_mask_follows_classes_as_residents_are_added_and_removed(
     steps: list[tuple[Resident, bool]],
@@ -37,8 +42,7 @@ def test_a_mask_follows_classes_as_residents_are_added_and_removed(
             classes.remove(added.pop(0)[1])
         values = mask.of(classes)
         for resident, number in added:
-            allowed = VISIBLE if resident.expires_ms is None else UNTIL_EXPIRY
-            assert values[number] == (allowed if resident.agent_id == AGENT else HIDDEN)
+            assert values[number] == (resident.agent_id == AGENT)
     assert len(classes) == len({AccessClass.of(resident) for resident, _ in added})
 
 
@@ -47,7 +51,7 @@ def test_the_number_of_an_empty_class_is_reused(resident) -> None:
     mask = AccessMask(lambda one: one.agent_id[-1] == 1)
     for agent in range(3 * SPARE_ENTRIES):
         number = classes.add(resident(1, agent=agent % 256))
-        assert mask.of(classes)[number] == (VISIBLE if agent % 256 == 1 else HIDDEN)
+        assert mask.of(classes)[number] == (agent % 256 == 1)
         classes.remove(number)
     assert (len(classes), len(classes.by_number)) == (0, 1)
     assert len(classes.added) <= SPARE_ENTRIES + 4

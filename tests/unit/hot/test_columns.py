@@ -55,8 +55,6 @@ def test_a_label_beyond_the_capacity_is_not_live(rows):
 def test_live_labels_are_those_of_used_rows(rows):
     rows.clear(0)
     assert rows.live_labels().tolist() == [label_of(serial, serial - 1) for serial in (2, 3, 4)]
-    labels, cosines, errors = rows.compare(np.eye(1, 4, dtype=np.float32)[0], slice(0, 4))
-    assert (labels.tolist(), len(cosines), len(errors)) == (rows.live_labels().tolist(), 3, 3)
 
 
 def test_restored_labels_leave_the_rows_between_them_free(rng):

@@ -7,10 +7,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from storage.hot.access_mask import AccessMask
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.hot.snapshot import SnapshotOwner, SnapshotStamp, read_image, write_image
 from storage.model import Details, MemoryKind, Resident, Visibility
+from tests.support.hits import by_vector
 
 DIMENSION = 128
 VECTORS = np.random.default_rng(1).standard_normal((400, DIMENSION)).astype(np.float32)
@@ -55,9 +57,7 @@ def assert_has(graph: HotGraph, numbers: range, *, is_flat: bool) -> None:
     assert not graph.faulty(map(id_of, numbers))
     assert not graph.orphaned_labels(drop=False)
     assert not graph.needs_rebuild()
-    found = graph._state.nearest(VECTORS[numbers[-1:]], 1, 60)
-    assert found is not None
-    assert graph._state.residents.ids(found[0][0]) == [id_of(numbers[-1])]
+    assert graph.search(VECTORS[numbers[-1]], 1)[0].resident.id == id_of(numbers[-1])
 
 
 def test_links_are_dropped_when_the_graph_grows_and_made_when_it_shrinks() -> None:
@@ -83,14 +83,14 @@ def test_a_forced_index_holds_at_any_size_until_the_setting_changes(first, secon
     def check(index: str) -> None:
         assert (graph._state.index.is_flat, graph.needs_rebuild()) == (index == "scan", False)
         assert graph._state.is_scanned == (index == "scan" and count == 400)
-        assert graph.search(VECTORS[7], 1, agents=agents)[0].resident.id == id_of(7)
+        assert by_vector(graph, VECTORS[7], 1, general)[0].resident.id == id_of(7)
 
-    graph, agents = new_graph(first), frozenset([b"agent number one"])
+    graph, general = new_graph(first), AccessMask(lambda one: one.user_id is None)
     insert(graph, range(count))
     check(first)
     graph.set_limits(HotSettings(exact_limit=0, index=second))
     assert graph.needs_rebuild()
-    assert graph.search(VECTORS[7], 1, agents=agents)[0].resident.id == id_of(7)
+    assert by_vector(graph, VECTORS[7], 1, general)[0].resident.id == id_of(7)
     graph.rebuild()
     check(second)
 
@@ -122,4 +122,4 @@ def test_a_purged_vector_is_neither_in_ram_nor_in_the_snapshot(
     assert found is not None
     restored.restore(found[0])
     assert_has(restored, range(200, 400), is_flat=True)
-    assert len(restored.lookup.of_all_users()) == 20
+    assert len(restored._state.residents.rows_of_user("ann")) == 20

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from storage.hot.columns import first_heat, heat_after_access, heats_after_accesses, plan_eviction
+from storage.hot.columns import first_heat, heat_after_access, plan_eviction
 
 HOUR = 3_600_000
 
@@ -52,12 +52,3 @@ def test_many_accesses_outweigh_one_a_little_later():
 def test_an_old_access_adds_little_and_never_cools():
     recent = first_heat(10 * HOUR, HOUR)
     assert recent < heat_after_access(recent, 0, HOUR) < recent + 0.01
-
-
-def test_accesses_of_many_count_as_one_by_one() -> None:
-    heats, accesses = np.array([0.0, 3.0, 7.5]), np.array([1.0, 2.0, 5.0])
-    expected = heats.tolist()
-    for row, times in enumerate(accesses):
-        for _ in range(int(times)):
-            expected[row] = heat_after_access(expected[row], 5 * HOUR, HOUR)
-    assert heats_after_accesses(heats, accesses, 5 * HOUR, HOUR) == pytest.approx(expected)

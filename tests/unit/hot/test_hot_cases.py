@@ -6,8 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import hnswlib
 import numpy as np
+import pytest
 
 from storage.model import MemoryKind
+from tests.support.hits import by_vector, of_agents
 
 
 def ids(numbers):
@@ -64,6 +66,7 @@ def test_few_live_unknown_and_removed_ids(graph, resident, rng):
     assert hot.search(query, 10) == []
 
 
+@pytest.mark.slow
 def test_recall_survives_rounds_of_erasing_half(graph, resident, rng, best):
     hot = graph(dim=32, exact_limit=0)
     vectors = clustered(rng, 3_300, 32)
@@ -96,19 +99,19 @@ def test_dead_slots_do_not_reduce_the_hits(graph, resident, rng, best):
     centre = rng.normal(size=32)
     vectors[:1_000] = centre + 0.1 * rng.normal(size=(1_000, 32))
     hot.insert([resident(n, agent=n % 100) for n in range(3_000)], vectors)
-    agents = frozenset(ids([7]))
+    agent = of_agents(7)
     one_percent = np.arange(3_000) % 100 == 7
 
     def numbers(hits):
         return [int.from_bytes(h.resident.id, "big") for h in hits]
 
-    assert numbers(hot.search(centre, 10, agents=agents)) == best(vectors, centre, 10, one_percent)
+    assert numbers(by_vector(hot, centre, 10, agent)) == best(vectors, centre, 10, one_percent)
     hot.purge(ids(range(990)), rebuild=False)
     living = np.arange(3_000) >= 990
     found = numbers(hot.search(centre, 10))
     assert len(found) == 10
     assert len(set(found) & set(best(vectors, centre, 10, living))) >= 9
-    assert numbers(hot.search(centre, 10, agents=agents)) == best(
+    assert numbers(by_vector(hot, centre, 10, agent)) == best(
         vectors, centre, 10, living & one_percent
     )
 

@@ -8,12 +8,15 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import numpy as np
+import pytest
 
 from storage.hot import writer
 from storage.hot.state import FairLock
 from storage.hot.writer import MAX_SLICE, SliceSize
+from tests.support.hits import by_vector, of_agents
 
 
+@pytest.mark.slow
 def test_searches_stay_right_while_others_write_and_rebuild(graph, resident, rng):
     hot = graph(dim=16, ceiling=3_000, exact_limit=0, threads=2)
     vectors = rng.normal(size=(4_000, 16)).astype(np.float32)
@@ -31,7 +34,7 @@ def test_searches_stay_right_while_others_write_and_rebuild(graph, resident, rng
             for hit in hits:
                 stored = vectors[int.from_bytes(hit.resident.id, "big")]
                 assert abs(float(stored @ vectors[number]) - hit.score) < 1e-4
-            mine = hot.search(vectors[number], 1, agents=frozenset({(1).to_bytes(16, "big")}))
+            mine = by_vector(hot, vectors[number], 1, of_agents(1))
             assert int.from_bytes(mine[0].resident.id, "big") == number
 
     def insert():

@@ -388,6 +388,7 @@ def test_a_purge_does_not_wait_for_the_end_of_a_rebuild(graph, resident, rng):
     assert hot.occupants(ids(1)) == set()
 
 
+@pytest.mark.slow
 def test_a_graph_grows_while_it_is_rebuilt(graph, resident, rng, saved, during_a_build):
     hot = graph(dim=32)
     hot.insert([resident(n) for n in range(1_000)], rng.normal(size=(1_000, 32)))
@@ -407,6 +408,7 @@ def test_a_graph_grows_while_it_is_rebuilt(graph, resident, rng, saved, during_a
     assert gone not in saved(hot)
 
 
+@pytest.mark.slow
 def test_few_more_labels_are_remembered_than_there_are_dead_slots(graph, resident, rng):
     hot = graph(ceiling=40)
     for start in range(0, 4_000, 40):

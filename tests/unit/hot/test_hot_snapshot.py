@@ -17,7 +17,9 @@ import msgspec
 import numpy as np
 import pytest
 
+from storage.filters import NO_FILTERS
 from storage.hot import snapshot
+from storage.hot.access_mask import AccessMask
 from storage.hot.columns import ROW_BITS, ROW_MASK
 from storage.hot.forked_child import ChildFailed
 from storage.hot.graph import HotGraph
@@ -33,6 +35,7 @@ from storage.hot.snapshot import (
 from storage.model import Details, MemoryKind, Visibility
 from storage.words.terms import query_words
 from storage.words.word_index import Document, WordIndex
+from tests.support.hits import by_words
 
 OWNER = SnapshotOwner(b"n" * 16, "model@8", 8, 1)
 STAMP = SnapshotStamp("7", 1, 2, 3, 4)
@@ -153,10 +156,14 @@ def test_words_come_back_without_those_of_memories_that_left(
     folder.write(full, STAMP, words=index)
     assert index.labels().tolist() == labels, "the index in use is unchanged"
     image, _ = folder.read()
-    again = WordIndex(graph().lookup)
+    hot = graph()
+    hot.restore(image)
+    again = WordIndex(hot.lookup)
     again.restore(image.words)
     assert again.holds(there) == {*there[1:]}
-    assert again.search(query_words("zebras"), 10, 4).labels.tolist() == labels[1:]
+    parts = hot.searcher.parts(AccessMask(lambda one: True), NO_FILTERS, again.postings())
+    found = by_words(parts, query_words("zebras"), now=0)
+    assert [part.records[row].id for part, row, _ in found] == there[1:]
     assert again.languages == index.languages
     assert again.erase(there) == 3
 
@@ -232,6 +239,7 @@ def test_labels_that_name_no_row_of_their_own_refuse_the_image(folder, full, gra
     assert len(hot) == 0
 
 
+@pytest.mark.slow
 def test_every_flipped_byte_is_noticed(folder, graph, resident, rng):
     hot = graph(ceiling=4)
     hot.insert([resident(n) for n in range(3)], rng.normal(size=(3, 8)))
@@ -276,6 +284,16 @@ def test_a_header_without_its_model_is_refused(folder, full, monkeypatch):
     monkeypatch.undo()
     with pytest.raises(SnapshotRefused, match="foreign: model"):
         folder.read()
+
+
+def test_a_file_of_another_release_is_outdated_and_counts_as_a_holder(folder, full, monkeypatch):
+    folder.write(full, STAMP)
+    with pytest.raises(snapshot.SnapshotOutdated):
+        SnapshotFolder(folder.path.parent, replace(OWNER, schema=2)).read()
+    monkeypatch.setattr(snapshot, "FORMAT", snapshot.FORMAT + 1)
+    with pytest.raises(snapshot.SnapshotOutdated):
+        folder.read()
+    assert folder.holders_of({b"no such memory.."}) == [snapshot.NAME]
 
 
 def test_a_link_or_a_folder_in_its_place_is_refused(folder, tmp_path):
@@ -368,6 +386,7 @@ for turn in range(10_000):
 """
 
 
+@pytest.mark.slow
 def test_killed_at_any_point_of_a_write_the_old_or_the_new_loads(folder, graph, rng):
     confirmed = -1
     for _ in range(5):
@@ -404,6 +423,8 @@ def test_a_write_deletes_older_files_and_reports_one_that_stays(folder, full, mo
         folder.write(full, STAMP)
     with pytest.raises(OSError, match="Input/output"):
         folder.remove(holding)
+    with pytest.raises(SnapshotFailed, match="EIO"):
+        folder.clear()
     monkeypatch.undo()
     folder.write(full, STAMP)
     assert folder.holders_of({wanted}) == []
@@ -458,7 +479,7 @@ def test_users_vectors_take_no_slot_and_survive_a_rebuild_and_a_snapshot(
     hot.rebuild()
     folder.write(hot, STAMP)
     again, _ = restored(folder, graph, exact_limit=0)
-    assert len(again.lookup.of_all_users()) == 50
+    assert len(again._state.residents.rows_of_user("ann")) == 50
     for n in (100, 101, 199):
         np.testing.assert_array_equal(again.vector(records[n].id), hot.vector(records[n].id))
         assert again.search(vectors[n], 1)[0].resident == records[n]

@@ -56,23 +56,12 @@ def restarted(saved, folder):
     graph, owner = HotGraph(128, HotSettings(), lambda: 0), SnapshotOwner(bytes(16), "m", 128, 1)
     with saved.locked_image() as image:
         write_image(folder / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
-    image = read_image(folder / "file", owner)[0]
-    if image.listing:
-        graph.adopt_trial(image)
-        grow(graph, len(saved))
-    else:
-        graph.restore(image)
+    graph.restore(read_image(folder / "file", owner)[0])
     return graph
 
 
-@pytest.mark.parametrize(
-    ("margin", "image_bytes", "serving", "rebuilds"),
-    [(0, 1 << 30, "scan", 0), (0, 1, "scan", 0), (1e6, 1 << 30, "graph", 0), (1e6, 1, "graph", 1)],
-)
-def test_a_restart_repeats_a_trial_only_to_link_the_vectors_of_a_listing(
-    tmp_path, monkeypatch, margin, image_bytes, serving, rebuilds
-):
-    monkeypatch.setattr("storage.hot.graph.IMAGE_BYTES", image_bytes)
+@pytest.mark.parametrize(("margin", "serving"), [(0, "scan"), (1e6, "graph")])
+def test_a_restart_repeats_no_trial(tmp_path, monkeypatch, margin, serving):
     saved = HotGraph(128, HotSettings(), lambda: 0)
     grow(saved, 300)
     with monkeypatch.context() as first:
@@ -81,7 +70,7 @@ def test_a_restart_repeats_a_trial_only_to_link_the_vectors_of_a_listing(
     graph = restarted(saved, tmp_path)
     grow(graph, 10)
     graph.tune()
-    assert (graph.serving()[0], graph._state.rebuilds) == (serving, rebuilds)
+    assert (graph.serving()[0], graph._state.rebuilds) == (serving, 0)
 
 
 def test_the_probes_and_what_is_stored_during_a_trial_are_linked_too():

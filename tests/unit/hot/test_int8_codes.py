@@ -5,7 +5,9 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from storage.hot.columns import Int8Codes, max_error
+from storage.hot.columns import Int8Codes
+from storage.kernels.vectors import cosines
+from tests.support.hits import table_of
 
 
 def units(rng, count, dim):
@@ -19,33 +21,16 @@ def coded(vectors):
     return codes
 
 
-@pytest.mark.parametrize("dim", [1, 3, 8, 64, 256])
-def test_approximate_cosines_are_within_their_errors(rng, dim):
+@pytest.mark.parametrize("dim", [1, 3, 8, 64, 256, 1_536])
+def test_approximate_cosines_of_any_rows_are_within_a_hundredth(rng, dim):
     vectors = units(rng, 2_000, dim)
     vectors[:dim] = np.eye(dim)
-    codes = coded(vectors)
+    codes, rows = coded(vectors), rng.permutation(2_000)
+    table = table_of(2_000, codes=codes.codes, scales=codes.scales)
     for query in units(rng, 10, dim):
-        cosines, errors = codes.cosines(query, slice(0, 2_000))
-        assert (np.abs(cosines - vectors @ query) <= errors).all()
-
-
-def test_the_error_at_256_dimensions_is_below_0_006(rng):
-    _, errors = coded(units(rng, 1_000, 256)).cosines(units(rng, 1, 256)[0], slice(0, 1_000))
-    assert errors.max() < 0.006
-
-
-def test_the_error_is_the_worst_case_while_that_is_smaller(rng):
-    assert max_error(np.eye(1, 8, dtype=np.float32)[0]) == 0.5
-    assert max_error(units(rng, 1, 256)[0]) == pytest.approx(6 / 12**0.5, rel=1e-5)
-
-
-def test_rows_of_a_list_have_the_same_cosines_as_all(rng):
-    codes = coded(units(rng, 100, 16))
-    query = units(rng, 1, 16)[0]
-    chosen = np.array([7, 3, 99])
-    all_cosines, _ = codes.cosines(query, slice(0, 100))
-    some, _ = codes.cosines(query, chosen)
-    np.testing.assert_allclose(some, all_cosines[chosen], atol=1e-6)
+        errors = np.abs(cosines(table, rows, query) - vectors[rows] @ query)
+        assert errors.max() < (0.006 if dim >= 256 else 0.01)
+    assert cosines(table, np.array([1_999]), vectors[-1]).tolist() == [1]
 
 
 def test_a_cleared_row_is_zero_and_its_neighbours_are_not(rng):

@@ -20,39 +20,21 @@ def five(rng):
 
 
 def query(rng):
-    return rng.normal(size=(1, 8)).astype(np.float32)
+    return rng.normal(size=8).astype(np.float32)
 
 
 def test_k_above_the_live_count_returns_all(five, rng):
-    labels, _ = five.nearest(query(rng), 10, 64)
-    assert sorted(labels[0].tolist()) == [2, 3, 4]
+    assert sorted(five.nearest(query(rng), 10, 64).tolist()) == [2, 3, 4]
 
 
 def test_k_above_ef_returns_k(rng):
     index = LabelIndex(8, 200, HotSettings())
     index.add(range(200), rng.normal(size=(200, 8)).astype(np.float32))
-    assert len(index.nearest(query(rng), 150, 10)[0][0]) == 150
-
-
-@pytest.mark.parametrize("size", [4, 7, 8, 9])
-def test_two_threads_find_for_each_query_what_one_finds(rng, size):
-    index = LabelIndex(8, 200, HotSettings())
-    index.add(range(200), rng.normal(size=(200, 8)).astype(np.float32))
-    queries = rng.normal(size=(size, 8)).astype(np.float32) / 100
-
-    shared, alone = (index.nearest(queries, 5, 64, threads) for threads in (2, 1))
-
-    assert [each.tolist() for each in shared] == [each.tolist() for each in alone]
-
-
-def test_unreachable_neighbours_return_none_in_two_threads(five, rng):
-    five.live = 4
-    assert five.nearest(np.repeat(query(rng), 8, axis=0), 4, 64, threads=2) is None
+    assert len(index.nearest(query(rng), 150, 10)) == 150
 
 
 def test_an_empty_index_has_no_neighbours(rng):
-    labels, cosines = LabelIndex(8, 10, HotSettings()).nearest(query(rng), 5, 64)
-    assert (labels.tolist(), cosines.tolist()) == ([[]], [[]])
+    assert LabelIndex(8, 10, HotSettings()).nearest(query(rng), 5, 64) is None
 
 
 def test_unreachable_neighbours_return_none(five, rng):
@@ -71,7 +53,7 @@ def test_dead_slots_are_counted_and_found_by_memory(five):
 
 def test_looking_up_a_dead_slot_does_not_restore_it(five, rng):
     five.dead_slots(b"zero")
-    assert 0 not in five.nearest(query(rng), 10, 64)[0]
+    assert 0 not in five.nearest(query(rng), 10, 64)
 
 
 def test_inserts_take_new_slots_and_dead_ones_only_at_the_limit(five, rng):
@@ -100,7 +82,7 @@ def test_a_full_index_takes_as_many_as_are_dead(rng):
     index.add(range(3), rng.normal(size=(3, 8)).astype(np.float32))
     index.mark_deleted(1, b"one")
     index.add([3], rng.normal(size=(1, 8)).astype(np.float32))
-    assert sorted(index.nearest(query(rng), 3, 64)[0][0].tolist()) == [0, 2, 3]
+    assert sorted(index.nearest(query(rng), 3, 64).tolist()) == [0, 2, 3]
 
 
 def test_erased_dead_slots_belong_to_no_memory(five):
@@ -116,7 +98,7 @@ def test_dead_slots_of_many_memories_are_erased_on_several_threads(rng):
     assert index.erase_dead_slots([b"x%d" % n for n in range(15)] + [b"?"], threads=2) == 15
     assert (index.live, index.dead) == (20, 40)
     assert [index.dead_slots(b"x%d" % n) for n in (14, 15)] == [[], [30, 31]]
-    assert sorted(index.nearest(query(rng), 20, 64)[0][0].tolist()) == list(range(40, 60))
+    assert sorted(index.nearest(query(rng), 20, 64).tolist()) == list(range(40, 60))
 
 
 def test_vectors_are_copied_as_they_were_given(five, rng):
@@ -144,6 +126,6 @@ def test_no_vector_is_ever_found_under_a_dead_label_after_much_reuse(rng):
             index.erase_dead_slots([b"x%d" % gone])
         index.add([label], rng.normal(size=(1, 8)).astype(np.float32))
         living.append(label)
-        found = index.nearest(query(rng), 10, 64)[0][0].tolist()
+        found = index.nearest(query(rng), 10, 64).tolist()
         assert len(set(found)) == 10
         assert set(found) <= set(living)

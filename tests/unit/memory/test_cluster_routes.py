@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -49,6 +50,7 @@ def test_a_new_memory_belongs_to_the_nearest_cluster_of_its_group(
     assert ClusterRoutes(clusters).nearest(vector[None], group) == (order[:1] or None)
 
 
+@pytest.mark.slow
 def test_among_many_clusters_the_chosen_one_is_mostly_the_nearest() -> None:
     rng = np.random.default_rng(3)
     middles = rng.normal(size=(60, 32))

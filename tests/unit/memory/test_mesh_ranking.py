@@ -7,22 +7,21 @@ from collections.abc import Collection
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
+import msgspec
+import pytest
+
 from gossip.cores.merge_hits import MemberHit, MemberReply
 from gossip.questions.remote_hits import RemoteRecord
 from node.search.hits import RecallHit, Source
 from node.search.mesh.ranking import MeshRanking, rank, rank_checked
-from node.search.ranking.question import NO_QUESTION
 from node.search.ranking.recency import COMPARED
-from node.search.ranking.scoring import WEIGHTS
 from storage.model import Details, MemoryKind, Resident, Visibility
 from tests.support.ask_cores import node
+from tests.support.ask_mesh import CONTEXT, search_for
 
 LIMIT = 2
-SEARCH: Any = SimpleNamespace(question=NO_QUESTION, has_vector=True, superseded=True)
-CONTEXT: Any = SimpleNamespace(
-    settings=SimpleNamespace(alpha=0.5, weights=WEIGHTS),
-    residency=SimpleNamespace(words=SimpleNamespace(score=lambda text, weights: float(text))),
-)
+SEARCH = msgspec.structs.replace(search_for("tea"), superseded=True)
+WEIGHTS = {term: 1.0 for forms in SEARCH.question.words for term in forms}
 
 
 class Form(NamedTuple):
@@ -31,9 +30,14 @@ class Form(NamedTuple):
     memory: int
     version: int
     words: int
+    """How many of its nine words are the query's."""
     cosine: float
     position: int | None
     is_forged: bool = False
+
+    @property
+    def text(self) -> str:
+        return " ".join(["tea"] * self.words + [f"filler{self.memory}"] * (9 - self.words))
 
     def resident(self) -> Resident:
         details = Details(sequence="talk", position=self.position) if self.position else None
@@ -43,7 +47,7 @@ class Form(NamedTuple):
             bytes(16),
             bytes(16),
             Visibility.GLOBAL,
-            str(self.words),
+            self.text,
             0,
             version=self.version,
             details=details,
@@ -72,7 +76,7 @@ def own_hit(form: Form) -> RecallHit:
 def told_hit(form: Form) -> MemberHit:
     inbound: Any = SimpleNamespace(diff_id=form)
     record = RemoteRecord(form.resident(), node(1), inbound)
-    return MemberHit(node(form.memory), form.version, str(form.words), form.cosine, record)
+    return MemberHit(node(form.memory), form.version, form.text, form.cosine, record)
 
 
 def answers(told: list[list[Form]]) -> list[MemberReply]:
@@ -96,6 +100,13 @@ async def none(_: Collection[RemoteRecord]) -> set[RemoteRecord]:
     return set()
 
 
+def test_words_are_scored_by_the_asker_and_divided_by_the_best() -> None:
+    told = answers([[Form(1, 1, 9, 0.5, None), Form(2, 1, 0, 0.5, None)]])
+    ranking = rank(CONTEXT, SEARCH, [own_hit(Form(3, 1, 1, 0.5, None))], told, WEIGHTS)
+    words = [(hit.memory.id, hit.words) for _, hit in ranking.scored]
+    assert words == [(node(1), 1), (node(3), pytest.approx(0.515, abs=0.01)), (node(2), 0)]
+
+
 async def test_false_hits_change_nothing_although_few_are_checked() -> None:
     """The answer is the one without them; a false hit may hide a true one, or lift or lower it."""
 
@@ -107,8 +118,10 @@ async def test_false_hits_change_nothing_although_few_are_checked() -> None:
         own = {form.memory: own_hit(form) for form in forms(rng, 3, 0.0)}.values()
         told = [forms(rng, 8, 0.2) for _ in range(rng.randint(1, 2))]
         honest = [[form for form in each if not form.is_forged] for each in told]
-        ranking = await rank_checked(CONTEXT, SEARCH, own, answers(told), {}, LIMIT, none, forged)
-        assert first(ranking) == first(rank(CONTEXT, SEARCH, own, answers(honest), {})), (
+        ranking = await rank_checked(
+            CONTEXT, SEARCH, own, answers(told), WEIGHTS, LIMIT, none, forged
+        )
+        assert first(ranking) == first(rank(CONTEXT, SEARCH, own, answers(honest), WEIGHTS)), (
             f"seed {seed}"
         )
 
@@ -119,7 +132,7 @@ async def test_a_member_gets_no_credit_for_a_false_hit_that_is_not_shown() -> No
 
     honest = [Form(number, 1, 9, 0.9, None) for number in range(5)]
     told = answers([honest, [Form(9, 1, 8, 0.5, None, is_forged=True)]])
-    ranking = await rank_checked(CONTEXT, SEARCH, [], told, {}, LIMIT, none, forged)
+    ranking = await rank_checked(CONTEXT, SEARCH, [], told, WEIGHTS, LIMIT, none, forged)
     assert [bool(ranking.best_of(node(member))) for member in (0, 1)] == [True, False]
 
 
@@ -131,5 +144,5 @@ async def test_hits_that_are_not_shown_are_not_checked() -> None:
         return set()
 
     told = [Form(number, 1, 9 - number, 0.5, None) for number in range(9)]
-    await rank_checked(CONTEXT, SEARCH, [], answers([told]), {}, LIMIT, none, forged)
+    await rank_checked(CONTEXT, SEARCH, [], answers([told]), WEIGHTS, LIMIT, none, forged)
     assert checked == [COMPARED]

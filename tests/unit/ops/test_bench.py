@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import io
 import json
 from collections import Counter
@@ -11,7 +12,8 @@ import numpy as np
 import pytest
 from rich.console import Console
 
-from ops.bench.__main__ import main
+from ops.bench import quality_tasks, smoke
+from ops.bench.__main__ import NAMES, main, parse
 from ops.bench.ask_mesh import Corpus, SimulatedMesh
 from ops.bench.million.notes import notes
 from ops.bench.real_corpus import RealCorpus
@@ -52,11 +54,51 @@ def test_the_last_line_is_the_result_for_machines() -> None:
     assert not result.ok
 
 
+def test_a_missed_ambition_is_printed_and_fails_nothing() -> None:
+    result = Result("peers")
+    result.check("lost", "lost memories", 0, "==", 0)
+    result.aim("lead", "rate by the peer's", 0.46, ">=", 1.8)
+    out = io.StringIO()
+    result.show(Console(file=out, width=80), "peer")
+    answer = json.loads(out.getvalue().splitlines()[-1])
+    assert answer["ambitions"] == [{"name": "lead", "value": 0.46, "bar": ">= 1.800", "ok": False}]
+    assert "not yet" in out.getvalue()
+    assert result.ok
+
+
 def test_an_unknown_benchmark_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["nonsense"])
     assert ended.value.code == 2
     assert "peers" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", sorted(NAMES.keys() - {"smoke"}))
+def test_each_benchmark_loads_and_takes_the_options_of_its_smallest_run(name: str) -> None:
+    for options in smoke.SMALLEST[name]:
+        run, given = parse([name, *options.split()])
+        assert inspect.signature(run).bind(Console(), **given)
+
+
+@pytest.mark.parametrize(
+    ("lost", "fault"), [(0, None), (2, "lost is 2"), (None, "it ended without a result")]
+)
+def test_the_smallest_run_fails_only_on_a_wrong_result_or_none(
+    lost: int | None, fault: str | None
+) -> None:
+    result, out = Result("million"), io.StringIO("embedding ...\n")
+    result.check("recall", "a figure that needs the full size", 0.5, ">=", 0.98)
+    if lost is not None:
+        result.check("lost", "lost memories", lost, "==", 0)
+        result.show(Console(file=out, width=80), "peer")
+    assert smoke.fault_in(out.getvalue()) == fault
+
+
+def test_the_data_of_the_smallest_runs_has_the_evidence_of_its_questions(tmp_path: Path) -> None:
+    smoke.write_talks(tmp_path)
+    ((corpus,),) = (task.corpora for task in quality_tasks.load(tmp_path))
+    evidence = {each for asked in corpus.questions for each in asked.evidence}
+    assert set() < evidence <= {turn.id for turn in corpus.turns}
 
 
 def test_tasks_do_every_item_once() -> None:

@@ -13,6 +13,8 @@ from ops.chaos import plan
 from ops.chaos.checker import NodeState, Violation, check
 from ops.chaos.journal import Call, Journal
 
+pytestmark = pytest.mark.slow
+
 MEMBERS = {"all": ("A", "B", "C"), "pair": ("A", "B")}
 
 

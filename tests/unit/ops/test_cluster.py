@@ -7,12 +7,15 @@ import sys
 from pathlib import Path
 from string import Template
 
+import pytest
 import yaml
 
 from ops.cluster.cluster_run import longest_gap
 from ops.cluster.deployment import FILES, example_values, render
 from ops.cluster.faults import FAULTS, Outage, plan
 from ops.cluster.processes import Process, janitor
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_example_has_exactly_the_variables_of_the_files() -> None:

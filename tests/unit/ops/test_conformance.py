@@ -8,6 +8,8 @@ import pytest
 
 from ops.conformance.__main__ import main
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("version", "said"), [("v20.20.2", "found v20.20.2"), (None, "needs node and npm")]

@@ -25,6 +25,8 @@ from ops.corpus import (
 from ops.subjects import SUBJECTS
 from storage.content import normalize
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def documents() -> list[Document]:

@@ -15,6 +15,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 SCRIPT = Path(__file__).parents[3] / "ops" / "dev"
 COMMANDS = (
     "mesh",
@@ -208,17 +210,49 @@ def test_pip_is_put_into_words(dev: ModuleType, line: str, phase: str) -> None:
     assert dev.phase_of(line) == phase
 
 
-def test_the_browser_tests_run_alone_and_need_chromium(
-    dev: ModuleType, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    called: list[Any] = []
+@pytest.fixture
+def pytest_arguments(dev: ModuleType, monkeypatch: pytest.MonkeyPatch):
+    """What `ops/dev test` passes to pytest for a command line."""
     monkeypatch.setattr(dev, "ROOT", SCRIPT.parents[1])
     monkeypatch.setattr(dev.Environment, "ensure", lambda _: sys.executable)
     monkeypatch.setattr(dev, "become", lambda *given: called.append(given[2]))
-    monkeypatch.setenv("CHROMIUM", "/missing")
-    with pytest.raises(dev.Refusal, match="chromium is missing"):
-        dev.test(["--browser"])
-    monkeypatch.setenv("CHROMIUM", sys.executable)
-    dev.test(["--browser", "-q"])
-    assert called == [["-q", *dev.BROWSER_TESTS]]
+    called: list[list[str]] = []
+
+    def passed(line: str) -> list[str]:
+        dev.test(line.split())
+        return called.pop()
+
+    return passed
+
+
+def test_the_browser_tests_run_alone_and_need_chromium(dev: ModuleType, pytest_arguments) -> None:
+    assert pytest_arguments("--browser -n 0")[-5:] == [
+        *("-n", "0", "--require-programs"),
+        *dev.BROWSER_TESTS,
+    ]
     assert all((dev.ROOT / file).exists() for file in dev.BROWSER_TESTS)
+
+
+@pytest.mark.parametrize(
+    ("line", "has_workers"),
+    [
+        ("", True),
+        ("--all -k gossip", True),  # also the name of a folder
+        ("tests", True),
+        ("tests/unit/ops/ tests/test_packaging.py", True),
+        ("tests/unit/ops/test_dev.py -k node", False),
+        ("-- ./tests/unit/ops/test_dev.py::test_a[x/y]", False),
+        ("tests/unit --pdb", False),
+        ("--lf", False),
+    ],
+)
+def test_folders_get_workers_and_files_do_not(pytest_arguments, line: str, has_workers) -> None:
+    assert ("-n" in pytest_arguments(line)) == has_workers
+
+
+def test_the_newest_environment_asks_for_another_python(
+    dev: ModuleType, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("OTHER_PYTHON", str(dev.ROOT / "missing"))
+    with pytest.raises(dev.Refusal, match="needs a second version of Python"):
+        dev.NewestEnvironment(".venv-newest").ensure()

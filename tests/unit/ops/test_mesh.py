@@ -23,6 +23,8 @@ from ops.mesh.report import write
 from ops.mesh.writers import AGENTS, ALL_NAMES, NAMES, AcknowledgedWrites, Writer, Written, assign
 from ops.mesh.writes import remaining
 
+pytestmark = pytest.mark.slow
+
 METRICS = """\
 # HELP mnemesh_reload_reloads_total Reloads
 mnemesh_reload_reloads_total{status="applied"} 2.0

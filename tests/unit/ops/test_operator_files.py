@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from node.version import VERSION
@@ -32,7 +33,7 @@ def alerts() -> dict[str, Any]:
 
 def tool(name: str, *arguments: str, folder: Path = ROOT) -> subprocess.CompletedProcess[str]:
     """Run a program of the environment of the tests, else one on PATH."""
-    own = Path(sys.executable).with_name(name)
+    own = Path(sys.executable).parent / name
     return subprocess.run(
         [own if own.exists() else name, *arguments],
         cwd=folder,
@@ -43,12 +44,8 @@ def tool(name: str, *arguments: str, folder: Path = ROOT) -> subprocess.Complete
     )
 
 
-def promtool(*arguments: str) -> subprocess.CompletedProcess[str]:
-    return tool("python", str(OPS / "dev"), "promtool", *arguments)
-
-
-def test_each_alert_fires_for_its_fault_and_for_no_short_one() -> None:
-    done = promtool("test", "rules", "ops/prometheus/rules_test.yml")
+def test_each_alert_fires_for_its_fault_and_for_no_short_one(optional_program) -> None:
+    done = tool(optional_program("promtool"), "test", "rules", "ops/prometheus/rules_test.yml")
     assert done.returncode == 0, done.stdout + done.stderr
     cases = yaml.safe_load((OPS / "prometheus" / "rules_test.yml").read_text("utf-8"))["tests"]
     checks = [check for case in cases for check in case["alert_rule_test"]]
@@ -56,16 +53,22 @@ def test_each_alert_fires_for_its_fault_and_for_no_short_one() -> None:
     assert {each["alertname"] for each in checks if not each["exp_alerts"]} == set(alerts())
 
 
-def test_alerts_and_dashboard_use_metrics_that_exist(tmp_path: Path) -> None:
+def panel_queries() -> list[str]:
     dashboard = json.loads((OPS / "grafana" / "mnemesh.json").read_text("utf-8"))
     panels = dashboard["panels"]
     assert len({panel["id"] for panel in panels}) == len(panels)
-    queries = [target["expr"] for panel in panels for target in panel["targets"]]
-    assert unknown_metrics("\n".join([RULES.read_text("utf-8"), *queries])) == set()
-    rules = [{"record": f"panel:{n}", "expr": query} for n, query in enumerate(queries)]
+    return [target["expr"] for panel in panels for target in panel["targets"]]
+
+
+def test_alerts_and_dashboard_use_metrics_that_exist() -> None:
+    assert unknown_metrics("\n".join([RULES.read_text("utf-8"), *panel_queries()])) == set()
+
+
+def test_the_queries_of_the_dashboard_are_valid(tmp_path: Path, optional_program) -> None:
+    rules = [{"record": f"panel:{n}", "expr": query} for n, query in enumerate(panel_queries())]
     written = tmp_path / "panels.yml"
     written.write_text(yaml.safe_dump({"groups": [{"name": "panels", "rules": rules}]}))
-    done = promtool("check", "rules", str(written))
+    done = tool(optional_program("promtool"), "check", "rules", str(written))
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -83,25 +86,38 @@ def test_commands_that_do_not_exist_are_found() -> None:
     assert unknown_keys(page) == {"gossip.glue"}
 
 
-def test_the_unit_is_valid_and_runs_commands_that_exist(tmp_path: Path) -> None:
+def test_the_units_run_commands_that_exist() -> None:
+    for unit in (UNIT, UNIT.with_name("mnemesh-backup.service")):
+        text = unit.read_text("utf-8")
+        assert unknown_commands("\n".join(re.findall(r"^Exec.*", text, re.M))) == []
+    assert re.findall(r"^Type=(.*)", UNIT.read_text("utf-8"), re.M) == ["notify"]
+
+
+@pytest.mark.parametrize("name", [UNIT.name, "mnemesh-backup.timer"])
+def test_a_unit_is_valid(name: str, tmp_path: Path, optional_program) -> None:
+    for unit in UNIT.parent.glob("mnemesh*"):
+        here = unit.read_text("utf-8").replace("/opt/mnemesh/bin/mnemesh", "/bin/true")
+        (tmp_path / unit.name).write_text(here)
+    done = tool(optional_program("systemd-analyze"), "verify", str(tmp_path / name))
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_the_backup_unit_gets_the_variables_of_the_node() -> None:
+    node, backup = (
+        re.findall(r"^Environment.*", each.read_text("utf-8"), re.M)
+        for each in (UNIT, UNIT.with_name("mnemesh-backup.service"))
+    )
+    assert node == backup
+    assert any(line.startswith("EnvironmentFile=") for line in node)
+
+
+def test_the_unit_may_read_the_state_of_the_clock_but_not_set_it() -> None:
     text = UNIT.read_text("utf-8")
-    assert unknown_commands("\n".join(re.findall(r"^Exec.*", text, re.M))) == []
-    assert re.findall(r"^Type=(.*)", text, re.M) == ["notify"]
-    if shutil.which("systemd-analyze"):
-        here = text.replace("/opt/mnemesh/bin/mnemesh", "/bin/true")
-        (tmp_path / UNIT.name).write_text(here)
-        done = tool("systemd-analyze", "verify", str(tmp_path / UNIT.name))
-        assert (done.returncode, done.stderr) == (0, "")
-
-
-def test_the_backup_timer_is_valid_and_runs_a_command_that_exists(tmp_path: Path) -> None:
-    timer, service = (UNIT.with_name(f"mnemesh-backup.{kind}") for kind in ("timer", "service"))
-    text = service.read_text("utf-8")
-    assert unknown_commands("\n".join(re.findall(r"^Exec.*", text, re.M))) == []
-    if shutil.which("systemd-analyze"):
-        (tmp_path / service.name).write_text(text.replace("/opt/mnemesh/bin/mnemesh", "/bin/true"))
-        done = tool("systemd-analyze", "verify", str(shutil.copy(timer, tmp_path)))
-        assert (done.returncode, done.stderr) == (0, "")
+    allowed = " ".join(re.findall(r"^SystemCallFilter=(.*)", text, re.M)).split()
+    assert {"adjtimex", "clock_adjtime"} <= {*allowed}
+    assert re.findall(r"^(ProtectClock|CapabilityBoundingSet)=(.*)", text, re.M) == [
+        ("CapabilityBoundingSet", "")
+    ]
 
 
 def test_the_image_passes_the_linter() -> None:
@@ -109,6 +125,7 @@ def test_the_image_passes_the_linter() -> None:
     assert (done.returncode, done.stdout) == (0, "")
 
 
+@pytest.mark.slow
 def test_the_image_is_built_from_files_that_suffice(tmp_path: Path) -> None:
     text = (OPS / "Dockerfile").read_text("utf-8")
     admitted = re.findall(r"^!(.*)$", (OPS / "Dockerfile.dockerignore").read_text("utf-8"), re.M)
@@ -124,9 +141,8 @@ def test_the_image_is_built_from_files_that_suffice(tmp_path: Path) -> None:
             shutil.copy(source, tmp_path / name)
     built = tool("python", "-m", "hatchling", "build", "-t", "wheel", folder=tmp_path)
     assert built.returncode == 0, built.stderr
-    assert [file.name for file in (tmp_path / "dist").iterdir()] == [
-        f"mnemesh-{VERSION}-py3-none-any.whl"
-    ]
+    (wheel,) = (tmp_path / "dist").iterdir()
+    assert wheel.match(f"mnemesh-{VERSION}-cp3*-linux_*.whl")
 
 
 def test_the_compose_file_is_valid_and_names_what_exists() -> None:
@@ -142,6 +158,7 @@ def test_the_compose_file_is_valid_and_names_what_exists() -> None:
     assert volumes == [f"{name}:/data" for name in content["volumes"]]
 
 
+@pytest.mark.slow
 def test_generated_pages_are_those_of_the_code() -> None:
     """`ops/dev reference` writes them."""
     stale = [page.name for page, text in reference.pages().items() if page.read_text() != text]

@@ -80,3 +80,22 @@ def test_a_question_stays_first_without_an_answer_or_if_it_is_another_one():
 def test_a_question_that_also_tells_something_keeps_its_place():
     telling = "We moved staging to port 8443 after the outage last week, is it safe to use now?"
     assert not behind_answers(hits(telling, "Staging is slow."), QUESTION)
+
+
+@pytest.mark.parametrize(
+    ("text", "version", "is_successor", "is_lowered"),
+    [
+        ("Staging has moved behind the new proxy.", 3, True, True),
+        ("Staging has moved behind the new proxy.", 1, True, False),
+        ("Staging has moved behind the new proxy.", 3, False, False),
+        ("Staging uses port 9443.", 3, False, True),
+        ("Lunch is at noon.", 3, True, False),
+    ],
+)
+def test_an_assistants_reply_moves_only_behind_a_later_correction(
+    text, version, is_successor, is_lowered
+):
+    reply, other = found = hits("Staging uses port 8443.", text)
+    reply.memory.details, reply.memory.version = Details(sequence="talk", who="assistant"), 2
+    other.memory.details, other.memory.version = Details(is_successor=is_successor), version
+    assert bool(behind_answers(found, QUESTION)) == is_lowered

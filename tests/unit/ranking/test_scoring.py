@@ -1,4 +1,4 @@
-"""The scoring function."""
+"""The score of the compiled search, for a few memories whose cosines are given."""
 
 from datetime import UTC, datetime
 
@@ -7,67 +7,94 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.search.ranking.context import CONTEXT, context_signals
-from node.search.ranking.question import NO_QUESTION, among, understand
-from node.search.ranking.scoring import SIGNALS, Pool, score
-from storage.model import Details, MemoryKind, Resident, Visibility
+from node.memory.settings import MemorySettings
+from node.search.hits import scored_hit
+from node.search.prepared_query import PreparedQuery
+from node.search.ranking.question import among, understand
+from node.search.ranking.reader import Reader
+from node.search.ranking.signals import SIGNALS, WEIGHTS
+from storage.filters import NO_FILTERS
+from storage.kernels.search import rank
+from storage.kernels.tables import Scope
+from storage.model import Details, MemoryKind, ReadPolicy, Resident, Viewer, Visibility
+from storage.row_table import small_part
 
 NOW = datetime(2026, 12, 23, tzinfo=UTC)
-
-
-def column(*values):
-    return np.array(values, np.float32)
+NOW_MS = int(NOW.timestamp() * 1000)
 
 
 def memory(text="text", agent=b"a", **details):
     given = Details(**details) if details else None
-    created_ms = int(NOW.timestamp() * 1000)
     return Resident(
-        b"", MemoryKind.CELL, agent, None, Visibility.GLOBAL, text, created_ms, details=given
+        b"", MemoryKind.CELL, agent, None, Visibility.GLOBAL, text, NOW_MS, details=given
     )
 
 
-def test_a_note_scores_by_meaning_and_words_also_beside_turns():
-    memories = [memory(), memory(), memory(sequence="s", position=0)]
-    for context in (None, np.zeros((3, len(CONTEXT)), np.float32)):
-        pool = Pool(memories, column(0.9, 0.5, 0), column(0, 1, 0), context)
-        scored = score(pool, NO_QUESTION, 0.7, 2)
-        assert [(each.place, round(each.score, 3)) for each in scored] == [(1, 0.65), (0, 0.63)]
+def ranked(text, memories, cosines, limit=10, **settings):
+    """The hits by row, the best first."""
+    question = understand(text, NOW, among(["Ann"]))
+    viewer = Viewer(b"a", ReadPolicy.SHARED)
+    search = PreparedQuery(np.ones(1, np.float32), limit, viewer, NO_FILTERS, False, question)
+    reader = Reader(search, lambda _, row: memories[row])
+    query = reader.query(MemorySettings(**settings), limit, limit, len(memories))
+    hits = rank(Scope([small_part(memories, cosines, 0.0)], NOW_MS), query).hits
+    return {each[1]: scored_hit(memories[each[1]], each, "hot") for each in hits}
 
 
-def test_only_neighbours_of_the_same_sequence_and_agent_are_context():
+@pytest.mark.parametrize("third", [{}, {"sequence": "s", "position": 0}], ids=["note", "turn"])
+def test_a_note_scores_by_meaning_and_words_also_beside_turns(third):
+    hits = ranked("tea", [memory(), memory("tea"), memory(**third)], [0.9, 0.5, 0], 2, alpha=0.7)
+    assert [(row, round(hit.score, 3)) for row, hit in hits.items()] == [(1, 0.65), (0, 0.63)]
+
+
+def test_only_neighbours_of_the_same_sequence_agent_and_user_are_context():
     memories = [
         memory("your dog?", sequence="s", position=0),
         memory(sequence="s", position=1),
         memory(sequence="s", position=9),
         memory(sequence="t", position=1),
         memory(agent=b"b", sequence="s", position=1),
+        memory(user_id="bob", sequence="s", position=1),
     ]
-    match = column(1, 0, 0, 0, 0)
-    signals = context_signals(memories, match, match, match[:, None], np.array([True]), 0.5)
-    found = {name: (signals[:, at] > 0).tolist() for at, name in enumerate(CONTEXT)}
-    assert found == {
-        "neighbours": [True, True, False, False, False],
-        "session": [True, True, True, False, False],
-        "reply": [False, True, False, False, False],
-        "exact": [True, False, False, False, False],
+    hits = ranked("dog", memories, [0.9, 0, 0, 0, 0, 0])
+    found = {
+        name: {row for row, hit in hits.items() if hit.context[at] > 0}
+        for at, name in enumerate(("neighbours", "session", "reply", "exact"))
     }
+    assert found == {"neighbours": {0, 1}, "session": {0, 1, 2}, "reply": {1}, "exact": {0}}
+
+
+@pytest.mark.parametrize(
+    ("absent", "is_kept"), [("zebra", False), ("os.path", True), ("is_dir", True)]
+)
+def test_a_word_that_no_text_has_favours_meaning_unless_it_is_code(absent, is_kept):
+    memories = [memory("a file"), *[memory()] * 9]
+    signals = ranked(f"file {absent}", memories, [0.5] * 10, alpha=0.5)[0].signals
+    assert signals["meaning"] / 0.5 >= signals["words"]
+    assert (signals["meaning"] / 0.5 == pytest.approx(signals["words"])) == is_kept
 
 
 @given(
-    st.lists(st.tuples(st.booleans(), *[st.floats(0, 1, width=32)] * 6), min_size=1, max_size=40),
+    st.lists(
+        st.tuples(st.none() | st.integers(0, 5), st.integers(0, 9), st.floats(0, 1, width=32)),
+        min_size=1,
+        max_size=40,
+    ),
     st.sampled_from(["tea", "When did Ann drink tea today?"]),
     st.floats(0, 1),
     st.dictionaries(st.sampled_from([*SIGNALS]), st.sampled_from([0.0, 100.0])),
 )
 def test_scores_are_ordered_between_0_and_1_and_the_sum_of_their_shares(rows, text, alpha, changed):
-    turn = {"sequence": "s", "position": 0, "who": "Ann"}
-    memories = [memory("I had tea today " * 9, **turn if row[0] else {}) for row in rows]
-    values = np.array([row[1:] for row in rows], np.float32)
-    pool = Pool(memories, values[:, 0], values[:, 1], values[:, 2:])
-    weights = {name: each.weight for name, each in SIGNALS.items()} | changed
-    scored = score(pool, understand(text, NOW, among(["Ann"])), alpha, 10, weights)
-    scores = [each.score for each in scored]
+    memories = [
+        memory(
+            "I had tea today " * repeats + "and?",
+            **{} if position is None else {"sequence": "s", "position": position, "who": "Ann"},
+        )
+        for position, repeats, _ in rows
+    ]
+    cosines = [cosine for *_, cosine in rows]
+    hits = ranked(text, memories, cosines, alpha=alpha, weights=WEIGHTS | changed).values()
+    scores = [each.score for each in hits]
     assert scores == sorted(scores, reverse=True)
     assert all(0 <= each <= 1 for each in scores)
-    assert [sum(each.signals.values()) for each in scored] == pytest.approx(scores, abs=1e-5)
+    assert [sum(each.signals.values()) for each in hits] == pytest.approx(scores, abs=1e-5)

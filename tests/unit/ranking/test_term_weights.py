@@ -2,13 +2,13 @@
 
 import pytest
 
+from storage.words.bm25 import term_weights
 from storage.words.terms import query_words
-from storage.words.word_index import term_weights
 
 
 def test_a_word_with_marks_weighs_as_much_as_one_without():
     def weight(word):
         (forms,) = query_words(word, ["german"])
-        return term_weights([forms], [1] * len(forms), 100).sum()
+        return sum(term_weights([forms], [1] * len(forms), 100))
 
     assert weight("größeren") == pytest.approx(weight("deploys"))

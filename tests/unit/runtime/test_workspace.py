@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from mnemesh.client.address import LOCATION_FILE, resolve_address
+from mnemesh.client.address import resolve_address
 from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.folders import LOCATION_FILE
 from node.cli.main import cli
 from node.process.workspace import Workspace, WorkspaceInUse, resolve_workspace
 from storage.errors import StartRefused

@@ -49,7 +49,6 @@ def test_a_folder_outside_git_is_its_own_repository(
     monkeypatch.setenv("HOME", str(home))
     notes, drafts = str(home / "notes"), str(home / "notes" / "drafts")
     assert len({repository(str(home)), repository(notes), repository(drafts)}) == 3
-    assert repository(drafts, project=notes) == repository(notes)
 
 
 def test_off_applies_below_a_folder_and_in_its_worktrees(tmp_path: Path) -> None:

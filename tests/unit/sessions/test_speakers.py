@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +12,7 @@ import pytest
 from mnemesh import hook
 from mnemesh.assistants.speakers import summary_of, typed
 from node.importing.sources import ImportItem, ReadOptions, read_items
-from tests.support.assistants import EXPLANATION, SUMMARY, replay
+from tests.support.assistants import EXPLANATION, SUMMARY, git, make_repository, replay
 
 SHOP = "example.com/acme/shop"
 KEY = "ghp_" + "Zq7" * 12
@@ -35,6 +36,12 @@ class Hook:
     def ask(self, prompt: str) -> None:
         self.fire({"hook_event_name": "UserPromptSubmit", "prompt": prompt})
         self.write("user", prompt)
+
+    def repository_of(self, folder: Path) -> str:
+        """The repository of a new session in a folder."""
+        event = {"hook_event_name": "UserPromptSubmit", "prompt": "Go on.", "cwd": str(folder)}
+        self.fire(event | {"session_id": str(len(self.spooled))})
+        return str(self.spooled[-1]["repository"])
 
     def stop(self, last: str) -> None:
         self.fire({"hook_event_name": "Stop", "last_assistant_message": last})
@@ -152,3 +159,91 @@ def test_nothing_is_kept_of_a_folder_that_is_turned_off(tmp_path: Path) -> None:
     hooked.stop("Noted.")
     assert imported(hooked.transcript) == []
     assert sorted(each.name for each in tmp_path.iterdir()) == [".mnemesh-off", "transcript.jsonl"]
+
+
+def test_the_prompts_of_codex_exec_are_not_a_persons(tmp_path: Path) -> None:
+    hooked = Hook(tmp_path, "codex")
+    for event in replay("codex", tmp_path, headless=True):
+        hooked.fire(event)
+    assert {each["kind"] for each in hooked.spooled} == {"script", "assistant"}
+    assert {each["who"] for each in imported(tmp_path / "transcripts")} == {"script", "assistant"}
+
+
+@pytest.mark.parametrize(
+    ("entrypoint", "who"),
+    [("sdk-cli", "script"), ("sdk-py", "script"), ("cli", "user"), ("claude-vscode", "user")],
+)
+def test_a_transcript_says_who_gives_the_prompts(tmp_path: Path, entrypoint: str, who: str) -> None:
+    hooked = Hook(tmp_path)
+    hooked.write("user", "I'm diabetic.", entrypoint=entrypoint)
+    assert [each["who"] for each in imported(hooked.transcript)] == [who]
+    hooked.ask("Always answer in French.")
+    assert [each["kind"] for each in hooked.spooled] == [who]
+
+
+@pytest.mark.parametrize(
+    ("entrypoint", "is_nested", "who"),
+    [
+        ("claude-desktop", True, "script"),
+        ("claude-vscode", True, "script"),
+        ("claude-vscode", False, "user"),
+        ("cli", True, "user"),
+    ],
+)
+def test_a_headless_session_does_not_pass_for_the_application_that_started_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, entrypoint: str, is_nested: bool, who: str
+) -> None:
+    hooked, marks = Hook(tmp_path), {"entrypointInherited": True} if is_nested else {}
+    hooked.write("user", "I'm diabetic.", entrypoint=entrypoint, **marks)
+    assert [each["who"] for each in imported(hooked.transcript)] == [who]
+    hooked.ask("Always answer in French.")
+    hooked.transcript.unlink()
+    monkeypatch.setenv("CLAUDE_CODE_ENTRYPOINT", entrypoint)
+    monkeypatch.setenv("CLAUDE_CODE_SESSION_ATTENDED", "0" if is_nested else "1")
+    hooked.ask("I'm allergic to latex.")
+    assert [each["kind"] for each in hooked.spooled] == [who, who]
+
+
+def test_a_session_stays_with_the_repository_in_which_it_began(tmp_path: Path) -> None:
+    shop = make_repository(tmp_path / "shop", f"https://{SHOP}")
+    library = make_repository(shop / "vendor" / "library", "https://example.com/other/library")
+    hooked = Hook(tmp_path)
+    for source, folder in (("startup", str(shop)), ("compact", str(library))):
+        hooked.fire({"hook_event_name": "SessionStart", "source": source, "cwd": folder})
+        hooked.fire({"hook_event_name": "UserPromptSubmit", "prompt": source, "cwd": folder})
+        hooked.write("user", source, cwd=folder)
+    assert [each["repository"] for each in hooked.spooled] == [SHOP] * 2
+    assert [each["metadata"]["repository"] for each in imported(hooked.transcript)] == [SHOP] * 2
+    assert hooked.repository_of(library) != SHOP
+
+
+@pytest.mark.parametrize("remote", [f"https://{SHOP}", "../shop.git"])
+@pytest.mark.parametrize("has_git", [True, False])
+def test_a_repository_keeps_its_name_at_its_first_remote(
+    tmp_path: Path, remote: str, has_git: bool
+) -> None:
+    name_of, shop = Hook(tmp_path).repository_of, tmp_path / "shop"
+    shop.mkdir()
+    if has_git:
+        git(shop, "init")
+    name = name_of(shop)
+    git(shop, "init")
+    git(shop, "remote", "add", "origin", remote)
+    assert name_of(shop) == name
+    assert name_of(make_repository(tmp_path / "second", remote)) == name
+
+
+def test_a_name_follows_a_move_but_neither_a_copy_nor_the_old_path(tmp_path: Path) -> None:
+    name_of, shop = Hook(tmp_path).repository_of, make_repository(tmp_path / "shop")
+    name = name_of(shop)
+    assert name_of(shutil.copytree(shop, tmp_path / "copy")) != name
+    assert name_of(shop.rename(tmp_path / "moved")) == name
+    assert name_of(make_repository(shop)) != name
+
+
+def test_a_first_remote_does_not_rename_its_earlier_clones(tmp_path: Path) -> None:
+    name_of, new = Hook(tmp_path).repository_of, make_repository(tmp_path / "new")
+    clone = make_repository(tmp_path / "clone", f"https://{SHOP}")
+    names = name_of(new), name_of(clone)
+    git(new, "remote", "add", "origin", f"https://{SHOP}")
+    assert (name_of(new), name_of(clone)) == names

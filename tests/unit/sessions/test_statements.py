@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from types import SimpleNamespace
 
 import pytest
 
 from storage.statements.cues import Weight
 from storage.statements.finder import find, statements_of
+from storage.statements.quotes import Span, closing_question, in_frame
 
 # The statements are in square brackets.
 MESSAGES = """
@@ -83,7 +85,7 @@ def quotes(text, is_note=False):
 
 
 @pytest.mark.parametrize("marked", MESSAGES)
-def test_statements_are_quoted_without_the_questions_and_tasks_around_them(marked):
+def test_statements_are_found_without_the_questions_and_tasks_around_them(marked):
     expected = [part.partition("]")[0] for part in marked.split("[")[1:]]
     assert quotes(marked.replace("[", "").replace("]", "")) == expected
 
@@ -128,3 +130,26 @@ def test_only_the_users_own_words_count(fields, is_found):
 )
 def test_a_statement_about_the_work_is_not_personal(text, weight, is_personal):
     assert [(each.weight, each.is_personal) for each in find(text)] == [(weight, is_personal)]
+
+
+@pytest.mark.parametrize(
+    ("text", "question"),
+    [
+        ("Thanks. Any allergies?", "Any allergies?"),
+        ("**Which size?** Let me know.", "**Which size?"),
+        ("好的。有忌口吗？", "有忌口吗？"),
+        ("See https://shop.example/find?q=wool", None),
+        ("Why? " + "Because of many things. " * 5, None),
+    ],
+)
+def test_the_question_that_ends_a_turn_is_found(text, question):
+    found = closing_question(text)
+    assert (found and text[slice(*found)]) == question
+
+
+def test_a_quotation_from_a_long_text_is_bounded_and_marks_its_gaps():
+    text = f"{'word ' * 100}I'm vegan {'word ' * 100}. One. Two. Three. I live in Graz. Four. Five."
+    parts = [Span(text.index(each), text.index(each) + 9) for each in ("I'm vegan", "I live in")]
+    quoted = in_frame(text, parts)
+    assert re.fullmatch(r"… (word )+I'm vegan (word )+… Three. I live in Graz. Four. …", quoted)
+    assert len(quoted) < 400

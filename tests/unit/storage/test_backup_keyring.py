@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from storage.backups.keyring import Keyring, create_keyring, open_keyring
-from storage.backups.owners import NOBODY, OWNED, REBUILT, UNOWNED, Owner, Owners
+from storage.backups.owners import NOBODY, Owner, Owners
 from storage.backups.sealed_file import BackupRefused, SealedReader, SealedWriter
+from storage.errors import Unavailable
 from storage.postgres.migrate import SCHEMA_FILE
+from storage.table_registry import TABLES
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 ANN = Owner(b"agent", b"", b"ann")
@@ -64,7 +70,7 @@ def keys(keyring: Keyring, *owners: Owner):
 def test_every_table_is_assigned_an_owner_or_known_to_have_none() -> None:
     schema = SCHEMA_FILE.read_text(encoding="utf-8")
     tables = {*re.findall(r"^CREATE \w* ?TABLE public\.(\w+) ", schema, re.M), "schema_migrations"}
-    assert sorted([*OWNED, *REBUILT, *UNOWNED]) == sorted(tables)
+    assert sorted(each.name for each in TABLES) == sorted(tables)
 
 
 def test_a_destroyed_key_is_in_no_file_and_a_returning_user_gets_another(keyring: Keyring) -> None:
@@ -86,6 +92,7 @@ def test_a_held_key_lasts_until_the_release(keyring: Keyring) -> None:
     assert (keyring.secret(key.number), keyring.destroyed_at("one")) == (None, NOW)
 
 
+@pytest.mark.slow
 def test_a_kill_during_an_update_loses_no_other_key(keyring: Keyring) -> None:
     """The process is killed before each statement of an erasure, and amid the writing of keys."""
     key, *others = keys(keyring, ANN, *OTHERS)
@@ -124,3 +131,38 @@ def test_a_changed_file_is_refused(keyring: Keyring, tmp_path: Path, change: str
     path.write_bytes(changed.get(change, data))
     with pytest.raises(BackupRefused, match="damaged"):
         [*SealedReader(path, keyring, begun.id).records()]
+
+
+def test_copies_of_keys_in_the_journal_of_sqlite_are_overwritten(keyring: Keyring) -> None:
+    """A journal that is shortened or deleted leaves its copies in free blocks of the disk."""
+    journal = Path(f"{keyring.path}-journal")
+    keys(keyring, ANN, *OTHERS)
+    keyring.erase("one", [Owners(user=ANN.user)], NOW)
+    assert {*journal.read_bytes()} == {0}
+
+
+def test_the_journal_of_a_crashed_process_is_overwritten_too(keyring: Keyring) -> None:
+    *_, key = keys(keyring, ANN, *OTHERS)
+    crashed = keyring.path.with_name("crashed")
+    with keyring._transaction() as file:
+        file.execute("PRAGMA cache_size = 1")  # pages are written before the commit
+        file.execute("UPDATE keys SET secret = zeroblob(4000)")
+        for suffix in ("", "-journal"):
+            shutil.copy(f"{keyring.path}{suffix}", f"{crashed}{suffix}")
+    with Path(f"{crashed}-journal").open("rb", buffering=0) as blocks:
+        assert key.secret in blocks.read()
+        with open_keyring(crashed) as recovered:
+            assert recovered.secret(key.number) == key.secret
+        blocks.seek(0)
+        assert {*blocks.read()} == {0}
+
+
+def test_a_keyring_is_created_on_a_volume_without_hard_links(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "link", Mock(side_effect=PermissionError(errno.EPERM, "no links")))
+    create_keyring(tmp_path / "keyring", "node", NOW, None)
+    with pytest.raises(Unavailable):
+        create_keyring(tmp_path / "keyring", "another", NOW, None)
+    with open_keyring(tmp_path / "keyring") as opened:
+        assert opened.node_id == "node"

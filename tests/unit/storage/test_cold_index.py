@@ -7,30 +7,35 @@ import random
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from threading import Thread
+from typing import Any
 
 import msgspec
 import numpy as np
 import pytest
 from numpy.typing import NDArray
 
+from storage import row_table
 from storage.cold import segment as segments
-from storage.cold.entries import Entry, user_label
+from storage.cold.cold_marks import ColdMarks
+from storage.cold.entries import Entry, TextTotals, segment_of, user_label
 from storage.cold.files import MANIFEST, Progress, count_keys
 from storage.cold.index import ColdIndex
-from storage.cold.search import Searcher, Selection, measure
+from storage.cold.parts import Selection, measure
 from storage.cold.segment import Damaged, key_of_id, keys_of_ids
 from storage.filters import NO_FILTERS, Filters
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
+from storage.kernels.search import rank
+from storage.kernels.tables import Part, Scope
+from storage.kernels.vectors import nearest
 from storage.model import MemoryKind, Resident, Viewer, Visibility
 from storage.users import EVERYONE, GENERAL, UserView
-from storage.vectors import signs
 from storage.words.terms import key_of, query_words
-
-pytestmark = pytest.mark.usefixtures("either_search")
+from tests.support import hits
 
 DIMENSION = 128
 AGENT, OTHER = b"agent number one", b"agent number two"
+NOW = 1_700_000_000_123
 PROGRESS = Progress("database", "1:1:", None)
 
 
@@ -57,16 +62,23 @@ def opened(folder: Path, *batches: Sequence[Entry]) -> ColdIndex:
     return index
 
 
-def searcher(
-    index: ColdIndex, users: UserView = GENERAL, filters: Filters = NO_FILTERS
-) -> Searcher:
-    return Searcher(index.readable(), Selection(Viewer(AGENT, users=users), filters, False, 0))
+def parts(
+    index: ColdIndex, users: UserView = GENERAL, filters: Filters = NO_FILTERS, agent: bytes = AGENT
+) -> list[Part]:
+    return Selection(Viewer(agent, users=users), filters, False, False).parts(index.readable())
+
+
+def by_vector(found: Sequence[Part], query: NDArray[np.float32], count: int) -> list[bytes]:
+    return [part.ids[row].tobytes() for part, row, _ in nearest(Scope(found, 0), query, count)]
 
 
 def by_words(index: ColdIndex, text: str, users: UserView = GENERAL) -> dict[bytes, float]:
-    search = searcher(index, users)
-    hits = search.matches(search.terms(query_words(text)), 1_000)
-    return dict(zip(search.ids(hits.places), hits.scores.tolist(), strict=True))
+    found = hits.by_words(parts(index, users), query_words(text))
+    return {part.ids[row].tobytes(): score for part, row, score in found}
+
+
+def resident(number: int) -> Resident:
+    return Resident(entry(number).id, MemoryKind.CELL, AGENT, None, Visibility.GLOBAL, "text", 0)
 
 
 def traces(index: ColdIndex, number: int) -> list[str]:
@@ -88,54 +100,39 @@ def index(tmp_path: Path) -> ColdIndex:
     return opened(tmp_path, [*map(entry, range(60))], [*map(entry, range(60, 120))])
 
 
-@pytest.mark.parametrize("dimension", [128, 200, 384, 1_536])
-def test_distances_count_the_differing_signs_of_the_strong_components(dimension: int) -> None:
-    vectors = np.random.default_rng(1).standard_normal((3_000, dimension)).astype(np.float32)
-    centre = np.zeros(dimension, np.float32)
-    strong = np.argsort(-np.abs(vectors[0]))[: 5 * dimension // 8]
-    expected = ((vectors > 0) != (vectors[0] > 0))[:, strong].sum(axis=1)
-    found = signs.distances(signs.encode(vectors, centre), signs.probe(vectors[0], centre))
-    assert found.tolist() == expected.tolist()
-    near = signs.nearest(found, 500)
-    assert 500 <= len(near) < 1_000
-    assert found[near].max() < np.delete(found, near).min()
-
-
+@pytest.mark.slow
 def test_the_scan_finds_the_nearest_and_compares_a_user_exactly(tmp_path: Path) -> None:
     entries = [entry(n, user_id="ann" if n % 2 else None) for n in range(5_000)]
     index, vectors = opened(tmp_path, entries), np.array([each.vector for each in entries])
-    found = 0
+    found, everyone = 0, parts(index, EVERYONE)
+    assert [(each.table.has_signs, each.is_exact) for each in everyone] == [(True, False)]
     for query in map(vector, range(9_000, 9_020)):
-        search = searcher(index, EVERYONE)
         best = {entries[at].id for at in np.argsort(-(vectors @ query))[:10]}
-        found += len(best.intersection(search.ids(search.nearest(query, 14).places)))
-        assert search.compared < 1_000
+        found += len(best.intersection(by_vector(everyone, query, 14)))
     assert found >= 196
-    search = searcher(index, UserView("ann", general=False))
-    search.nearest(vector(1), 10)
-    assert search.compared == 2_500
-    assert measure(index.segments, random.Random(1)) is not None
+    (own,) = parts(index, UserView("ann", general=False))
+    assert (own.visible, own.is_exact) == (2_500, True)
+    recall, compared = measure(index.segments, random.Random(1))
+    assert (recall >= 0.9, compared < 1_000) == (True, True)
 
 
 def test_a_readers_cached_view_serves_no_other_and_follows_removals(index: ColdIndex) -> None:
-    assert [searcher(index).visible for _ in range(2)] == [120, 120]
-    assert Searcher(index.readable(), Selection(Viewer(OTHER), NO_FILTERS, False, 0)).visible == 0
-    assert searcher(index, filters=Filters(tags=frozenset({"none"}))).visible == 0
-    assert searcher(index, UserView("ann", general=False)).visible == 0
+    def found(**how: Any) -> int:
+        return len(by_vector(parts(index, **how), vector(0), 200))
+
+    assert [found(), found(), found(agent=OTHER)] == [120, 120, 0]
+    assert found(filters=Filters(tags=frozenset({"none"}))) == 0
+    assert found(users=UserView("ann", general=False)) == 0
     index.wipe([entry(3).id])
-    assert searcher(index).visible == 119
+    assert found() == Scope(parts(index), 0).visible == 119
     assert by_words(index, "unique3") == {}
 
 
 def test_a_large_hot_graph_is_scanned(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 1)
-    monkeypatch.setattr("storage.hot.columns.SCAN_ROWS", 900)
     graph = HotGraph(DIMENSION, HotSettings(exact_limit=0, m=2, ef_construction=2), lambda: 0)
     vectors = np.array([*map(vector, range(2_000))])
-    residents = [
-        Resident(entry(n).id, MemoryKind.CELL, AGENT, None, Visibility.GLOBAL, "text", 0)
-        for n in range(len(vectors))
-    ]
+    residents = [*map(resident, range(len(vectors)))]
     for part in (slice(600), slice(600, None)):  # the second part grows the table
         graph.insert(residents[part], vectors[part])
         graph.search(vectors[0], 1)
@@ -156,6 +153,28 @@ def test_other_users_change_neither_hits_nor_scores(tmp_path: Path) -> None:
         assert by_words(together, "topic3", users) == by_words(alone, "topic3", users) != {}
 
 
+@pytest.mark.parametrize("most_moved", [0, 1_000])
+def test_only_the_rows_that_are_not_resident_are_searched(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, most_moved: int
+) -> None:
+    monkeypatch.setattr("storage.hot.state.MOST_MOVED", most_moved)
+    index = opened(tmp_path, [entry(n, user_id=(None, "ann", "bob")[n % 3]) for n in range(90)])
+    graph = HotGraph(DIMENSION, HotSettings(), lambda: 0)
+    marks = ColdMarks(index, graph.searcher)
+    selection = Selection(Viewer(AGENT, users=UserView("ann")), NO_FILTERS, False, True)
+    for added, evicted in ((range(20), ()), (range(20, 80), range(10)), (range(5), range(30, 80))):
+        graph.insert([*map(resident, added)], np.array([*map(vector, added)]))
+        graph.evict(entry(n).id for n in evicted)
+        with graph.searcher.lock:
+            found = selection.parts(marks.segments())
+        cold = [entry(n).id for n in range(90) if n % 3 < 2 and entry(n).id not in graph]
+        assert sorted(by_vector(found, vector(0), 90)) == cold
+        assert (
+            sorted(x.ids[row].tobytes() for x, row, _ in hits.by_words(found, [("note",)])) == cold
+        )
+        assert Scope(found, 0).visible == len(cold)
+
+
 def test_merged_and_reopened_files_answer_alike(index: ColdIndex) -> None:
     index.apply(keys_of_ids([entry(3).id]), [entry(3, OTHER)])
     index.save()
@@ -166,11 +185,7 @@ def test_merged_and_reopened_files_answer_alike(index: ColdIndex) -> None:
         continue
     again = opened(index.folder.path)
     assert (again.rows, len(again.files) < 3) == (120, True)
-    assert by_words(again, "topic3 unique10").keys() == before.keys()
-    search = searcher(again)
-    terms = search.terms(query_words("topic3 unique10"))
-    hits = search.matches(terms, 100)
-    assert search.term_scores(hits.places, terms).sum(axis=1) == pytest.approx(hits.scores)
+    assert by_words(again, "topic3 unique10") == before
 
 
 def test_a_wiped_memory_is_in_no_file_and_the_others_stay(index: ColdIndex) -> None:
@@ -185,16 +200,35 @@ def test_a_wiped_memory_is_in_no_file_and_the_others_stay(index: ColdIndex) -> N
     assert [count_keys(each.path, [], key_of_id(AGENT)) for each in index.files] == [0, 0]
 
 
-def test_speaker_and_sequence_go_with_their_memory(tmp_path: Path) -> None:
-    turn = msgspec.structs.replace(entry(0), who="Ann", sequence="talk", position=77, text="why?")
-    index = opened(tmp_path, [turn, *map(entry, range(1, 30))])
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_the_columns_of_a_row_survive_a_merge_and_go_with_their_memory(
+    tmp_path: Path, is_interrupted: bool
+) -> None:
+    text = "did I feed the zebra yesterday?"
+    turn = msgspec.structs.replace(
+        entry(0),
+        who="Ann",
+        sequence="talk",
+        position=77,
+        text=text,
+        created_ms=NOW,
+        expires_ms=NOW + 1,
+    )
+    index = opened(tmp_path, [turn, *map(entry, range(1, 30))], [*map(entry, range(30, 60))])
+    assert index.merge()
     (file,) = index.files
-    columns = (file.speakers, file.sequences, file.positions, file.asks)
-    assert all(each.any() for each in columns)
-    labels = [each[each != 0].tobytes() for each in columns[:2]]
-    index.wipe([turn.id])
-    assert not any(each.any() for each in columns)
-    assert not any(label in file.path.read_bytes() for label in labels)
+    _, rows = file.find(keys_of_ids([turn.id]))
+    (described,) = row_table.described_rows(file.table, rows)
+    assert all(described.tolist())
+    values = [described[name].tobytes() for name in row_table.COLUMNS if name != "positions"]
+    assert all(each in file.path.read_bytes() for each in values)
+    if is_interrupted:
+        file.hide(rows)
+        (file,) = opened(tmp_path).files
+    else:
+        index.wipe([turn.id])
+    assert not any(row_table.described_rows(file.table, rows)[0].tolist())
+    assert not any(each in file.path.read_bytes() for each in values)
 
 
 def test_the_label_of_a_user_goes_with_the_last_memory(tmp_path: Path) -> None:
@@ -252,6 +286,52 @@ def test_damage_to_any_array_is_noticed(index: ColdIndex) -> None:
             opened(index.folder.path)
         raw[len(raw) // 2 + 1] ^= 4
     assert opened(index.folder.path).rows == 120
+
+
+@pytest.mark.parametrize("only_cold", [False, True])
+def test_a_file_that_is_damaged_while_it_is_mapped_gives_an_answer_or_an_error(
+    only_cold: bool,
+) -> None:
+    """A search reads a file before its checksums are verified again."""
+    entries = [
+        msgspec.structs.replace(
+            entry(n, user_id="ann" if n % 3 else None),
+            who="Ann",
+            sequence="talk",
+            position=n,
+            tags=["a"],
+        )
+        for n in range(60)
+    ]
+    rng, errors = np.random.default_rng(1), set()
+    segment = segment_of(entries, DIMENSION, TextTotals())
+    segment.marks.is_cold = np.ones(segment.size, np.bool_)
+    how = {
+        "vector": vector(1),
+        "alpha": 0.5,
+        "periods": [(0, 5)],
+        "speakers": [1],
+        "is_plain": False,
+    }
+    viewer = Viewer(AGENT, users=UserView("ann"))
+    for name in segment.sizes.layout():
+        array = getattr(segment, name)
+        values, bits = array.reshape(-1).view(f"u{array.itemsize}"), 8 * array.itemsize
+        for turn, value in enumerate([0, 1 << bits - 1, (1 << bits - 1) - 1, (1 << bits) - 1] * 6):
+            whole, segment.views = values.copy(), {}
+            values[rng.random(len(values)) < (0.02, 0.5, 1)[turn % 3]] = value
+            filters = Filters(tags=frozenset("a")) if turn >= 12 else NO_FILTERS
+            try:
+                found = Selection(viewer, filters, False, only_cold).parts([segment])
+                ranking = rank(
+                    Scope(found, 0), hits.query_of(query_words("note topic3"), 60, **how)
+                )
+            except (Damaged, IndexError):
+                errors.add(name)
+            else:
+                assert all(0 <= row < 60 for _, row, *_ in ranking.hits)
+            values[:] = whole
+    assert errors >= {"offsets", "documents", "starts", "classes"}
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from numpy.typing import NDArray
 
+from storage.kernels.tables import Part
 from storage.words.terms import (
     MAX_WORDS,
     SLICE,
@@ -26,8 +27,7 @@ from storage.words.terms import (
     text_terms,
 )
 from storage.words.word_index import BUFFER_ROWS, LONG_DOCUMENT, Document, WordIndex
-
-pytestmark = pytest.mark.usefixtures("either_search")
+from tests.support.hits import by_words, table_of
 
 WORDS = [f"{first}{second}" for first in "bdfgklmnprst" for second in ("ar", "ol", "ux", "em")]
 
@@ -75,9 +75,18 @@ class Store:
         while self.index.merge():
             pass
 
-    def found(self, query: str, count: int = 10) -> list[int]:
+    def scores(self, query: str, count: int = 10, hidden: int = 0) -> dict[int, float]:
+        """The best matches, for a viewer who does not see the first `hidden` texts."""
+        labels = np.arange(self.count + 1)  # each is its own row
+        labels[~self.residents.are_live(labels)] = 0
+        table = table_of(len(labels), labels=labels, classes=(labels > hidden).astype(np.int32))
+        seen, visible = np.array([False, True]), int((labels > hidden).sum())
+        part = Part(table, table.size, seen, visible, self.index.postings())
         words = query_words(query, self.index.languages)
-        return self.index.search(words, count, self.count).labels.tolist()
+        return {row: score for _, row, score in by_words([part], words, count)}
+
+    def found(self, query: str, count: int = 10, hidden: int = 0) -> list[int]:
+        return [*self.scores(query, count, hidden)]
 
 
 def memory_id(label: int) -> bytes:
@@ -180,13 +189,9 @@ def test_a_common_word_counts_only_where_no_rarer_one_finds_anything() -> None:
 def test_merges_change_no_answer() -> None:
     texts = notes(3 * BUFFER_ROWS + 50)
     store = Store(*texts)
-    words = query_words("bar dol tux")
-    before = store.index.search(words, len(texts), len(texts))
+    before = store.scores("bar dol tux", len(texts))
     store.merge()
-    after = store.index.search(words, len(texts), len(texts))
-    assert dict(zip(after.labels.tolist(), after.scores.tolist(), strict=True)) == dict(
-        zip(before.labels.tolist(), before.scores.tolist(), strict=True)
-    )
+    assert store.scores("bar dol tux", len(texts)) == before != {}
 
 
 def test_full_segments_are_not_merged_again(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -251,9 +256,8 @@ def test_an_erased_memory_leaves_no_posting_and_no_term(is_merged: bool) -> None
     assert store.index.holds([memory_id(1), memory_id(last), memory_id(2)]) == {memory_id(2)}
     assert not {memory_id(1), memory_id(last)} & set(store.index.ids())
     assert store.found("zebra quagga") == []
-    keys = np.array([key_of("zebra"), key_of("quagga")], np.int64)
     for part in (*store.index._parts, store.index._buffer):
-        assert part.counts(keys).tolist() == [0, 0]
+        assert not {key_of("zebra"), key_of("quagga")} & {*part.as_segment().keys.tolist()}
 
 
 def test_a_memory_that_left_before_it_was_added_can_be_erased() -> None:
@@ -265,12 +269,10 @@ def test_a_memory_that_left_before_it_was_added_can_be_erased() -> None:
 
 def test_only_what_a_reader_may_see_is_counted_and_found() -> None:
     store = Store(*["harbour master"] * 150, "harbour lighthouse")
-
-    def own(labels: NDArray[np.int64]) -> NDArray[np.bool_]:
-        return labels > 140
-
-    found = store.index.search(query_words("harbour"), 200, 11, own)
-    assert set(found.labels.tolist()) == set(range(141, 152))
+    assert set(store.found("harbour", 200, hidden=140)) == set(range(141, 152))
+    alone = Store(*["harbour master"] * 10, "harbour lighthouse")
+    scores = store.scores("harbour lighthouse", 200, hidden=140)
+    assert [*scores.values()] == [*alone.scores("harbour lighthouse", 200).values()]
 
 
 def test_words_that_are_erased_one_after_the_other_leave_no_key() -> None:
@@ -281,7 +283,7 @@ def test_words_that_are_erased_one_after_the_other_leave_no_key() -> None:
     for label in random.Random(1).sample([*left], len(left)):
         part.erase([memory_id(label)])
         assert key_of(left.pop(label)) not in part.keys
-        assert part.counts(np.array([*map(key_of, left.values())], np.int64)).all()
+        assert all(part.postings.holders(key_of(each)) is not None for each in left.values())
 
 
 def test_languages_and_ids_are_not_read_while_another_thread_has_the_lock() -> None:
@@ -297,19 +299,22 @@ def test_languages_and_ids_are_not_read_while_another_thread_has_the_lock() -> N
 def test_a_restricted_search_in_which_no_word_counts_finds_nothing() -> None:
     stored = Store(*notes(3_000))
     stored.merge()
-    found = stored.index.search(
-        query_words("zebra"), 10, stored.count, lambda labels: labels > 0, frequencies=range(2, 6)
-    )
-    assert len(found.labels) == 0
+    assert stored.found("zebra", hidden=5) == []
 
 
-def test_a_search_knows_which_terms_its_hits_have():
-    store = Store("bar dol", "bar", *["fux"] * BUFFER_ROWS, "dol gem")
-    assert store.index.merge()
-    store.index.erase([memory_id(2)])
-    found = store.index.search([("bar",), ("kar",), ("dol",), ("gem",)], 5, store.count)
-    held = found.by_term.held_by(np.array([store.count, 1]))
-    assert held.tolist() == [[False, False, True, True], [True, False, True, False]]
+def test_a_search_in_the_middle_of_an_erasure_finds_the_others() -> None:
+    store = Store("bar dol", "bar", *["fux"] * BUFFER_ROWS)
+    store.merge()
+    (part,), answers = store.index._parts, []
+
+    class Watched(np.ndarray):
+        def __setitem__(self, places, value) -> None:
+            super().__setitem__(places, value)
+            answers.append(store.found("bar"))
+
+    part.documents, part.impacts = part.documents.view(Watched), part.impacts.view(Watched)
+    part.erase([memory_id(2)])
+    assert answers == [[1], [1]]
 
 
 def test_an_erasure_empties_the_caches_of_texts():

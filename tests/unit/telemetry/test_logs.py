@@ -196,6 +196,7 @@ def test_our_log_calls_have_constant_messages() -> None:
     assert found == []
 
 
+@pytest.mark.slow
 def test_our_lines_have_our_names_and_named_values() -> None:
     """A logger of another name counts as that of a library, whose texts are withheld."""
     names, values = set[str](), set[str]()

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
-from mnemesh.assistants.speakers import codex_message
+from mnemesh.assistants.speakers import codex_message, codex_prompter
 from node.importing.parsers.assistants.coding_turns import CodingTurns
 from node.importing.parsers.piece import Piece, ReadResult, SourceFile
 
@@ -42,8 +42,7 @@ class Transcript:
         if line.get("type") in ("session_meta", "turn_context"):
             git = item.get("git")
             self._turns.enter(item.get("cwd"), isinstance(git, dict) and git.get("repository_url"))
-        source = self._session.get("source")
-        message = codex_message(line, is_subagent=isinstance(source, dict) and "subagent" in source)
+        message = codex_message(line, codex_prompter(self._session))
         time = line.get("timestamp") or self._session.get("timestamp")
         found = self._turns.turn(message, time, at)
         if isinstance(found, Piece) and self._session.get("id"):

@@ -1,6 +1,6 @@
 """The turns of a coding assistant's transcript, stored as the hook would have stored them.
 
-So they are filtered and private, and belong to the repository of their folder.
+So they are filtered and private, and belong to the repository in which the session began.
 """
 
 from __future__ import annotations
@@ -35,9 +35,10 @@ class CodingTurns:
         if not isinstance(folder, str) or "\0" in folder or folder in ("", self._folder):
             return
         self._folder, self._first = folder, self._first or folder
-        is_gone = isinstance(remote, str) and not Path(folder).exists()
-        known = remote_name(str(remote)) if is_gone else None
-        self._repository = known or repository(folder, self._first)
+        if self._repository is None:
+            is_gone = isinstance(remote, str) and not Path(folder).exists()
+            known = remote_name(str(remote)) if is_gone else None
+            self._repository = known or repository(folder)
         self._is_off = bool(off_marker(folder) or off_marker(self._first))
 
     def turn(self, message: Message | None, time: object, at: str) -> Piece | Fault | None:

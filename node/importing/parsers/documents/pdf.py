@@ -6,8 +6,9 @@ import ctypes
 import mmap
 import re
 import zlib
-from collections.abc import Iterator
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from threading import Lock
 from typing import Any, Final
 
@@ -76,41 +77,63 @@ def _check_streams(file: SourceFile) -> None:
 
 def _pages(file: SourceFile) -> tuple[list[list[Line]], list[str]]:
     """The lines of each page, and its comments and form values."""
-    with file.path.open("rb") as stream, closing(pypdfium2.PdfDocument(stream)) as document:
+    with (
+        file.path.open("rb") as stream,
+        closing(pypdfium2.PdfDocument(stream)) as document,
+        ExitStack() as stack,
+    ):
         if len(document) > MAX_PAGES:
             raise TextError(f"has more than the limit of {MAX_PAGES:,} pages")
         pages, remarks = [], []
+        form = stack.enter_context(_form_of(document))
         for number in range(len(document)):
             with closing(document[number]) as page, closing(page.get_textpage()) as layer:
                 pages.append(lines_of(page, layer))
-                remarks.append("\n".join(_annotations(page, pages[-1])))
+                remarks.append("\n".join(_annotations(page, form, pages[-1])))
                 if next(page.get_objects([raw.FPDF_PAGEOBJ_IMAGE]), None) is not None:
                     file.note("left out: images, and any text in them", f" page {number + 1}")
         return pages, remarks
 
 
-def _annotations(page: Any, lines: list[Line]) -> Iterator[str]:
+@contextmanager
+def _form_of(document: Any) -> Iterator[Any]:
+    """The handle of the document's form. pypdfium2's own would also run the actions of pages."""
+    callbacks = raw.FPDF_FORMFILLINFO(version=2)
+    form = raw.FPDFDOC_InitFormFillEnvironment(document, callbacks)
+    try:
+        yield form
+    finally:
+        raw.FPDFDOC_ExitFormFillEnvironment(form)
+
+
+def _annotations(page: Any, form: Any, lines: list[Line]) -> Iterator[str]:
     """The comments on a page and its filled-in form fields. Check boxes are put into `lines`."""
     for index in range(raw.FPDFPage_GetAnnotCount(page)):
         annotation = raw.FPDFPage_GetAnnot(page, index)
         try:
-            comment, name, value = (_string(annotation, key) for key in (b"Contents", b"T", b"V"))
+            own = partial(_string, raw.FPDFAnnot_GetStringValue, annotation)
+            # Widgets that share a field, as radio buttons do, inherit its name and value.
+            name = own(b"T") or _string(raw.FPDFAnnot_GetFormFieldName, form, annotation)
+            value = own(b"V") or _string(raw.FPDFAnnot_GetFormFieldValue, form, annotation)
+            comment, kind = own(b"Contents"), raw.FPDFAnnot_GetFormFieldType(form, annotation)
             if raw.FPDFAnnot_GetSubtype(annotation) == raw.FPDF_ANNOT_LINK:
                 comment = ""
-            elif state := _string(annotation, b"AS"):
+            elif state := own(b"AS"):
                 raw.FPDFAnnot_GetRect(annotation, box := raw.FS_RECTF())
-                value = "[ ]" if state == "Off" else "[x]"
-                if add_box(
-                    lines, Span(value, box.left, box.right, box.bottom, box.top - box.bottom)
-                ):
-                    value = ""
+                mark = "[ ]" if state == "Off" else "[x]"
+                span = Span(mark, box.left, box.right, box.bottom, box.top - box.bottom)
+                is_placed = add_box(lines, span)
+                if kind == raw.FPDF_FORMFIELD_RADIOBUTTON:
+                    value = "" if state == "Off" else value
+                else:
+                    value = "" if is_placed else mark
         finally:
             raw.FPDFPage_CloseAnnot(annotation)
         yield from filter(None, (comment, value and f"{name}: {value}"))
 
 
-def _string(annotation: Any, key: bytes) -> str:
-    size = raw.FPDFAnnot_GetStringValue(annotation, key, None, 0)
+def _string(get: Callable[..., int], *arguments: object) -> str:
+    size = get(*arguments, None, 0)
     buffer = ctypes.create_string_buffer(size)
-    raw.FPDFAnnot_GetStringValue(annotation, key, ctypes.cast(buffer, raw.FPDF_WIDESTRING), size)
+    get(*arguments, ctypes.cast(buffer, raw.FPDF_WIDESTRING), size)
     return buffer.raw[:-2].decode("utf-16-le", "replace")

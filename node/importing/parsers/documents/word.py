@@ -21,7 +21,7 @@ from node.importing.parsers.documents.container import (
     document_parser,
     transitional,
 )
-from node.importing.parsers.documents.numbering import Numbering, setting
+from node.importing.parsers.documents.numbering import Numbering, inherited, setting
 from node.importing.parsers.documents.office_text import SKIPPED, OfficeText, name_of
 from node.importing.parsers.grid import Cell, shortened
 from node.importing.parsers.outline import Outline
@@ -35,6 +35,9 @@ _OTHER_PARTS: Final = {
     RELATIONS.FOOTER: "Page footers",
 }
 _HEADING: Final = re.compile(r"heading ?([1-9])|title", re.IGNORECASE)
+_BODY_LEVEL: Final = "9"
+_BESIDE_TITLE: Final = ("subtitle", "author", "date")
+"""Styles that templates base on that of the title."""
 
 
 @document_parser("Word")
@@ -81,14 +84,29 @@ def _add_blocks(parent: Any, outline: Outline, text: OfficeText) -> None:
             style_id = setting(element, "pPr/pStyle") or ""
             style = setting(text.styles.get(style_id), "name") or style_id
             depth, marker, own = text.paragraph(element)
-            if heading := _HEADING.fullmatch(style):
-                outline.heading(int(heading[1] or 0), own and f"{marker.strip('-')} {own}")
+            if (level := _heading_level(element, style_id, text)) is not None:
+                outline.heading(level, own and f"{marker.strip('-')} {own}")
             elif marker or style.startswith("List"):
                 outline.item(depth, marker or "-", own)
             else:
                 outline.paragraph(own)
         elif name not in SKIPPED:
             _add_blocks(element, outline, text)
+
+
+def _heading_level(paragraph: Any, style_id: str, text: OfficeText) -> int | None:
+    """From the nearest of a paragraph and its styles that is a heading or has an outline level."""
+    styles = [*inherited(style_id, text.styles)]
+    for each in (paragraph, *styles):
+        name = setting(each, "name") or ("" if each is paragraph and styles else style_id)
+        if heading := _HEADING.fullmatch(name):
+            return int(heading[1] or 0)
+        level = setting(each, "pPr/outlineLvl") or ""
+        if level == _BODY_LEVEL or name.lower() in _BESIDE_TITLE:
+            return None
+        if len(level) == 1 and level.isdecimal():
+            return int(level) + 1
+    return None
 
 
 def _cells(table: Any, text: OfficeText) -> list[list[Cell]]:

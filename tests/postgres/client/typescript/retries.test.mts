@@ -1,6 +1,6 @@
 // The installed package against servers that fail on cue.
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { getEventListeners, once } from "node:events";
 import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -99,4 +99,30 @@ test("a call waits for the workspace's node, and uses its new credential", async
   write("pid", String(process.pid));
   await waiting;
   assert.deepEqual(node.calls, ["Bearer new"]);
+});
+
+test("a slow call outlasts the timeout of fetch", async (t) => {
+  const other = await serve(t, silent);
+  await (await fetch(other.url)).text(); // creates the global dispatcher
+  for (const key of [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`))) {
+    const usual = Reflect.get(globalThis, key);
+    if (!usual) continue;
+    const dispatch = (options: object, handler: object) => usual.dispatch({ headersTimeout: 1, ...options }, handler);
+    Reflect.set(globalThis, key, { dispatch });
+    t.after(() => Reflect.set(globalThis, key, usual));
+  }
+  // It answers when a plain request that began later has timed out.
+  const node = await serve(t, (response) => void fetch(`${other.url}/api/slow`).catch(() => fine(response)));
+  assert.deepEqual(await new Mnemesh({ url: node.url }).eraseUser("ann"), { ok: true });
+});
+
+test("many calls share one listener of their signal", async (t) => {
+  const memory = new Mnemesh({ url: (await serve(t, silent)).url });
+  const controller = new AbortController();
+  const { signal } = controller;
+  const calls = Array.from({ length: 12 }, () => assert.rejects(memory.recall("tea", { signal }), /enough/));
+  const listeners = getEventListeners(signal, "abort").length;
+  controller.abort(new Error("enough"));
+  await Promise.all(calls);
+  assert.deepEqual([listeners, getEventListeners(signal, "abort").length], [1, 0]);
 });

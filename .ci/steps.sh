@@ -1,0 +1,79 @@
+# shellcheck shell=bash
+# What `run` and `long` share. A step is a function `step_NAME`, and must return its own failure:
+# bash ignores `set -e` in a function whose status is tested.
+
+failed=()
+limits=()
+
+# Says, at the end of the run, what this machine did not let a step check.
+limit() {
+  [[ " ${limits[*]} " == *" $1 "* ]] || limits+=("$1")
+}
+
+# Installs Debian packages, if this user can.
+install_packages() {
+  (($# > 0)) || return 0
+  if ((EUID != 0)) || ! command -v apt-get >/dev/null; then
+    echo "missing on this machine: $*" >&2
+    return 1
+  fi
+  apt-get update -qq &&
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"
+}
+
+# What the README lists as prerequisites.
+install_prerequisites() {
+  local packages=() headers
+  command -v python3 >/dev/null || install_packages python3
+  headers=$(python3 -c 'import sysconfig; print(sysconfig.get_paths()["include"])')
+  command -v g++ >/dev/null || packages+=(g++)
+  [[ -e $headers/Python.h ]] || packages+=(python3-dev)
+  python3 -c 'import ensurepip, venv' 2>/dev/null || packages+=(python3-venv)
+  install_packages "${packages[@]}"
+}
+
+# Unprivileged containers cannot create namespaces.
+can_isolate() {
+  ((EUID == 0)) && .ci/on-new-machine
+}
+
+# Runs `ops/dev` with only the README's prerequisites and no network. The environment must exist.
+as_in_readme() {
+  if can_isolate; then
+    .ci/on-new-machine root "$@"
+  else
+    limit "optional programs and the network stayed within reach"
+    ops/dev "$@"
+  fi
+}
+
+# Runs the named steps, or all of STEPS, also after a failure, and exits.
+run_steps() {
+  local name started
+  (($# > 0)) || set -- "${STEPS[@]}"
+  for name in "$@"; do
+    if [[ " ${STEPS[*]} " != *" $name "* ]]; then
+      echo "usage: $0 [STEP ...]; the steps are: ${STEPS[*]}" >&2
+      exit 2
+    fi
+  done
+  install_prerequisites
+  ops/dev test --version # creates .venv
+  for name in "$@"; do
+    started=$SECONDS
+    printf '\n==== %s  %s\n' "$(date -u +%Y-%m-%dT%H:%M:%SZ)" "$name"
+    if "step_$name"; then
+      printf '==== %s passed after %d s\n' "$name" "$((SECONDS - started))"
+    else
+      printf '==== %s FAILED after %d s\n' "$name" "$((SECONDS - started))"
+      failed+=("$name")
+    fi
+  done
+  echo
+  ((${#limits[@]} == 0)) || printf 'on this machine, %s\n' "${limits[@]}"
+  if ((${#failed[@]} > 0)); then
+    echo "failed: ${failed[*]}"
+    exit 1
+  fi
+  echo "all passed after $SECONDS s"
+}

@@ -1,0 +1,30 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      # Debian 12 with Node.js; .ci/run installs the rest. Its namespaces need the privileges,
+      # and the tests keep their databases in /dev/shm.
+      image: node:20-bookworm
+      options: --privileged --init --shm-size 10g
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # some tests run earlier releases
+          persist-credentials: false
+      - run: chown -R root:root . # git refuses another user's repository
+      - run: .ci/run

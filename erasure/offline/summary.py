@@ -1,0 +1,220 @@
+"""Says in plain words what the documents of an erasure show as done, what is left, and what to do.
+
+The printable page, the commands and the web page all show these sentences. They follow from the
+documents alone, and claim no more than those do. Commands stand between backticks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from erasure.offline.crosscheck import Crosscheck
+from erasure.offline.report import PendingKind, Summary
+from erasure.offline.schema import FENCE, AddendumKind, RecipientStatus
+
+SCOPES: Final = {
+    "agent": "the data of an agent",
+    "project": "the data of a project",
+    "user": "the data that an agent or project stored for one person",
+    "selection": "a list of memories, such as those about a person",
+}
+KEPT: Final = {
+    FENCE: "A marker of this erasure, without names or texts. It keeps old copies from returning",
+    "tombstones": "The ids of the deleted memories. They keep old copies from returning",
+    "keyed hash of the name": "A code made from the name. It finds this erasure by that name",
+    "encrypted name": "The name, encrypted. It names this erasure in the operator's list",
+    "keyed hashes of texts": "Codes made from the texts. They keep the same texts out",
+    "holder and delivery rows of peers": "A list of the nodes that had copies, to notify them",
+}
+"""What certificates list as retained, in plain words."""
+TERMS: Final = {
+    "permanent": "Kept permanently",
+    "tombstones stable": "Kept until no old copy can arrive any more",
+    "release": "Kept until the legal hold is released",
+}
+ERASED: Final = "The data is erased from every place that the certificate covers."
+ERASED_IN_PART: Final = "The data is erased from every node that answered."
+ONLY_EVIDENCE: Final = " The evidence is not complete yet."
+UNFINISHED: Final = "The erasure is not finished yet."
+
+
+def summarise(documents: Crosscheck) -> Summary:
+    """The summary of documents that were checked, and do not contradict each other."""
+    summary = Summary()
+    for describe in (_deletion, _other_nodes, _holds, _files, _backups):
+        describe(documents, summary)
+    is_unfinished = bool(summary.left)
+    _lost_nodes(documents, summary)
+    erased, before = ERASED_IN_PART if summary.left else ERASED, len(summary.left)
+    _evidence(documents, summary)
+    if is_unfinished:
+        summary.headline = UNFINISHED
+    else:
+        summary.headline = erased + (ONLY_EVIDENCE if len(summary.left) > before else "")
+    return summary
+
+
+def retained_text(one: Mapping[str, Any]) -> str:
+    """What a certificate lists as retained, why, and for how long."""
+    what = KEPT.get(one["what"], f"{one['n']} {one['what']}: {one['why']} ({one['ground']})")
+    return f"{what}. {TERMS.get(one['until']) or 'Kept until ' + one['until']}."
+
+
+def counted(number: int, noun: str) -> str:
+    """A number with a noun that has a regular plural."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def _deletion(documents: Crosscheck, summary: Summary) -> None:
+    stated = documents.certificate.predicate
+    gone = sum(tier["n"] for tier in stated["tiers"].values())
+    searched = (
+        f"On {stated['completed_at'][:10]}, the node (server) that took the request searched for "
+        f"{SCOPES[stated['scope']['kind']]}"
+    )
+    if gone:
+        summary.done.append(
+            f"{searched}. It deleted {counted(gone, 'record')}, such as texts and their index "
+            "entries. No search or assistant can reach them."
+        )
+    else:
+        summary.done.append(f"{searched}. It found nothing that it could delete.")
+
+
+def _other_nodes(documents: Crosscheck, summary: Summary) -> None:
+    if not _pending(documents, PendingKind.RECIPIENT, PendingKind.RECEIPT):
+        if documents.receipts:
+            others = counted(len(documents.receipts), "other node")
+            summary.done.append(f"{others} confirmed the erasure with a signed receipt.")
+        elif not documents.certificate.predicate["recipients"]["n"]:
+            summary.done.append("No other node had to be asked.")
+    else:
+        summary.left.append("Not every other node has confirmed the erasure, so copies may remain.")
+        summary.next.append(
+            f"Start the nodes that `mnemesh erasure status {_id(documents)}` waits for; they then "
+            "erase their copies. Revoke a node that is gone for good."
+        )
+
+
+def _lost_nodes(documents: Crosscheck, summary: Summary) -> None:
+    later = [documents.closure, *documents.addenda.get(documents.certificate.node_id, ())]
+    statuses = {
+        entry["node_id"]: entry["status"]
+        for one in filter(None, later)
+        for entry in one.predicate["recipients"]
+    }
+    if expelled := [*statuses.values()].count(RecipientStatus.EXPELLED):
+        summary.left.append(
+            f"{counted(expelled, 'node')} left without answering, and may still have copies."
+        )
+        summary.next.append("Destroy the disks of each node that left without answering.")
+
+
+def _holds(documents: Crosscheck, summary: Summary) -> None:
+    if documents.held:
+        summary.left.append(
+            f"A legal hold keeps {counted(documents.held, 'record')}, hidden but not deleted."
+        )
+        summary.next.append(
+            "When the ground for a hold ends, release it (`mnemesh hold list` shows the holds). "
+            "Its records are then deleted."
+        )
+
+
+def _files(documents: Crosscheck, summary: Summary) -> None:
+    waiting = [each for each in documents.report.pending if each.kind is PendingKind.PHYSICAL]
+    if not waiting:
+        rewrites = [
+            one.predicate["at"]
+            for chain in documents.addenda.values()
+            for one in chain
+            if one.predicate["kind"] == AddendumKind.PHYSICAL and one.predicate["levels"]
+        ]
+        if rewrites:
+            where = " of every node that reported copies" if documents.receipts else ""
+            summary.done.append(
+                f"By {max(rewrites)[:10]}, the database files{where} were rewritten, which removed "
+                "the traces of the deleted records from them."
+            )
+        return
+    summary.left.append(
+        f"Traces of the deleted records remain in the database files of "
+        f"{counted(len(waiting), 'node')} until these are rewritten. No search reaches them."
+    )
+    command = f"`mnemesh erase physical {_id(documents)}`"
+    where = " on each of these nodes" if len(waiting) > 1 else " on that node"
+    if all(each.until for each in waiting):
+        due = max(each.until or "" for each in waiting)[:10]
+        summary.next.append(f"The rewrite is planned by {due}. To do it now, run {command}{where}.")
+    else:
+        summary.next.append(f"Rewrite the files: run {command}{where}.")
+
+
+def _backups(documents: Crosscheck, summary: Summary) -> None:
+    stated = _latest_pending(documents)
+    waiting = [each for each in stated if each["backups"]["stance"] != "none"]
+    if keys := [each["destroyed_keys"]["at"] for each in stated if each.get("destroyed_keys")]:
+        summary.done.append(
+            f"By {max(keys)[:10]}, {counted(len(keys), 'node')} destroyed the keys to this data in "
+            "encrypted backups."
+        )
+    if not waiting:
+        summary.done.append("The operator declares that no backup has the data in readable form.")
+        return
+    again = f"`mnemesh erase physical {_id(documents)}`"
+    if any(each["backups"]["stance"] == "undeclared" for each in waiting):
+        summary.left.append("Backups may still have the data. Nobody has declared for how long.")
+        summary.next.append(
+            "Set `erasure.backup_window` to the time for which backups are kept, or to `0d` if "
+            f"there are none. When that time has passed, run {again}."
+        )
+    if dates := [date for each in waiting if (date := each["backups"]["clear_after"])]:
+        summary.left.append(f"Backups may still have the data until {max(dates)[:10]}.")
+        summary.next.append(f"Delete those backups by then, and record that with {again}.")
+    sealed = [x.get("destroyed_keys") for x in waiting if x["backups"]["stance"] == "ciphertext"]
+    if sealed:
+        ends = [(each or {}).get("copies_until") or "" for each in sealed]
+        if all(each and each["copies_until"] == each["at"] for each in sealed):
+            summary.left.append("The final statement on the backups is not signed yet.")
+            summary.next.append("The node signs the statement on the backups with the rewrite.")
+        else:
+            until = f" until {max(ends)[:10]}" if all(ends) else ""
+            summary.left.append(f"Copies of the keys to encrypted backups may exist{until}.")
+            summary.next.append(f"Delete the older copies of the keyring, then run {again}.")
+
+
+def _evidence(documents: Crosscheck, summary: Summary) -> None:
+    export = f"`mnemesh certificate {_id(documents)} -o FOLDER`"
+    waits_for_nodes = _pending(documents, PendingKind.RECIPIENT, PendingKind.RECEIPT)
+    lacks_files = _pending(documents, PendingKind.DOCUMENT, PendingKind.FILE, PendingKind.CLOSURE)
+    if lacks_files and not waits_for_nodes:
+        summary.left.append("Some signed documents, such as the closing statement, are missing.")
+        summary.next.append(f"Export the evidence again with {export}.")
+    if _pending(documents, PendingKind.WITNESS):
+        summary.left.append(
+            "No second party has countersigned all of this in the node's log of erasures. That "
+            "concerns the evidence, not the data."
+        )
+        summary.next.append(
+            "The other nodes countersign by themselves; export the evidence again afterwards."
+            if documents.certificate.predicate["recipients"]["n"]
+            else f"Export the evidence with {export}, and have a person outside the node's "
+            "operation sign it with `mnemesh ledger witness`."
+        )
+
+
+def _latest_pending(documents: Crosscheck) -> list[dict[str, Any]]:
+    """What each node's newest document states as pending."""
+    return [
+        (documents.addenda.get(one.node_id) or [one])[-1].predicate["pending"]
+        for one in (documents.certificate, *documents.receipts.values())
+    ]
+
+
+def _pending(documents: Crosscheck, *kinds: PendingKind) -> bool:
+    return any(each.kind in kinds for each in documents.report.pending)
+
+
+def _id(documents: Crosscheck) -> str:
+    return str(documents.certificate.predicate["erasure_id"])

@@ -1,0 +1,143 @@
+"""Makes memories superseded or current, as the live memories that name them require.
+
+A colleague's successor only marks a memory, since nobody else can sign a version of it. A successor
+by the same agent also makes the home withdraw it: peers may never get that successor, because it is
+private or outside their interests, and releases before 0.4 ignore what it names.
+
+All functions run in the caller's transaction, which locks knowledge graphs before any memory.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+
+from node.memory.context import MemoryContext
+from node.memory.soft_delete import supersede_rows
+from node.memory.writing.versions import revise
+from storage.errors import NotHome, ScopeErased
+from storage.model import AgentId, Memory, MemoryId
+from storage.postgres.pool import Tx
+from storage.rows import corrections, history, memories, user_scopes
+from storage.rows.corrections import CURRENT, Mark, Verdict
+from storage.rows.knowledge import derived_memories, entity_links
+from storage.rows.user_scopes import UserRestricted
+
+
+@dataclass(slots=True)
+class Marked:
+    """The memories that have changed, and the local agents with new deliveries."""
+
+    ids: list[MemoryId] = field(default_factory=list)
+    recipients: set[AgentId] = field(default_factory=set)
+
+
+def due_mark(context: MemoryContext, verdict: Verdict) -> Mark | None:
+    """The mark that a memory must get on this node; None if it stays as it is."""
+    present, due = verdict.present, verdict.due
+    if not (present.is_own or due.is_own):
+        return None if due == present else due
+    if (present.successor, present.is_own) == (due.successor, due.is_own):
+        return None  # its time was given by the request that replaced it
+    if context.node.keys.has_agent(verdict.agent_id):
+        return due if verdict.is_live else None
+    due = due._replace(is_own=False)
+    return None if present.is_own or due == present else due
+
+
+async def apply(
+    tx: Tx,
+    context: MemoryContext,
+    ids: Sequence[MemoryId],
+    actor: str,
+    done: Marked,
+    at: datetime | None = None,
+) -> None:
+    """Give memories the marks that are due. With `at`, those that their agent replaced end then."""
+    rows = {row.id: row for row in await memories.by_ids(tx, ids, lock=True)}
+    found = await corrections.verdicts(tx, ids, context.now())
+    ended: defaultdict[Mark, list[Memory]] = defaultdict(list)
+    for each in found:
+        due, row = due_mark(context, each), rows.get(each.id)
+        if row is None or due is None or not (due.is_own or each.present.is_own):
+            continue
+        if not await _is_writable(tx, context, row):
+            continue
+        if due.is_own:
+            ended[due._replace(since=at or due.since)].append(row)
+        else:
+            await resume(tx, context, row, actor, done, due)
+    for mark, group in ended.items():
+        done.ids += await end(tx, context, group, mark, actor)
+        await corrections.mark(tx, {row.id: mark for row in group})
+    if done.ids:  # only what is shared corrects a colleague, and that has just changed
+        rest = [*set(ids).difference(done.ids)]
+        found = await corrections.verdicts(tx, rest, context.now()) if rest else []
+    others = {
+        each.id: due
+        for each in found
+        if (due := due_mark(context, each)) and not (due.is_own or each.present.is_own)
+    }
+    await corrections.mark(tx, others)
+    done.ids += others
+
+
+async def end(
+    tx: Tx, context: MemoryContext, rows: Sequence[Memory], mark: Mark, actor: str
+) -> list[MemoryId]:
+    """Supersede and withdraw locked rows with their claims and links; returns the ids of all."""
+    assert mark.successor is not None
+    assert mark.since is not None
+    derived = await _derived(tx, context, rows)
+    rows = [*rows, *(row for row in derived if row.id != mark.successor)]
+    successors = {row.id: mark.successor for row in rows}
+    if rows[0].agent_id in context.graph_owners:
+        await entity_links.end_with_sources(tx, [*successors], mark.since, actor)
+    await supersede_rows(tx, context.node, rows, successors, actor=actor, at=mark.since)
+    return [*successors]
+
+
+async def resume(
+    tx: Tx, context: MemoryContext, old: Memory, actor: str, done: Marked, mark: Mark = CURRENT
+) -> None:
+    """Undo `end` for a locked row, which a colleague's `mark` may still supersede."""
+    marks = {row.id: CURRENT for row in await _derived(tx, context, [old])} | {old.id: mark}
+    await corrections.mark(tx, marks)
+    await entity_links.resume_with_sources(tx, [*marks])
+    now, changed = context.now(), {"changed": ["superseded_by"]}
+    for row in await memories.by_ids(tx, [*marks]):
+        await history.record(tx, row, "updated", now=now, changed_by=actor, metadata=changed)
+        await store_version(tx, context, row, replace(row, updated_by=actor), done)
+
+
+async def store_version(
+    tx: Tx, context: MemoryContext, old: Memory, new: Memory, done: Marked
+) -> Memory:
+    """`revise` for a locked row whose text stays."""
+    vector = await memories.vector_if_any(tx, old.id, context.embedder.model_id)
+    new, recipients = await revise(tx, context, old, new, vector)
+    done.ids.append(new.id)
+    done.recipients |= recipients
+    return new
+
+
+async def _derived(tx: Tx, context: MemoryContext, rows: Sequence[Memory]) -> list[Memory]:
+    """Lock the memories derived from an agent's rows, except those that ended separately."""
+    if rows[0].agent_id not in context.graph_owners:
+        return []
+    ids = [row.id for row in rows]
+    states = {None if row.corrected else row.superseded_by for row in rows}
+    made = set(await derived_memories.derived_from(tx, ids)).difference(ids)
+    return [row for row in await memories.lock_live(tx, [*made]) if row.superseded_by in states]
+
+
+async def _is_writable(tx: Tx, context: MemoryContext, row: Memory) -> bool:
+    """An erasure removes rows in any order, which must not bring back those that are left."""
+    try:
+        await context.node.scopes.epochs_for_write(tx, row.agent_id, row.project_id)
+        await user_scopes.check_writable(tx, row.agent_id, row.project_id, row.user_id)
+    except (NotHome, ScopeErased, UserRestricted):
+        return False
+    return True

@@ -1,0 +1,100 @@
+"""Stores new versions of memories, and signs their announcements to peers."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime
+
+import numpy as np
+from numpy.typing import NDArray
+
+from gossip.cores.affinity import quantise_stored
+from gossip.drivers import diff_signing, revision
+from gossip.hooks import Announced
+from node.knowledge.name_links import link_names
+from node.memory.context import MemoryContext
+from storage.identity.records import DiffKind
+from storage.model import AgentId, Memory, Visibility
+from storage.postgres.pool import Tx
+from storage.rows import memories, revisions
+from storage.rows.diffs import DiffRow
+from storage.rows.knowledge import mentions
+
+
+async def revise(
+    tx: Tx, context: MemoryContext, old: Memory, new: Memory, vector: NDArray[np.float32] | None
+) -> tuple[Memory, set[AgentId]]:
+    """Store a new version of a locked row under its id; returns the row and the local recipients.
+
+    Peers get the new version, or its withdrawal when it is not shared any more. `vector` is that of
+    the new text, None for a memory without one. Call it last in a transaction, since the recipients
+    stay locked. Raises ScopeErased, NotHome.
+    """
+    now, node = context.now(), context.node
+    epochs = await node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
+    is_announced = (
+        vector is not None
+        and new.visibility is Visibility.GLOBAL
+        and (new.superseded_by is None or new.corrected)
+        and new.project_id in context.access.current.projects
+    )
+    new = replace(
+        new,
+        announced_at=old.announced_at or (now if is_announced else None),
+        updated_at=now,
+        origin_node=node.node_id,
+        agent_epoch=epochs.agent,
+        project_epoch=epochs.project,
+        hlc=node.clock.now(),
+    )
+    await memories.change(tx, new)
+    revisions.log_edit(tx, old, new)
+    if new.visibility is not old.visibility:
+        tx.log_deletion("visibility", (new.id, new.visibility.value))
+    has_new_text = (new.content, new.storage_form) != (old.content, old.storage_form)
+    if has_new_text and new.agent_id in context.graph_owners:
+        await mentions.unlink(tx, [new.id])
+        await link_names(tx, context, [new])
+    if vector is None and has_new_text:
+        await memories.purge_vectors(tx, [new.id])
+    if vector is not None and (has_new_text or new.visibility is not old.visibility):
+        is_public = new.visibility is Visibility.GLOBAL and new.user_id is None
+        shared_with = new.project_id if is_public else None
+        (cluster,) = context.clusters.place([vector], shared_with)
+        await memories.replace_vectors(tx, new, context.embedder.model_id, vector, cluster)
+    if vector is None or not is_announced:
+        if old.is_shared:
+            await revision.withdraw(tx, node, [new])
+        return new, set()
+    diff = announcement(context, new, vector, "revise" if old.announced_at else "add", now)
+    await revision.announce(tx, node, diff)
+    announced = Announced(new, diff.diff_id, diff.q8, has_new_text)
+    return new, await context.deliveries.deliver(tx, [announced])
+
+
+def announcement(
+    context: MemoryContext,
+    memory: Memory,
+    vector: NDArray[np.float32],
+    kind: DiffKind,
+    now: datetime,
+) -> DiffRow:
+    """The gossip message (diff) that announces a memory, signed with its agent's key.
+
+    Raises NotHome unless the agent belongs to this node.
+    """
+    settings = context.settings
+    q8 = quantise_stored(vector).raw
+    return diff_signing.sign_diff(
+        context.node,
+        memory,
+        vector,
+        kind,
+        model=context.embedder.model_id,
+        # The budget for forwarding it from peer to peer.
+        energy=context.walk_energy(memory.project_id, q8) if memory.project_id else 0,
+        ttl_ms=settings.ttl_ms,
+        hop_max=settings.hop_max,
+        grace_ms=settings.diff_grace_ms,
+        now=now,
+    )

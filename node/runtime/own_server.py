@@ -1,0 +1,17 @@
+"""How a node runs its embedded PostgreSQL."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from node.config.load import Config
+from node.process.workspace import Workspace
+from node.readers.connections import CONNECTIONS
+from storage.settings import EmbeddedSettings
+
+
+def server_arguments(workspace: Workspace, config: Config) -> tuple[Path, Path, EmbeddedSettings]:
+    """The arguments of `open_embedded` and `run_embedded`."""
+    connections = EmbeddedSettings().max_connections + CONNECTIONS * config.readers.count
+    settings = EmbeddedSettings(max_connections=connections, max_wal_mb=None)
+    return workspace.pg, workspace.logs / "postgresql.log", settings

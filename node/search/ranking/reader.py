@@ -1,0 +1,117 @@
+"""Puts a question to the compiled search, and reads texts for the rules that are due."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, TypeAlias
+
+from node.memory.settings import MemorySettings
+from node.search.prepared_query import PreparedQuery
+from node.search.ranking.links import names_to_follow, weigh_names
+from node.search.ranking.periods import refers_to_period
+from node.search.ranking.question import ASSISTANTS, MAX_CHARACTERS, USERS, Words
+from storage.kernels.scores import Query
+from storage.kernels.tables import Part
+from storage.model import Resident
+from storage.row_table import speaker_label
+from storage.rows.full_text import WORD_POOL
+from storage.words.bm25 import term_weights
+from storage.words.dates import Period
+from storage.words.languages import LANGUAGES
+from storage.words.traits import signature
+
+OVERFETCH: Final = 3
+"""Candidates by vector, and by words, for each requested hit."""
+POOL_ROWS: Final = 125_000
+"""Row count above which `word_pool` grows with its square root."""
+_SYMBOL: Final = re.compile(r"[A-Za-z]\w[._]_*[A-Za-z]\w")
+"""Part of a name in source code, such as `os.path` or `is_file`."""
+
+Weigh: TypeAlias = Callable[[list[int], int], Sequence[float]]
+"""The weight of each term, from the number of rows with it and the number of all rows."""
+
+
+def word_pool(rows: int) -> int:
+    """Matches by words whose cosines are compared, per candidate, for this row count."""
+    return round(WORD_POOL * math.sqrt(max(rows / POOL_ROWS, 1)))
+
+
+def candidates_for(search: PreparedQuery, settings: MemorySettings) -> int:
+    """How many candidates the search by vector takes, and about how many that by words."""
+    return max(search.wanted, settings.top_k) * OVERFETCH
+
+
+class Reader:
+    """The question of one compiled call. `record_of` gives None for a row that is not at hand."""
+
+    def __init__(
+        self, search: PreparedQuery, record_of: Callable[[Part, int], Resident | None]
+    ) -> None:
+        self.question = search.question
+        """After the call, its periods are those that were searched."""
+        self._search, self._record_of = search, record_of
+
+    def query(
+        self,
+        settings: MemorySettings,
+        limit: int,
+        depth: int,
+        rows: int,
+        weigh: Weigh | None = None,
+    ) -> Query:
+        """The query for the best `depth` of so many rows, of which the answer will have `limit`."""
+        search, question = self._search, self.question
+        words = [forms[0] for forms in question.words[:64]]
+        speakers = [*map(speaker_label, question.speakers)]
+        if question.speakers in (USERS, ASSISTANTS):
+            speakers.append(speaker_label(None))  # a memory without a speaker is the user's own
+        wanted = candidates_for(search, settings)
+        return Query(
+            vector=search.vector,
+            words=question.words,
+            aside=question.aside,
+            names=_bits(words, question.names),
+            marked=_bits(words, question.marked_among(words)),
+            codes=_bits(words, question.identifiers),
+            wording=signature([word[:3] for word in words]),
+            speakers=speakers,
+            periods=question.periods,
+            language=LANGUAGES.index(question.language),
+            # The meaning of a symbol is no better guide than its words, even if no text has them.
+            keeps_alpha=_SYMBOL.search(question.topic, 0, MAX_CHARACTERS) is not None,
+            asks_when=question.asks_when,
+            is_plain=question.is_plain,
+            is_yearly=question.is_yearly,
+            follows_names=question.is_sentence and not search.all_matches,
+            wanted=wanted,
+            pool=wanted * word_pool(rows),
+            limit=limit,
+            depth=depth,
+            alpha=settings.alpha,
+            weights=settings.weights,
+            weigh=weigh or partial(term_weights, question.words),
+            reader=self,
+        )
+
+    def anchor(self, newest_ms: int) -> Sequence[Period] | None:
+        """The periods as far back as the newest candidate; None if they need not move."""
+        asked, self.question = self.question, self.question.anchored([newest_ms])
+        return None if asked is self.question else self.question.periods
+
+    def names_period(self, part: Part, row: int) -> bool:
+        """Whether a row's text names a date in one of the periods."""
+        memory = self._record_of(part, row)
+        return memory is not None and refers_to_period(memory, self.question)
+
+    def names_in(self, part: Part, row: int, coverage: float) -> Words:
+        """The names by which the best candidate leads to others."""
+        return names_to_follow(partial(self._record_of, part, row), coverage, self.question)
+
+    weigh_names = staticmethod(weigh_names)
+
+
+def _bits(words: Sequence[str], chosen: frozenset[str]) -> int:
+    return sum([1 << at for at, word in enumerate(words) if word in chosen]) if chosen else 0

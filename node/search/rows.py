@@ -1,0 +1,190 @@
+"""Searches in PostgreSQL, for cold memories while the cold index is not usable."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from itertools import chain
+from typing import Final
+
+import msgspec
+
+from node.memory.context import MemoryContext
+from node.search.prepared_query import PreparedQuery, ResidentFilter
+from node.search.query import now_ms
+from node.search.ranking.reader import candidates_for, word_pool
+from storage.filters import Filters, readable_agents
+from storage.kernels.scores import REACH
+from storage.model import EPOCH, MemoryId, Resident, Viewer
+from storage.row_table import is_ordered
+from storage.rows import cold_rows, full_text, memories, neighbours
+from storage.rows.memories import FoundRow
+from storage.users import GENERAL
+from storage.words.bm25 import term_weights
+
+NEAREST: Final = 40
+"""The nearest rows that are read if their speaker, date or neighbours may speak for them."""
+
+
+class FoundRows:
+    """The rows that the searches of one query have found, as candidates beside the residents.
+
+    `residents` are the best hits among those alone, and `weights` the weights of the terms there.
+    """
+
+    def __init__(
+        self,
+        context: MemoryContext,
+        search: PreparedQuery,
+        residents: Sequence[Resident],
+        weights: Mapping[str, float],
+    ) -> None:
+        self.memories: dict[MemoryId, Resident] = {}
+        self.cosines: dict[MemoryId, float] = {}
+        self._context, self._search = context, search
+        self._residents, self._weights = residents, weights
+        self._has_words = context.residency.has_words and not search.viewer.users.all_users
+        """Whether RAM has the words of all residents that the viewer may see."""
+        self._counts: Mapping[str, int] = {}
+        self._total = 0
+
+    def _add(self, rows: Iterable[FoundRow]) -> list[MemoryId]:
+        context, added = self._context, []
+        for row in rows:
+            if not (self._has_words and row.memory.id in context.residency.graph):
+                self.memories[row.memory.id] = Resident.of(row.memory, context.node.node_id)
+                self.cosines[row.memory.id] = row.cosine or 0.0
+            added.append(row.memory.id)
+        return added
+
+    async def nearest(self, limit: int) -> list[MemoryId]:
+        """Add the nearest rows. Without words, a note is a hit only if it is among `limit`."""
+        is_plain = self._search.question.is_plain and not any(map(is_ordered, self._residents[:1]))
+        return await self._nearest(self._search.filters, limit if is_plain else max(limit, NEAREST))
+
+    async def _nearest(self, filters: Filters, limit: int) -> list[MemoryId]:
+        """The nearest general rows, and the nearest of the user's, which are compared exactly."""
+        viewer = self._search.viewer
+        rows: list[FoundRow] = []
+        if viewer.users.general:
+            rows += await self._nearest_general(replace(viewer, users=GENERAL), filters, limit)
+        if viewer.users != GENERAL:
+            own = replace(viewer, users=viewer.users._replace(general=False))
+            rows += await self._compared(own, filters, limit)
+        return self._add(rows)
+
+    async def _nearest_general(
+        self, viewer: Viewer, filters: Filters, limit: int
+    ) -> Sequence[FoundRow]:
+        context, search = self._context, self._search
+        if not filters.has_other_filters:  # a scan of the vectors alone is several times as fast
+            general = msgspec.structs.replace(search, viewer=viewer, filters=filters)
+            accept, node_id = ResidentFilter(general, now_ms(context)), context.node.node_id
+            agents, model = readable_agents(viewer, filters.agents), context.embedder.model_id
+            rows, is_all = await context.db.read(
+                cold_rows.nearest, search.vector, model, agents, 2 * limit
+            )
+            rows = [row for row in rows if accept(Resident.of(row.memory, node_id))]
+            if is_all or len(rows) >= limit:
+                return rows[:limit]
+        return await self._compared(viewer, filters, limit)
+
+    async def _compared(self, viewer: Viewer, filters: Filters, limit: int) -> Sequence[FoundRow]:
+        context, search = self._context, self._search
+        return await context.db.read(
+            memories.search_vectors,
+            search.vector,
+            context.embedder.model_id,
+            viewer,
+            context.now(),
+            limit=limit,
+            filters=filters,
+            superseded=search.superseded,
+        )
+
+    async def matching(self) -> list[MemoryId]:
+        """Add the rows that match by words, and count the rows with each term."""
+        context, search = self._context, self._search
+        viewer, filters, db = search.viewer, search.filters, context.db
+        if viewer.user_id is None:
+            total = await db.read(cold_rows.count, readable_agents(viewer, filters.agents))
+        else:
+            total = await db.read(memories.count_for_user, viewer, context.now())
+        read = db.read if filters.is_indexed or viewer.user_id else db.read_committed
+        rows, counts = await read(
+            full_text.search,
+            self._weights,
+            search.vector,
+            context.embedder.model_id,
+            viewer,
+            context.now(),
+            limit=candidates_for(search, context.settings),
+            alpha=context.settings.alpha,
+            cap=context.settings.word_candidates,
+            pool=word_pool(total),
+            filters=filters,
+            superseded=search.superseded,
+            resident=context.residency.graph if self._has_words else (),
+        )
+        if not filters.has_other_filters:
+            self._counts, self._total = counts, total
+        return self._add(rows)
+
+    def weigh(self, counts: list[int], total: int) -> list[float]:
+        """The weights of the terms among all rows, given their counts among those in RAM.
+
+        PostgreSQL counts only up to a cap. The count of a more frequent term is extrapolated.
+        """
+        words, cap = self._search.question.words, self._context.settings.word_candidates
+        if not self._counts:
+            return term_weights(words, counts, total)
+        rows = [
+            self._counts[term]
+            if self._counts.get(term, cap) < cap
+            else max(self._counts.get(term, 0), count * self._total // max(total, 1))
+            for term, count in zip(chain(*words), counts, strict=True)
+        ]
+        return term_weights(words, rows, self._total)
+
+    @property
+    def has_period_or_speaker(self) -> bool:
+        question = self._search.question
+        is_named = question.periods or question.speakers
+        return bool(is_named and question.words) and self._search.has_vector
+
+    async def of_period_or_speaker(self, limit: int) -> list[MemoryId]:
+        """Add the nearest rows of each period that the question names, and of its speakers."""
+        question, filters = self._search.question, self._search.filters
+        known = (*self._residents, *self.memories.values())
+        anchored = question.anchored(each.created_ms for each in known)
+        wanted = []
+        for period in dict.fromkeys((*question.periods, *anchored.periods)):
+            since, until = _moment(period.start_ms), _moment(period.end_ms)
+            since, until = max(since, filters.since or since), min(until, filters.until or until)
+            wanted.append(replace(filters, since=since, until=until))
+        if speakers := question.speakers & (filters.who or question.speakers):
+            wanted.append(replace(filters, who=speakers))
+        return [found for each in wanted for found in await self._nearest(each, limit)]
+
+    async def around(self, seeds: Sequence[Resident]) -> list[MemoryId]:
+        """Add the rows next to `seeds` in their sequences."""
+        context, search = self._context, self._search
+        rows = await context.db.read_committed(
+            neighbours.around,
+            seeds,
+            REACH,
+            search.vector,
+            context.embedder.model_id,
+            search.viewer,
+            context.now(),
+            superseded=search.superseded or search.as_of is not None,
+            known=[*self.memories],
+        )
+        accept, node_id = ResidentFilter(search, now_ms(context)), context.node.node_id
+        return self._add(row for row in rows if accept(Resident.of(row.memory, node_id)))
+
+
+def _moment(milliseconds: int) -> datetime:
+    """The bound of a period as a time; an open end is far in the past or future."""
+    return EPOCH + timedelta(milliseconds=max(min(milliseconds, 2**47), -(2**45)))

@@ -1,0 +1,65 @@
+"""The stages of one recall: how long each took, and which failed or came too late."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Sized
+from typing import TypeVar
+
+import msgspec
+import trio
+
+from storage.errors import MnemeshError
+
+S = TypeVar("S", bound=Sized)
+
+
+class Stage(msgspec.Struct, frozen=True):
+    """One step of a recall."""
+
+    name: str
+    """`embed`; `hot` and `words`, the searches by vector and by words; `scan`, their share in the
+    cold index, and `cold`, the fetch of its finalists; without the index `cold` and `text`,
+    searches in PostgreSQL, then `period` and `around`, rows of the named period or speaker and next
+    to good candidates; `graph`; `fuse`; `rerank`."""
+    seconds: float
+    count: int
+    """Number of candidates found."""
+
+
+class Stages:
+    """Runs steps under the deadline of a recall, which is a time of trio's clock."""
+
+    def __init__(self, deadline: float) -> None:
+        self.deadline = deadline
+        self.done: dict[str, Stage] = {}
+        self.degraded: list[str] = []
+        """`name: reason` for each step that failed or was late."""
+
+    def note(self, name: str, seconds: float, count: int) -> None:
+        """Record a step; a repeated one adds to the time, and replaces the count."""
+        earlier = self.done.get(name)
+        self.done[name] = Stage(name, seconds + (earlier.seconds if earlier else 0.0), count)
+
+    async def attempt(
+        self, name: str, work: Callable[[], Awaitable[S]], *, is_timed: bool = True
+    ) -> S | None:
+        """What a step has found; None if it is late or fails. Raises what no retry would mend.
+
+        Unless `is_timed`, the caller records a step that succeeds.
+        """
+        started, reason = time.perf_counter(), "deadline"
+        try:
+            with trio.move_on_at(self.deadline):
+                found = await work()
+                if is_timed:
+                    self.note(name, time.perf_counter() - started, len(found))
+                return found
+        except MnemeshError as error:
+            if not error.retryable:
+                raise
+            reason = error.code
+        self.note(name, time.perf_counter() - started, 0)
+        if f"{name}: {reason}" not in self.degraded:
+            self.degraded.append(f"{name}: {reason}")
+        return None

@@ -1,0 +1,104 @@
+"""What each memory is worth in the context for a prompt. No IO.
+
+Length matters as much as meaning: people state facts in few words, and one long answer takes the
+room of ten of them. The weights were chosen from a coarse grid on the data of `bench quality`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from datetime import datetime
+from typing import Final
+
+import numpy as np
+
+from node.search.ranking.question import ASSISTANTS, Question
+from node.search.recall import RecallResult
+from node.sessions.candidates import Candidates, Floats, Places
+from storage.model import NO_DETAILS, to_ms
+
+NEIGHBOUR: Final = 0.25
+"""The weight of the better neighbouring turn's match with the prompt; a memory's own has 1."""
+RECALL: Final = 3.0
+"""The weight of its score in a recall, as a share of the best score."""
+RECALL_IF_NAMED: Final = 6.0
+"""The same for a prompt that names a speaker or a past period, which only a recall understands."""
+BY_USER: Final = 1.5
+STATEMENT: Final = np.array([0, 1, 2, 4], np.float32)
+"""By the weight of a standing statement, which is 0 for any other text."""
+LENGTH: Final = 1.3
+"""The weight of the logarithm of its length."""
+LABEL: Final = 16
+"""Characters that any entry needs besides its text."""
+ALIKE: Final = 0.2
+"""The cosine from which a later text may update an earlier one."""
+FEW: Final = 10
+"""The mean of a few vectors says little, so it is taken as if so many more were zero."""
+
+
+class Values:
+    """The values of the candidates of one context.
+
+    All texts of one person resemble each other, and a small model mostly sees that. So vectors are
+    compared after their mean is subtracted, which leaves what is particular to each.
+    """
+
+    def __init__(
+        self, candidates: Candidates, recalls: Sequence[RecallResult], now: datetime
+    ) -> None:
+        self._candidates = candidates
+        vectors = candidates.vectors
+        self._mean = mean = vectors.sum(axis=0) / np.float32(len(vectors) + FEW)
+        squares = np.einsum("ij,ij->i", vectors, vectors)
+        lengths = np.sqrt(np.maximum(squares - 2 * (vectors @ mean) + mean @ mean, 0)) + 1e-9
+        self._scales = (squares > 0) / lengths
+        meanings, recalled = [], np.zeros(len(vectors), np.float32)
+        for found in recalls:
+            if (search := found.search) is None or not len(vectors):
+                continue
+            if search.has_vector:
+                cosines = self._centred_products(search.vector)
+                meanings.append((cosines - cosines.mean()) / (cosines.std() + 1e-9))
+            weight = RECALL_IF_NAMED if _names_its_source(search.question, now) else RECALL
+            best = max((hit.score for hit in found.hits), default=0.0) or 1.0
+            for hit in found.hits:
+                if (at := candidates.index.get(hit.memory.id)) is not None:
+                    recalled[at] = max(recalled[at], weight * hit.score / best)
+        meaning = np.max(meanings, axis=0) if meanings else np.zeros_like(recalled)
+        match = meaning + recalled
+        self._worth = match + NEIGHBOUR * candidates.beside(match) + BY_USER * candidates.by_user
+
+    def _centred_products(self, vector: Floats) -> Floats:
+        """The product of a centred vector with each candidate's centred unit vector."""
+        centred = vector - self._mean
+        products = self._candidates.vectors @ centred - self._mean @ centred
+        return np.asarray(products * self._scales, np.float32)
+
+    def of(self, places: Places, weights: Places, lengths: Places) -> Floats:
+        """The values of texts from these candidates, by their statements and their characters."""
+        length = LENGTH * np.log(lengths.astype(np.float32) + LABEL)
+        return np.asarray(self._worth[places] + STATEMENT[weights] - length, np.float32)
+
+    def successor(self, at: int, among: Container[int]) -> int | None:
+        """The most similar thing that the same person said later, which may be an update.
+
+        A wrong guess only adds a line to the context.
+        """
+        if (speaker := self._speaker(at))[-1] in ASSISTANTS:
+            return None
+        cosines = self._centred_products(self._candidates.vectors[at])[at + 1 :] * self._scales[at]
+        alike = np.flatnonzero(cosines >= ALIKE)
+        later: list[int] = (at + 1 + alike[np.argsort(-cosines[alike], kind="stable")]).tolist()
+        return next(
+            (each for each in later if each in among and self._speaker(each) == speaker), None
+        )
+
+    def _speaker(self, at: int) -> tuple[object, ...]:
+        memory = self._candidates.memories[at]
+        who = None if self._candidates.by_user[at] else (memory.details or NO_DETAILS).who
+        return memory.agent_id, memory.user_id, who
+
+
+def _names_its_source(question: Question, now: datetime) -> bool:
+    is_past = any(each.end_ms <= to_ms(now) for each in question.periods)
+    return bool(question.names) or question.speakers == ASSISTANTS or is_past

@@ -1,0 +1,99 @@
+"""Runs each benchmark at its smallest size, to see that it still works.
+
+Figures of that size mean nothing. So a benchmark passes if it prints its result and meets its exact
+limits, which are those on wrong results.
+"""
+
+from __future__ import annotations
+
+import gzip
+import json
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from rich.console import Console
+
+from ops.bench.quality_tasks import Asked, Corpus, Turn
+from ops.conversations import START, make_conversations
+from ops.mesh.nodes import ROOT
+
+DATA: Final = "DATA"
+"""Stands for a folder with a generated data set."""
+SMALLEST: Final = {
+    "quality": [f"{DATA} --part bundled"],
+    "peers": ["--size 300"],
+    "against": [f"{DATA} --size 600", "--part laptop --size 100"],
+    "million": ["--size 1000"],
+    "users": ["--size 1000"],
+    "gossip": [
+        "--part walk --size 3",
+        "--part burst --size 20",
+        "--part tombstones --size 3",
+        "--part missed --size 20",
+        "--part liveness --size 12",
+        "--part idle --size 2",
+    ],
+    "ask": ["--size 600"],
+    "sessions": ["--size 200"],
+    "import": ["--size 20000"],
+    "backup": ["--size 1000"],
+    "index": ["--size 1000"],
+}
+
+
+def run(console: Console, folders: Sequence[str] = tuple(SMALLEST)) -> int:
+    """Run the benchmarks that `folders` names; returns the exit code."""
+    if unknown := [name for name in folders if name not in SMALLEST]:
+        raise SystemExit(f"{unknown[0]} is not a benchmark; choose from {', '.join(SMALLEST)}")
+    code = 0
+    with tempfile.TemporaryDirectory(prefix="mnb-") as data:
+        write_talks(Path(data))
+        for name, options in [(x, each) for x in folders for each in SMALLEST[x]]:
+            words = [data if word == DATA else word for word in options.split()]
+            begun, output = time.monotonic(), _output_of(name, *words)
+            if fault := fault_in(output):
+                console.print(output, markup=False, highlight=False)
+                code = 1
+            seconds = time.monotonic() - begun
+            console.print(f"{name} {options}: {fault or 'ok'}, {seconds:.0f} s", highlight=False)
+    return code
+
+
+def _output_of(*arguments: str) -> str:
+    command = [sys.executable, "-m", "ops.bench", *arguments]
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            return process.communicate()[0]
+        except KeyboardInterrupt:  # `subprocess.run` would kill it, and leave its nodes running
+            process.terminate()
+            process.communicate()
+            raise
+
+
+def fault_in(output: str) -> str | None:
+    """What is wrong with a benchmark that has printed this."""
+    last = output.rstrip().rpartition("\n")[2]
+    if not last.startswith('{"bench"'):
+        return "it ended without a result"
+    missed = [bar for bar in json.loads(last)["bars"] if not bar["ok"]]
+    wrong = [f"{bar['name']} is {bar['value']}" for bar in missed if bar["bar"].startswith("==")]
+    return ", ".join(wrong) or None
+
+
+def write_talks(folder: Path) -> None:
+    """Write generated conversations in the format of `bench quality`."""
+    turns, questions = make_conversations(1)
+    begun = START.timestamp()
+    said = (
+        Turn(str(at), each.text, each.talk, each.speaker, time=begun + 60 * at)
+        for at, each in enumerate(turns)
+    )
+    asked = (Asked(each.text, (str(each.evidence),)) for each in questions)
+    data = msgspec.json.encode([Corpus(tuple(said), tuple(asked))])
+    (folder / "locomo.json.gz").write_bytes(gzip.compress(data))

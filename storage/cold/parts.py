@@ -1,0 +1,216 @@
+"""The segments of the cold index as parts of a search.
+
+The index decides by itself what a viewer may see and applies most filters, so that its results are
+nearly always hits. They remain candidates: the caller checks each against its record or row.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from dataclasses import fields
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from storage.cold.entries import (
+    GLOBAL,
+    NO_PROJECT,
+    PERSONAL,
+    SUPERSEDED,
+    required_labels,
+    user_label,
+)
+from storage.cold.segment import Damaged, Keys, Segment, key_of_id
+from storage.filters import Filters, readable_agents
+from storage.kernels.tables import Part, Scope
+from storage.kernels.vectors import nearest, short_list_size
+from storage.model import ProjectId, Viewer, Visibility
+
+Mask = NDArray[np.bool_]
+
+SPARSE: Final = 4
+"""Rows that are fewer than a segment's divided by this are listed rather than masked."""
+MAX_VIEWS: Final = 64
+EXACT_ROWS: Final = 2_048
+"""Up to this many rows of a segment are compared by their int8 codes, without the sign bits."""
+BESIDES_USERS: Final = attrgetter(*(each.name for each in fields(Viewer) if each.name != "users"))
+
+
+class _View(NamedTuple):
+    """What a viewer sees of a segment, whichever user it acts for."""
+
+    shared: Mask
+    personal: Mask | None
+    """The access classes of users' rows, unless there are none to search."""
+    part: Part | None
+    """The rows of the `shared` classes."""
+
+
+class Selection:
+    """The conditions of one query on the rows of any segment.
+
+    With `only_cold`, residents are left out, and the segments must be those of `ColdMarks`.
+    """
+
+    def __init__(self, viewer: Viewer, filters: Filters, superseded: bool, only_cold: bool) -> None:
+        self._viewer, self._filters = viewer, filters
+        self._superseded, self._only_cold = superseded, only_cold
+        users = viewer.users
+        rights = BESIDES_USERS(viewer), users.general, users.all_users
+        self._key = *rights, filters.agents, superseded, only_cold
+
+    def parts(self, segments: Sequence[Segment]) -> list[Part]:
+        """The rows that can be found; those of the viewer's user are separate parts."""
+        parts, user_id = [], self._viewer.user_id
+        is_filtered = self._filters.has_other_filters
+        for segment in segments:
+            view: _View = segment.views.get(self._key) or self._view(segment)
+            if (shared := view.part) is not None:
+                if is_filtered and (chosen := self._chosen(segment)) is not None:
+                    shared = self._shared(segment, view.shared, shared.visible, chosen)
+                parts.append(shared)
+            if view.personal is not None and user_id is not None:
+                own = segment.by_term.holders(user_label(user_id))
+                if own is not None and (part := self._own(segment, view.personal, own)):
+                    parts.append(part)
+        return parts
+
+    def _view(self, segment: Segment) -> _View:
+        users, allowed, views = self._viewer.users, self._allowed(segment), segment.views
+        is_personal = segment.owners[:, 2] & PERSONAL > 0
+        shared = allowed & np.where(is_personal, users.all_users, users.general)
+        counts = segment.counts
+        if self._only_cold:
+            classes = segment.classes[segment.marks.is_cold]
+            if classes.view(np.uint32).max(initial=0) >= len(shared):
+                raise Damaged("a row has no access class")
+            counts = np.bincount(classes, minlength=len(shared))
+        personal, visible = allowed & is_personal, int(counts[shared].sum())
+        if len(views) >= MAX_VIEWS:
+            views.clear()
+        view = views[self._key] = _View(
+            shared,
+            personal if counts[personal].any() and not users.all_users else None,
+            self._shared(segment, shared, visible) if visible else None,
+        )
+        return view
+
+    def _shared(
+        self, segment: Segment, seen: Mask, visible: int, chosen: Mask | None = None
+    ) -> Part:
+        mask, rows = segment.marks.is_cold if self._only_cold else None, None
+        count = visible if chosen is None else min(visible, int(np.count_nonzero(chosen)))
+        if SPARSE * count < segment.size:
+            listed = np.flatnonzero(seen.take(segment.classes) if chosen is None else chosen)
+            rows = (listed if mask is None else listed[mask[listed]]).astype(np.int32)
+        return Part(
+            segment.table,
+            segment.size,
+            seen,
+            visible,
+            [segment.by_term],
+            rows=rows,
+            mask=mask,
+            chosen=chosen,
+            ids=segment.ids,
+            is_exact=count <= EXACT_ROWS,
+        )
+
+    def _own(self, segment: Segment, seen: Mask, rows: NDArray[np.int32]) -> Part | None:
+        if self._only_cold:
+            rows = rows[segment.marks.is_cold.take(rows)]
+        if not (len(rows) and len(rows := rows[seen.take(segment.classes.take(rows))])):
+            return None
+        return Part(
+            segment.table,
+            segment.size,
+            seen,
+            len(rows),
+            [segment.by_row],
+            rows=rows,
+            chosen=self._chosen(segment) if self._filters.has_other_filters else None,
+            ids=segment.ids,
+            is_personal=True,
+        )
+
+    def _allowed(self, segment: Segment) -> Mask:
+        """`storage.filters.visible` for each access class, apart from users."""
+        agents, projects, flags = segment.owners.T
+        viewer = self._viewer
+        in_project, is_global = projects == _project_key(viewer.project), flags & GLOBAL > 0
+        own, is_own = in_project | (not viewer.confined), agents == key_of_id(viewer.agent_id)
+        allowed: Mask = np.where(is_own, own, is_global & in_project)
+        allowed &= _is_in(projects, {NO_PROJECT, *map(key_of_id, viewer.projects)})
+        if (authors := readable_agents(viewer, self._filters.agents)) is not None:
+            allowed &= _is_in(agents, set(map(key_of_id, authors)))
+        if not self._superseded:
+            allowed &= flags & SUPERSEDED == 0
+        allowed[0] = False
+        return allowed
+
+    def _chosen(self, segment: Segment) -> Mask | None:
+        """The rows that pass the filters on labels, classes and importance; None without any."""
+        filters, conditions = self._filters, []
+        for group in required_labels(filters):
+            conditions.append(has_one := np.zeros(segment.size, np.bool_))
+            for rows in map(segment.by_term.holders, group):
+                if rows is not None:
+                    has_one[rows] = True
+        _, projects, flags = segment.owners.T
+        if filters.projects:
+            is_wanted = _is_in(projects, set(map(key_of_id, filters.projects)))
+            conditions.append(is_wanted.take(segment.classes))
+        if filters.visibility is not None:
+            is_wanted = (flags & GLOBAL > 0) == (filters.visibility is Visibility.GLOBAL)
+            conditions.append(is_wanted.take(segment.classes))
+        if filters.importance_min is not None:
+            conditions.append(segment.importance >= np.float32(filters.importance_min))
+        return np.logical_and.reduce(conditions) if conditions else None
+
+
+def decides(filters: Filters) -> bool:
+    """Whether the index can tell by itself which rows pass."""
+    is_unknown = filters.metadata or filters.as_of or filters.kinds or filters.repository
+    return not (is_unknown or filters.pinned is False)
+
+
+def measure(segments: Sequence[Segment], rng: random.Random) -> tuple[float, int] | None:
+    """Recall@10 of one search between two stored vectors, and about how many rows it compared.
+
+    None while searches compare all rows anyway.
+    """
+    large = [each for each in segments if each.table.has_signs and each.live > EXACT_ROWS]
+    if not large:
+        return None
+    segment = rng.choice(large)
+    first, second = (
+        segment.vectors(slice(x, x + 1))[0] for x in rng.sample(range(segment.size), 2)
+    )
+    probe = 2 * first + second
+    if not probe.any():
+        return None
+    probe /= np.linalg.norm(probe)
+
+    def cosines(exact_rows: float) -> list[float]:
+        parts = [
+            Part(
+                x.table, x.size, np.arange(len(x.owners)) > 0, x.live, is_exact=x.live <= exact_rows
+            )
+            for x in segments
+        ]
+        return [cosine for *_, cosine in nearest(Scope(parts, -1 << 62), probe, 10)]
+
+    found, exact, total = cosines(EXACT_ROWS), cosines(np.inf), sum(x.live for x in segments)
+    compared = sum(short_list_size(x.live, total, 10) if x in large else x.live for x in segments)
+    return sum(each >= exact[-1] for each in found) / len(exact), round(compared)
+
+
+def _is_in(keys: Keys, wanted: set[int]) -> Mask:
+    return np.fromiter(map(wanted.__contains__, keys.tolist()), np.bool_, len(keys))
+
+
+def _project_key(project: ProjectId | None) -> int:
+    return NO_PROJECT if project is None else key_of_id(project)

@@ -1,0 +1,321 @@
+# cython: cdivision=True, auto_pickle=False
+"""One call from a query's vector and words to ranked rows, whichever tables they are in.
+
+`rank` reads from top to bottom as the steps of a search. Only the rules that need a text call back
+into Python, through the query's `reader`.
+"""
+
+from collections import Counter
+from time import perf_counter
+
+import cython
+from cython.cimports.libc.stdint import INT64_MIN, int64_t
+from cython.cimports.libcpp.vector import vector
+from cython.cimports.storage.kernels.scores import PERIOD, Candidate, Period, Pool, Query
+from cython.cimports.storage.kernels.tables import (
+    BestFirst,
+    Part,
+    Scope,
+    Turn,
+    passes,
+    row_at,
+    sort_key,
+)
+from cython.cimports.storage.kernels.vectors import Near
+from cython.cimports.storage.kernels.words import Matches, Tally
+
+from storage.kernels.scores import REACH
+
+SEEDS = cython.declare(cython.Py_ssize_t, 40)  # the best candidates, whose neighbours are added
+SEED_BONUS = cython.declare(cython.double, 0.3)  # for the right speaker, and again for the period
+# The rows of a period or speaker are compared with the query only if there are at most this many.
+# Where there are more, the ordinary searches find enough of them.
+MOST_COMPARED = cython.declare(cython.size_t, 4_000)
+# More matches become candidates if the best is a turn, since speaker and date decide among those.
+IN_SEQUENCES = cython.declare(cython.Py_ssize_t, 2)
+LINKED = cython.declare(cython.Py_ssize_t, 10)  # the most rows that the best one's names lead to
+VOICES = cython.declare(cython.Py_ssize_t, 8)
+
+
+@cython.cclass
+class Ranking:
+    """The result of a search; see the stub for the fields."""
+
+    hits = cython.declare(list, visibility="readonly")
+    weights = cython.declare(list, visibility="readonly")
+    seeds = cython.declare(list, visibility="readonly")
+    voices = cython.declare(list, visibility="readonly")
+    may_fold = cython.declare(cython.bint, visibility="readonly")
+    near = cython.declare(cython.Py_ssize_t, visibility="readonly")
+    matched = cython.declare(cython.Py_ssize_t, visibility="readonly")
+    cold = cython.declare(cython.Py_ssize_t, visibility="readonly")
+    near_seconds = cython.declare(cython.double, visibility="readonly")
+    word_seconds = cython.declare(cython.double, visibility="readonly")
+
+
+def rank(scope: Scope, query: Query) -> Ranking:
+    """The best rows by meaning, words, speaker, date and neighbours."""
+    result: Ranking = Ranking()
+    started: cython.double = perf_counter()
+    near = cython.declare(vector[Near])
+    query.probe.nearest(scope, query.wanted, near)
+    result.near_seconds = perf_counter() - started
+
+    pool: Pool = Pool(scope, query, Matches(scope, query.words, query.weigh, query.names))
+    for each in near:
+        pool.add(each.place)
+    result.near, result.matched = near.size(), _add_matches(pool)
+    result.word_seconds = perf_counter() - started - result.near_seconds
+    _note_cold_rows(pool, result)
+
+    if query.words:
+        _add_periods(pool)
+        _add_speakers(pool)
+    pool.balance()
+    result.seeds = []
+    if query.words and (not query.is_plain or _has_turns(pool)):
+        _keep_seeds(pool)
+        result.seeds = _add_neighbours(pool)
+    _follow_names(pool)
+    if result.seeds:
+        pool.find_context()
+    return _scored(pool, result)
+
+
+def rank_given(scope: Scope, query: Query) -> Ranking:
+    """The score of `rank` for all rows of one part: hits whose nodes have found their context."""
+    pool: Pool = Pool(scope, query, Matches(scope, query.words, query.weigh, query.names))
+    row: cython.int
+    for row in range(cython.cast(Part, scope.parts[0]).size):
+        pool.add(row)
+    pool.balance()
+    _follow_names(pool)
+    pool.take_context()
+    return _scored(pool, Ranking())
+
+
+@cython.cfunc
+def _scored(pool: Pool, result: Ranking) -> Ranking:
+    pool.score()
+    result.hits, result.may_fold = pool.hits(), pool.may_fold()
+    result.weights = pool.matches.weights
+    return result
+
+
+@cython.cfunc
+def _add_matches(pool: Pool) -> cython.Py_ssize_t:
+    """Add the best rows by words; returns their number.
+
+    Hundreds of texts with the same word have nearly the same BM25 score, so a third of the places
+    go to those of a larger pool that also have a high cosine.
+    """
+    scope: Scope = pool.scope
+    query: Query = pool.query
+    found = cython.declare(vector[Tally])
+    pool.matches.best(query.pool, query.wanted, found)
+    if found.empty():
+        return 0
+    size: cython.Py_ssize_t = found.size()
+    first: cython.int = pool.add(found[0].place)
+    count: cython.Py_ssize_t = query.wanted
+    count *= IN_SEQUENCES if pool.candidates[first].sequence else 1
+    sure: cython.Py_ssize_t = size if size <= count else 2 * count // 3
+    at: cython.Py_ssize_t
+    for at in range(sure):
+        pool.add(found[at].place)
+    best: BestFirst = BestFirst(count - sure)
+    rows = cython.declare(vector[cython.int])
+    scores = cython.declare(vector[cython.float])
+    number: cython.Py_ssize_t
+    for number in range(len(scope.parts) if sure < size else 0):
+        rows.clear()
+        scores.clear()
+        for at in range(sure, size):
+            if scope.number_of(found[at].place) == number:
+                rows.push_back(found[at].place - scope.firsts[number])
+                scores.push_back((1 - query.alpha) * found[at].score / found[0].score)
+        _add_cosines(pool, number, rows, scores, query.alpha, best)
+    while cython.cast(cython.Py_ssize_t, best.at) < count - sure and best.advance():
+        pool.add(best.place)
+    return sure + best.at
+
+
+@cython.cfunc
+def _add_cosines(
+    pool: Pool,
+    number: cython.Py_ssize_t,
+    rows: vector[cython.int],
+    scores: vector[cython.float],
+    weight: cython.double,
+    best: BestFirst,
+) -> cython.int:
+    """Offer rows of a part to `best`, each by its score, if any, and its weighted cosine."""
+    cosines = cython.declare(vector[cython.float])
+    cosines.resize(rows.size())
+    scores.resize(rows.size())
+    part: Part = pool.scope.parts[number]
+    pool.query.probe.compare(part.table, rows.data(), rows.size(), cosines.data())
+    at: cython.size_t
+    for at in range(rows.size()):
+        score: cython.float = scores[at] + weight * max(cosines[at], 0)
+        best.keys.push_back(sort_key(score, pool.scope.firsts[number] + rows[at]))
+    return 0
+
+
+@cython.cfunc
+def _note_cold_rows(pool: Pool, result: Ranking) -> cython.int:
+    """Count the cold candidates, and pick one of each speaker whom only they have."""
+    rows, known = {}, {0}
+    counts = None
+    at: cython.size_t
+    for at in range(pool.candidates.size()):
+        each: cython.pointer[Candidate] = cython.address(pool.candidates[at])
+        part: Part = pool.scope.parts[each.part]
+        result.cold += part.ids is not None
+        if each.speaker and part.ids is None:
+            known.add(each.speaker)
+        elif each.speaker:
+            counts = Counter() if counts is None else counts
+            counts[each.speaker] += 1
+            rows.setdefault(each.speaker, (part, each.row))
+    frequent = () if counts is None else counts.most_common()
+    result.voices = [rows[speaker] for speaker, _ in frequent if speaker not in known][:VOICES]
+    return 0
+
+
+@cython.cfunc
+def _add_periods(pool: Pool) -> cython.int:
+    """Add the nearest rows of each named period. "In July" is the last July with memories."""
+    query: Query = pool.query
+    at: cython.size_t
+    for at in range(query.periods.size()):
+        _add_nearest(pool, cython.address(query.periods[at]))
+    if not query.is_yearly or query.periods.empty() or pool.candidates.empty():
+        return 0
+    newest: int64_t = INT64_MIN
+    for at in range(pool.candidates.size()):
+        newest = max(newest, pool.candidates[at].created)
+    periods = query.reader.anchor(newest)
+    if periods is not None:
+        query.periods.clear()
+        for start, end in periods:
+            query.periods.push_back(Period(start, end))
+            _add_nearest(pool, cython.address(query.periods.back()))
+    return 0
+
+
+@cython.cfunc
+def _add_speakers(pool: Pool) -> cython.int:
+    """Add the nearest rows of the named speakers, unless enough of them are candidates."""
+    said: cython.Py_ssize_t = 0
+    at: cython.size_t
+    for at in range(pool.candidates.size()):
+        said += pool.query.is_by(pool.candidates[at].speaker)
+    if said < pool.query.limit and not pool.query.speakers.empty():
+        _add_nearest(pool, cython.NULL)
+    return 0
+
+
+@cython.cfunc
+def _add_nearest(pool: Pool, period: cython.pointer[Period]) -> cython.int:
+    """Add the nearest rows of a period, or without one those of the named speakers."""
+    scope: Scope = pool.scope
+    best: BestFirst = BestFirst(SEEDS)
+    rows = cython.declare(vector[cython.int])
+    number: cython.Py_ssize_t
+    at: cython.Py_ssize_t
+    for number in range(len(scope.parts)):
+        part: Part = scope.parts[number]
+        rows.clear()
+        for at in range(part.count):
+            row: cython.Py_ssize_t = row_at(part, at)
+            if period != cython.NULL:
+                if not period.start <= part.table.created[row] < period.end:
+                    continue
+            elif not (part.table.speakers[row] and pool.query.is_by(part.table.speakers[row])):
+                continue
+            if passes(scope, part, row):
+                rows.push_back(row)
+                if best.keys.size() + rows.size() > MOST_COMPARED:
+                    return 0
+        _add_cosines(pool, number, rows, [], 1, best)
+    added: cython.Py_ssize_t = 0
+    while added < SEEDS and best.advance():
+        if scope.accepts(best.place):
+            pool.add(best.place)
+            added += 1
+    return 0
+
+
+@cython.cfunc
+def _has_turns(pool: Pool) -> cython.bint:
+    at: cython.size_t
+    for at in range(pool.candidates.size()):
+        if pool.candidates[at].sequence:
+            return True
+    return False
+
+
+@cython.cfunc
+def _keep_seeds(pool: Pool) -> cython.int:
+    """Keep the best candidates by their own match, speaker and date, in that order."""
+    query: Query = pool.query
+    at: cython.size_t
+    for at in range(pool.candidates.size()):
+        each: cython.pointer[Candidate] = cython.address(pool.candidates[at])
+        each.values[PERIOD] = query.fit(each.created)
+        each.score = pool.own_match(each)
+        each.score += SEED_BONUS * (query.is_by(each.speaker) + each.values[PERIOD])
+    return pool.keep_best(max(SEEDS, query.limit))
+
+
+@cython.cfunc
+def _add_neighbours(pool: Pool) -> list:
+    """Add the rows next to the candidates in their sequences; returns those candidates."""
+    seeds = []
+    turns = cython.declare(vector[Turn])
+    in_shared_parts: cython.bint = False
+    at: cython.size_t
+    for at in range(pool.candidates.size()):
+        each: cython.pointer[Candidate] = cython.address(pool.candidates[at])
+        if each.sequence:
+            part: Part = pool.scope.parts[each.part]
+            seeds.append((part, each.row))
+            turns.push_back(Turn(each.sequence, each.position))
+            in_shared_parts |= not part.is_personal
+    places = cython.declare(vector[cython.int])
+    pool.scope.beside(turns, REACH, in_shared_parts, places)
+    for place in places:
+        pool.add(place)
+    return seeds
+
+
+@cython.cfunc
+def _follow_names(pool: Pool) -> cython.int:
+    """Add the rows that share rare names with the best candidate; see `ranking/links.py`."""
+    query: Query = pool.query
+    if not (query.follows_names and query.link and pool.best_bm25):
+        return 0
+    best: cython.pointer[Candidate] = cython.address(pool.candidates[0])
+    at: cython.size_t
+    for at in range(pool.candidates.size() if best.score == 0 else 0):  # unless they are in order
+        if pool.own_match(cython.address(pool.candidates[at])) > pool.own_match(best):
+            best = cython.address(pool.candidates[at])
+    if best.speaker and best.sequence:  # the neighbours of a turn serve the same purpose
+        return 0
+    leader: cython.int = best.place
+    names = query.reader.names_in(pool.scope.parts[best.part], best.row, pool.coverage(best))
+    if not names:
+        return 0
+    found = cython.declare(vector[Tally])
+    matches: Matches = Matches(pool.scope, names, query.reader.weigh_names)
+    matches.best(LINKED + 1, LINKED + 1, found)
+    highest: cython.double = 0
+    linked: cython.Py_ssize_t = 0
+    for at in range(found.size()):
+        if found[at].place != leader and linked < LINKED:
+            highest = highest or found[at].score
+            index: cython.int = pool.add(found[at].place)
+            pool.candidates[index].link = query.link * found[at].score / highest
+            linked += 1
+    return 0

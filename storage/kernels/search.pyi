@@ -1,0 +1,30 @@
+from typing import TypeAlias
+
+from storage.kernels.scores import Query
+from storage.kernels.tables import Part, Scope
+
+Scored: TypeAlias = tuple[
+    Part, int, tuple[float, float, float, float], dict[str, float], tuple[float, ...]
+]
+"""Part and row; score, cosine, word score and coverage; each signal's share; a turn's context."""
+
+class Ranking:
+    hits: list[Scored]
+    """By descending score."""
+    weights: list[float]
+    """Of each term of each word."""
+    seeds: list[tuple[Part, int]]
+    """The candidates whose neighbours were looked for."""
+    voices: list[tuple[Part, int]]
+    """A cold candidate of each speaker whom no resident candidate has."""
+    may_fold: bool
+    """False if no hit can be a rewording of another."""
+    near: int
+    matched: int
+    cold: int
+    """The candidates by vector, those by words, and those of either kind that are cold."""
+    near_seconds: float
+    word_seconds: float
+
+def rank(scope: Scope, query: Query) -> Ranking: ...
+def rank_given(scope: Scope, query: Query) -> Ranking: ...

@@ -1,0 +1,280 @@
+# cython: cdivision=True, auto_pickle=False
+"""The rows that one search reads: tables, the parts of them that a viewer sees, and their order.
+
+The hot graph, each cold segment and a few rows from elsewhere are all a `Table` with the columns of
+`storage/row_table.py`. A search numbers the rows of its parts in one range; that number is a row's
+place. Arrays may come from a damaged file, so every row number that is read from one is checked.
+"""
+
+import cython
+import numpy as np
+from cython.cimports.cpython.buffer import (
+    PyBUF_C_CONTIGUOUS,
+    PyBuffer_Release,
+    PyObject_GetBuffer,
+)
+from cython.cimports.libc.stdint import INT32_MAX, INT64_MAX, INT64_MIN
+from cython.cimports.libc.string import memcpy
+from cython.cimports.libcpp.algorithm import binary_search, nth_element, partial_sort, sort
+
+SIEVE = cython.declare(int64_t, 1023)
+FEW = cython.declare(cython.size_t, 50)  # a heap is faster for the best one in so many
+
+
+def address(array, item_bytes, count):
+    """Where a NumPy array of at least `count` items begins; NULL for None. The caller keeps it."""
+    if array is None:
+        return cython.NULL
+    view = cython.declare(Py_buffer)
+    PyObject_GetBuffer(array, cython.address(view), PyBUF_C_CONTIGUOUS)
+    fits: cython.bint = view.itemsize == item_bytes and view.len >= item_bytes * count
+    start: cython.p_const_void = view.buf
+    PyBuffer_Release(cython.address(view))
+    if not fits:
+        raise IndexError("an array has another type, or too few items")
+    return start
+
+
+class Table:
+    """Columns by name, each with a value for `size` rows.
+
+    Vectors are `codes` with `scales`, which `signs` and `centre` may speed up, or else known
+    `cosines`. A row whose entry in `labels` is 0 is free. Hits of other nodes have `contexts`, and
+    in `origins` a bit for each node that sent them.
+    """
+
+    def __init__(self, arrays):
+        self.arrays = arrays = dict(arrays)
+        size: cython.Py_ssize_t = len(arrays["classes"])
+        self.size, column = size, arrays.get
+        self.classes = cython.cast(cython.p_const_int, address(arrays["classes"], 4, size))
+        self.positions = cython.cast(cython.p_const_int, address(arrays["positions"], 4, size))
+        self.labels = _integers(column("labels"), size)
+        self.created = _integers(arrays["created"], size)
+        self.expires = _integers(arrays["expires"], size)
+        self.speakers = _integers(arrays["speakers"], size)
+        self.sequences = _integers(arrays["sequences"], size)
+        self.traits = _bits(arrays["traits"], size)
+        self.wordings = _bits(arrays["wordings"], size)
+        self.origins = _bits(column("origins"), size)
+        self.contexts = _floats(column("contexts"), 4 * size)
+        self.cosines = _floats(column("cosines"), size)
+        if "cosines" in arrays:
+            return
+        self.width = arrays["codes"].shape[1]
+        self.codes = cython.cast(
+            cython.p_const_schar, address(arrays["codes"], 1, size * self.width)
+        )
+        self.scales = _floats(arrays["scales"], size)
+        if column("signs") is not None:
+            self.sign_words = (self.width + 63) // 64
+            self.signs = _bits(arrays["signs"], self.sign_words * size)
+            self.centre = _floats(arrays["centre"], self.width)
+
+    @property
+    def has_signs(self):
+        return self.signs != cython.NULL
+
+
+@cython.cfunc
+def _integers(array, count: cython.Py_ssize_t) -> cython.pointer[cython.const[int64_t]]:
+    return cython.cast(cython.pointer[cython.const[int64_t]], address(array, 8, count))
+
+
+@cython.cfunc
+def _bits(array, count: cython.Py_ssize_t) -> cython.pointer[cython.const[uint64_t]]:
+    return cython.cast(cython.pointer[cython.const[uint64_t]], address(array, 8, count))
+
+
+@cython.cfunc
+def _floats(array, count: cython.Py_ssize_t) -> cython.p_const_float:
+    return cython.cast(cython.p_const_float, address(array, 4, count))
+
+
+@cython.cfunc
+def _rows(array, size: cython.Py_ssize_t) -> cython.p_const_int:
+    rows = cython.cast(cython.p_const_int, address(array, 4, 0))
+    at: cython.Py_ssize_t
+    for at in range(0 if array is None else len(array)):
+        if not 0 <= rows[at] < size:
+            raise IndexError("no such row")
+    return rows
+
+
+class Part:
+    """The first `size` rows of a table, as far as one viewer sees them.
+
+    A row is visible if `seen` is set for its access class, and `mask` for the row itself. About
+    `visible` rows are, and only they count for the weights of words. `chosen` has the rows that can
+    pass the filters. With `rows`, no others are looked at; a personal part must have them. `near`
+    are the neighbours that the HNSW graph has found, and `is_exact` rules out a short list. `words`
+    are the `Postings` of the rows. `records`, or else the `ids` of cold rows, are for the caller.
+    """
+
+    def __init__(
+        self,
+        table: Table,
+        size: cython.Py_ssize_t,
+        seen,
+        visible: cython.Py_ssize_t,
+        words=(),
+        *,
+        rows=None,
+        mask=None,
+        chosen=None,
+        near=None,
+        records=None,
+        ids=None,
+        is_personal: cython.bint = False,
+        is_exact: cython.bint = False,
+    ):
+        if not 0 <= size <= table.size or (is_personal and rows is None):
+            raise IndexError("the part does not fit its table")
+        self.arrays = seen, rows, mask, chosen, near
+        self.table, self.size, self.visible, self.words = table, size, visible, words
+        self.records, self.ids = records, ids
+        self.is_personal, self.is_exact = is_personal, is_exact or is_personal
+        self.class_count = len(seen)
+        self.seen = cython.cast(cython.p_const_schar, address(seen, 1, 0))
+        self.mask = cython.cast(cython.p_const_uchar, address(mask, 1, size))
+        self.chosen = cython.cast(cython.p_const_uchar, address(chosen, 1, size))
+        self.rows, self.count = _rows(rows, size), size if rows is None else len(rows)
+        self.near, self.near_count = _rows(near, size), 0 if near is None else len(near)
+
+
+class Scope:
+    """The parts of one search, and the conditions on their rows. Times are in milliseconds.
+
+    `accept(part, row)` decides what the columns cannot. It is asked at most once for a row, and
+    only about the rows that would otherwise become candidates. `exact(labels, unit)` gives the
+    exact cosines of residents by label, for the hits of a ranking.
+    """
+
+    def __init__(self, parts, now, since=None, until=None, accept=None, exact=None):
+        self.parts, self.now, self.accept, self.exact = list(parts), now, accept, exact
+        self.since = INT64_MIN if since is None else since
+        self.until = INT64_MAX if until is None else until
+        self.has_period = since is not None or until is not None
+        first: cython.Py_ssize_t = 0
+        part: Part
+        for part in self.parts:
+            self.firsts.push_back(first)
+            first += part.size
+            self.visible += part.visible
+        self.size = first
+        if first > INT32_MAX:
+            raise OverflowError("too many rows for one search")
+
+    def number_of(self, place):
+        """The index in `parts` of a place."""
+        number: cython.Py_ssize_t = self.firsts.size() - 1
+        while self.firsts[number] > place:
+            number -= 1
+        return number
+
+    def accepts(self, place):
+        """Whether a row that `passes` may be a hit."""
+        if self.accept is None:
+            return True
+        if not self.verdicts.count(place):
+            number: cython.Py_ssize_t = self.number_of(place)
+            verdict: cython.bint = self.accept(self.parts[number], place - self.firsts[number])
+            self.verdicts[place] = verdict
+        return self.verdicts[place]
+
+    def beside(self, turns, reach, in_shared_parts, places):
+        """Add the rows up to `reach` positions from these turns, and the turns themselves.
+
+        Unless `in_shared_parts`, the turns are a user's, and the large parts need not be read.
+        """
+        wanted = cython.declare(vector[int64_t])  # a label is a hash, so adding a position is a key
+        sieve = cython.declare(vector[uint8_t])  # rules out nearly all rows in one step
+        sieve.resize(SIEVE + 1)
+        at: cython.Py_ssize_t
+        offset: cython.int
+        for at in range(turns.size()):
+            sieve[turns[at].sequence & SIEVE] = True
+            for offset in range(-reach, reach + 1):
+                wanted.push_back(turns[at].sequence + turns[at].position + offset)
+        sort(wanted.begin(), wanted.end())
+        number: cython.Py_ssize_t
+        for number in range(len(self.parts) if turns.size() else 0):
+            part: Part = self.parts[number]
+            is_own: cython.bint = part.is_personal or part.table.cosines != cython.NULL
+            for at in range(part.count if in_shared_parts or is_own else 0):
+                row: cython.Py_ssize_t = row_at(part, at)
+                sequence: int64_t = part.table.sequences[row]
+                if not (sequence and sieve[sequence & SIEVE]):
+                    continue
+                key: int64_t = sequence + part.table.positions[row]
+                if (
+                    binary_search(wanted.begin(), wanted.end(), key)
+                    and passes(self, part, row)
+                    and self.accepts(self.firsts[number] + row)
+                ):
+                    places.push_back(self.firsts[number] + row)
+        return 0
+
+    def around(self, turns, reach: cython.int, *, in_shared_parts: cython.bint = True) -> list:
+        """Part and row of what stands up to `reach` from these (sequence label, position) pairs."""
+        given = cython.declare(vector[Turn])
+        for sequence, position in turns:
+            given.push_back(Turn(sequence, position))
+        places = cython.declare(vector[cython.int])
+        self.beside(given, reach, in_shared_parts, places)
+        found = []
+        for place in places:
+            number: cython.Py_ssize_t = self.number_of(place)
+            found.append((self.parts[number], place - self.firsts[number]))
+        return found
+
+    def with_traits(self, part: Part, traits: uint64_t):
+        """The rows of a part that pass and have any of these traits, as int32."""
+        found = cython.declare(vector[cython.int])
+        at: cython.Py_ssize_t
+        for at in range(part.count):
+            row: cython.Py_ssize_t = row_at(part, at)
+            if part.table.traits[row] & traits and passes(self, part, row):
+                found.push_back(row)
+        rows = np.empty(found.size(), np.int32)
+        if not found.empty():
+            memcpy(cython.cast(cython.p_void, address(rows, 4, 0)), found.data(), 4 * found.size())
+        return rows
+
+
+class BestFirst:
+    """Yields the `sort_key`s in `keys` by descending score, and sorts only as many as are taken."""
+
+    def __init__(self, expected):
+        self.step = max(expected, 1)
+
+    def advance(self):
+        """Set `place` and `score` to those of the next best; False when there is none."""
+        if self.at == self.keys.size():
+            return False
+        if self.at == self.ordered:
+            self.ordered = min(self.at + self.step, self.keys.size())
+            self.step *= 2
+            first = self.keys.begin()
+            if FEW * (self.ordered - self.at) < self.keys.size() - self.at:
+                partial_sort(first + self.at, first + self.ordered, self.keys.end())
+            else:
+                nth_element(first + self.at, first + self.ordered - 1, self.keys.end())
+                sort(first + self.at, first + self.ordered)
+        bits: uint32_t = self.keys[self.at] >> 32
+        bits ^= 0 if bits >> 31 else 0x7FFFFFFF
+        memcpy(cython.address(self.score), cython.address(bits), cython.sizeof(bits))
+        self.place = cython.cast(cython.int, self.keys[self.at])
+        self.at += 1
+        return True
+
+
+def count_seen(seen, counts: list) -> int:
+    """The sum of the counts of those access classes that are seen."""
+    values = cython.cast(cython.p_const_schar, address(seen, 1, len(counts)))
+    total: cython.Py_ssize_t = 0
+    number: cython.Py_ssize_t
+    for number in range(len(counts)):
+        if values[number]:
+            total += cython.cast(cython.Py_ssize_t, counts[number])
+    return total

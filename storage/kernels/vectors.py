@@ -1,0 +1,297 @@
+# cython: cdivision=True, auto_pickle=False
+"""Finds the rows nearest to a vector: a short list by sign bits, then cosines by int8 codes.
+
+One bit per component says whether it is above that component's median. The Hamming distance between
+two such codes estimates their angle (Charikar, "Similarity estimation techniques from rounding
+algorithms", STOC 2002) well enough to pick a short list. Only the components in which the query is
+far from the median are counted. The others are mostly noise: on real text, leaving them out finds
+as many neighbours with half the short list. The kernels of faiss and SimSIMD cannot do that.
+"""
+
+import cython
+import numpy as np
+from cython.cimports.libc.math import fabs, lrint, sqrt
+from cython.cimports.libc.stdint import INT16_MAX, INT32_MAX, uint8_t
+from cython.cimports.libcpp.algorithm import nth_element
+from cython.cimports.storage.kernels.loops import distances, next_within, prefetch, products
+from cython.cimports.storage.kernels.tables import address, passes, prefetch_row, row_at, sort_key
+
+COUNTED = cython.declare(cython.double, 5 / 8.0)  # the share of the components in a distance
+LEAST_LISTED = cython.declare(cython.Py_ssize_t, 400)
+LISTED_PER_HIT = cython.declare(cython.Py_ssize_t, 4)
+LISTED_BY_ROOT = cython.declare(cython.double, 1.4)  # times the square root of the rows
+SAMPLED = cython.declare(cython.Py_ssize_t, 48)  # rows of a short list that estimate its bound
+GROWTH = cython.declare(cython.Py_ssize_t, 4)  # of a short list of which too few pass
+AHEAD = cython.declare(cython.Py_ssize_t, 12)  # rows between a prefetch and its use
+ALMOST_SAME = cython.declare(cython.double, 0.98)
+ROUNDING = cython.declare(cython.double, 1e-5)
+
+
+class Probe:
+    """A unit vector, ready to be compared with codes. None matches nothing."""
+
+    def __init__(self, unit):
+        self.array, self.dimension = unit, 0 if unit is None else len(unit)
+        self.unit = cython.cast(cython.p_const_float, address(unit, 4, self.dimension))
+        at: cython.Py_ssize_t
+        peak: cython.double = 0
+        for at in range(self.dimension):
+            peak = max(peak, fabs(self.unit[at]))
+        if not peak > 0:
+            self.dimension = 0
+            return
+        # As many steps as an inner product of 32 bits allows.
+        self.step = peak / min(INT16_MAX - 1, INT32_MAX // (128 * self.dimension))
+        self.steps.resize(self.dimension)
+        for at in range(self.dimension):
+            self.steps[at] = lrint(self.unit[at] / self.step)
+
+    def compare(self, table, rows, count, found):
+        """Write the cosine of each row, within 0.01; it is exactly 1 for the vector itself."""
+        at: cython.size_t
+        if table.cosines != cython.NULL or not self.dimension:
+            for at in range(count):
+                found[at] = table.cosines[rows[at]] if table.cosines != cython.NULL else 0
+            return 0
+        if self.dimension > table.width:
+            raise IndexError("the codes have another dimension")
+        products(table.codes, table.width, rows, count, self.steps.data(), self.dimension, found)
+        for at in range(count):
+            found[at] *= self.step * table.scales[rows[at]]
+            if found[at] > ALMOST_SAME:
+                found[at] = 1 if self.equals(table, rows[at]) else min(found[at], 0.9998)
+            elif not found[at] >= -1:  # also what a damaged scale has made of it
+                found[at] = -1
+        return 0
+
+    def equals(self, table, row):
+        """Whether a row holds the code of this vector."""
+        scale: cython.double = table.scales[row]
+        at: cython.Py_ssize_t
+        for at in range(self.dimension):
+            if fabs(table.codes[row * table.width + at] * scale - self.unit[at]) > (
+                scale / 2 + ROUNDING
+            ):
+                return False
+        return True
+
+    def nearest(self, scope, wanted, found):
+        """Add the `wanted` nearest rows that may be hits, by descending cosine."""
+        rows = cython.declare(vector[cython.int])
+        cosines = cython.declare(vector[cython.float])
+        listed: cython.Py_ssize_t = wanted
+        number: cython.Py_ssize_t
+        at: cython.size_t
+        part: Part
+        while self.dimension and wanted > 0:
+            best: BestFirst = BestFirst(wanted)
+            is_complete: cython.bint = True
+            for number in range(len(scope.parts)):
+                part = scope.parts[number]
+                rows.clear()
+                _keep_passing(scope, part, part.near, part.near_count, rows)
+                if cython.cast(cython.Py_ssize_t, rows.size()) >= listed:
+                    is_complete = False
+                else:
+                    is_complete &= self.short_list(scope, part, listed, rows)
+                cosines.resize(rows.size())
+                self.compare(part.table, rows.data(), rows.size(), cosines.data())
+                for at in range(rows.size()):
+                    best.keys.push_back(sort_key(cosines[at], scope.firsts[number] + rows[at]))
+            # Only the better half of a short list is sure to be the nearest of all rows.
+            found.clear()
+            while (
+                is_complete or cython.cast(cython.Py_ssize_t, best.at) < 2 * listed
+            ) and best.advance():
+                if scope.accepts(best.place):
+                    found.push_back(Near(best.place, best.score))
+                    if cython.cast(cython.Py_ssize_t, found.size()) == wanted:
+                        return 0
+            if is_complete:
+                break
+            listed *= GROWTH
+        return 0
+
+    def short_list(self, scope, part, wanted, rows):
+        """Set `rows` to passing rows among which the `wanted` nearest are; True if that is all."""
+        size: cython.double = short_list_size(part.visible, scope.visible, wanted)
+        rows.clear()
+        if (
+            part.is_exact
+            or part.table.signs == cython.NULL
+            or min(part.visible, part.count) <= size
+        ):
+            _keep_passing(scope, part, part.rows, part.count, rows)
+            return True
+        found = cython.declare(Counts)
+        near = cython.declare(vector[cython.int])
+        self.measure(part, found)
+        looked_at: cython.double = size * max(part.count / (part.visible + 1.0), 1.0)
+        while looked_at < part.count:
+            bound: int16_t = _bound(found, cython.cast(cython.Py_ssize_t, looked_at))
+            at: cython.size_t = next_within(found.data(), 0, found.size(), bound)
+            near.clear()
+            while at < found.size():
+                near.push_back(row_at(part, at))
+                at = next_within(found.data(), at + 1, found.size(), bound)
+            _keep_passing(scope, part, near.data(), near.size(), rows)
+            if rows.size() >= 0.75 * size:
+                return False
+            looked_at *= min(1.25 * size / (rows.size() + 1), 4.0 * GROWTH)
+            rows.clear()
+        _keep_passing(scope, part, part.rows, part.count, rows)
+        return True
+
+    def measure(self, part, found):
+        """Set `found` to the distance of each row's sign bits."""
+        table: Table = part.table
+        if self.dimension > table.width:
+            raise IndexError("the codes have another dimension")
+        strengths = cython.declare(vector[cython.float])
+        at: cython.Py_ssize_t
+        for at in range(self.dimension):
+            strengths.push_back(fabs(self.unit[at] - table.centre[at]))
+        skipped: cython.Py_ssize_t = self.dimension - lrint(COUNTED * self.dimension)
+        nth_element(strengths.begin(), strengths.begin() + skipped, strengths.end())
+        bits = cython.declare(vector[uint64_t])
+        mask = cython.declare(vector[uint64_t])
+        bits.resize(table.sign_words)
+        mask.resize(table.sign_words)
+        for at in range(self.dimension):  # in the order of `np.packbits`
+            offset: cython.float = self.unit[at] - table.centre[at]
+            bit: uint8_t = 0x80 >> (at & 7)
+            cython.cast(cython.p_uchar, bits.data())[at >> 3] |= bit * (offset > 0)
+            cython.cast(cython.p_uchar, mask.data())[at >> 3] |= bit * (
+                fabs(offset) >= strengths[skipped]
+            )
+        found.assign(part.count, 0)
+        with cython.nogil:
+            distances(
+                table.signs,
+                table.size,
+                table.sign_words,
+                part.rows,
+                part.count,
+                bits.data(),
+                mask.data(),
+                found.data(),
+            )
+        return 0
+
+
+@cython.ccall
+def short_list_size(
+    rows: cython.Py_ssize_t, total: cython.Py_ssize_t, wanted: cython.Py_ssize_t
+) -> cython.double:
+    """How many of a part's rows to compare by their codes, in a search of `total` rows."""
+    size: cython.double = max(LEAST_LISTED, LISTED_PER_HIT * wanted, LISTED_BY_ROOT * sqrt(total))
+    return max(size * sqrt(rows / (total + 1.0)), 2.0 * wanted)
+
+
+@cython.cfunc
+def _keep_passing(
+    scope: Scope,
+    part: Part,
+    among: cython.p_const_int,
+    count: cython.Py_ssize_t,
+    rows: Rows,
+) -> cython.void:
+    """Add those of `among`, or of the first `count` rows, that pass and have a vector."""
+    at: cython.Py_ssize_t
+    for at in range(count):
+        row: cython.Py_ssize_t = at if among == cython.NULL else among[at]
+        if among != cython.NULL and at + AHEAD < count:
+            prefetch_row(part, among[at + AHEAD])
+            prefetch(part.table.expires + among[at + AHEAD])
+            if part.table.scales != cython.NULL:
+                prefetch(part.table.scales + among[at + AHEAD])
+        if passes(scope, part, row) and (
+            part.table.scales == cython.NULL or part.table.scales[row] > 0
+        ):
+            rows.push_back(row)
+
+
+@cython.cfunc
+def _bound(found: Distances, count: cython.Py_ssize_t) -> int16_t:
+    """The distance that about `count` rows keep to."""
+    step: cython.size_t = max(count // SAMPLED, 1)
+    counts = cython.declare(vector[cython.int])
+    at: cython.size_t = 0
+    while at < found.size():
+        if found[at] >= counts.size():
+            counts.resize(found[at] + 1)
+        counts[found[at]] += step
+        at += step
+    for at in range(counts.size()):
+        count -= counts[at]
+        if count <= 0:
+            return at
+    return INT16_MAX
+
+
+def nearest(scope: Scope, unit, wanted: cython.Py_ssize_t) -> list:
+    """Part, row and cosine of the `wanted` nearest rows that may be hits, the nearest first."""
+    found = cython.declare(vector[Near])
+    probe: Probe = Probe(unit)
+    probe.nearest(scope, wanted, found)
+    hits = []
+    for each in found:
+        number: cython.Py_ssize_t = scope.number_of(each.place)
+        hits.append((scope.parts[number], each.place - scope.firsts[number], each.cosine))
+    return hits
+
+
+def cosines(table: Table, rows, unit):
+    """The cosines of these rows to a unit vector, within 0.01."""
+    rows = np.ascontiguousarray(rows, np.int32)
+    found = np.empty(len(rows), np.float32)
+    checked: Part = Part(table, table.size, found[:0].view(np.int8), 0, rows=rows)
+    probe: Probe = Probe(unit)
+    probe.compare(
+        table, checked.rows, checked.count, cython.cast(cython.p_float, address(found, 4, 0))
+    )
+    return found
+
+
+def exact_cosines(matrix, rows: list, unit) -> list:
+    """The cosines of some rows of a float32 matrix of unit vectors to another one."""
+    size: cython.Py_ssize_t = matrix.shape[0]
+    width: cython.Py_ssize_t = matrix.shape[1]
+    values = cython.cast(cython.p_const_float, address(matrix, 4, size * width))
+    other = cython.cast(cython.p_const_float, address(unit, 4, width))
+    found = []
+    row: cython.Py_ssize_t
+    at: cython.Py_ssize_t
+    for row in rows:
+        if not 0 <= row < size:
+            raise IndexError("no such row")
+        total: cython.double = 0
+        for at in range(width):
+            total += cython.cast(cython.double, values[row * width + at]) * other[at]
+        found.append(min(max(cython.cast(cython.float, total), -1.0), 1.0))
+    return found
+
+
+def mean_of_rows(matrix, rows: list):
+    """The mean of some rows of a float32 matrix, as a unit vector; zeros if it has no length."""
+    size: cython.Py_ssize_t = matrix.shape[0]
+    width: cython.Py_ssize_t = matrix.shape[1]
+    values = cython.cast(cython.p_const_float, address(matrix, 4, size * width))
+    sums = cython.declare(vector[cython.double])
+    sums.resize(width)
+    row: cython.Py_ssize_t
+    at: cython.Py_ssize_t
+    for row in rows:
+        if not 0 <= row < size:
+            raise IndexError("no such row")
+        for at in range(width):
+            sums[at] += values[row * width + at]
+    square: cython.double = 0
+    for at in range(width):
+        square += sums[at] * sums[at]
+    found = np.zeros(width, np.float32)
+    unit = cython.cast(cython.p_float, address(found, 4, width))
+    factor: cython.double = 1 / sqrt(square) if square > 0 else 0
+    for at in range(width):
+        unit[at] = sums[at] * factor
+    return found

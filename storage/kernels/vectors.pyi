@@ -1,0 +1,16 @@
+import numpy as np
+from numpy.typing import NDArray
+
+from storage.kernels.tables import Part, Scope, Table
+
+def nearest(
+    scope: Scope, unit: NDArray[np.float32], wanted: int
+) -> list[tuple[Part, int, float]]: ...
+def cosines(
+    table: Table, rows: NDArray[np.integer], unit: NDArray[np.float32]
+) -> NDArray[np.float32]: ...
+def short_list_size(rows: int, total: int, wanted: int) -> float: ...
+def exact_cosines(
+    matrix: NDArray[np.float32], rows: list[int], unit: NDArray[np.float32]
+) -> list[float]: ...
+def mean_of_rows(matrix: NDArray[np.float32], rows: list[int]) -> NDArray[np.float32]: ...

@@ -1,0 +1,404 @@
+# cython: cdivision=True, auto_pickle=False
+"""Scores rows by BM25. Postings of rows that the viewer does not see count for nothing.
+
+Each kind of `Postings` lists the rows of a part that have a term. `Matches` weighs the terms by the
+length of those lists, and adds them up by row.
+"""
+
+import cython
+import numpy as np
+from cython.cimports.cpython.buffer import PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
+from cython.cimports.libc.math import rint
+from cython.cimports.libc.string import memcpy
+from cython.cimports.libcpp.algorithm import lower_bound
+from cython.cimports.storage.kernels.tables import (
+    address,
+    is_visible,
+    passes,
+    prefetch_row,
+    sort_key,
+)
+
+from storage.hot.settings import MAX_CEILING
+from storage.words import bm25
+from storage.words.terms import EXACT_WEIGHT, cached_key
+
+ROW_MASK = cython.declare(int64_t, MAX_CEILING - 1)
+K1 = cython.declare(cython.float, bm25.K1)
+B = cython.declare(cython.float, bm25.B)
+SCALE = cython.declare(cython.float, bm25.SCALE)
+ONCE = cython.declare(cython.float, EXACT_WEIGHT)
+PACKED_BYTES = cython.declare(cython.Py_ssize_t, 5)  # of a term in a record: its key and weight
+AHEAD = cython.declare(int64_t, 24)  # postings between a row's prefetch and its use
+DENSE = cython.declare(cython.size_t, 32)  # up to this many rows per posting, each has a slot
+SIEVE = cython.declare(uint32_t, 1023)
+
+
+@cython.cfunc
+@cython.exceptval(check=False)
+def _impact(weight: cython.float, words: cython.float, average: cython.float) -> cython.float:
+    """`bm25.impacts` for one posting."""
+    times: cython.float = weight / ONCE
+    length: cython.float = K1 * (1 - B + B * words / max(average, 1))
+    return max(rint(times * (K1 + 1) / (times + length) * SCALE), 1)
+
+
+class Postings:
+    """Where the terms of some rows are found."""
+
+    def collect(self, matches, part, first):
+        """Add the postings of the visible rows of a part, whose first row has this place."""
+        raise TypeError("only a subclass has postings")
+
+
+@cython.cclass
+class Lists(Postings):
+    """Posting lists by ascending key. A document is a row, or with `labels` has that of a row."""
+
+    arrays: object
+    terms: cython.Py_ssize_t
+    size: cython.Py_ssize_t
+    document_count: cython.Py_ssize_t
+    keys: cython.pointer[cython.const[int64_t]]
+    offsets: cython.pointer[cython.const[int64_t]]
+    documents: cython.p_const_int
+    impacts: cython.p_const_uchar
+    labels: cython.pointer[cython.const[int64_t]]
+
+    def __init__(self, keys, offsets, documents, impacts, labels=None):
+        self.arrays = keys, offsets, documents, impacts, labels
+        self.terms, self.size = len(keys), len(documents)
+        self.document_count = 0 if labels is None else len(labels)
+        self.keys = cython.cast(cython.pointer[cython.const[int64_t]], address(keys, 8, 0))
+        self.offsets = cython.cast(
+            cython.pointer[cython.const[int64_t]], address(offsets, 8, self.terms + 1)
+        )
+        self.documents = cython.cast(cython.p_const_int, address(documents, 4, 0))
+        self.impacts = cython.cast(cython.p_const_uchar, address(impacts, 1, self.size))
+        self.labels = cython.cast(cython.pointer[cython.const[int64_t]], address(labels, 8, 0))
+
+    @cython.cfunc
+    def span(self, key: int64_t) -> tuple[int64_t, int64_t]:
+        """Where the postings of a key begin and end. Of equal keys, the first counts."""
+        at: cython.Py_ssize_t = lower_bound(self.keys, self.keys + self.terms, key) - self.keys
+        if at == self.terms or self.keys[at] != key:
+            return 0, 0
+        start: int64_t = self.offsets[at]
+        stop: int64_t = self.offsets[at + 1]
+        if not 0 <= start <= stop <= self.size:
+            raise IndexError("the postings are cut")
+        return start, stop
+
+    @cython.cfunc
+    @cython.exceptval(-1, check=False)
+    def collect(self, matches: Matches, part: Part, first: cython.int) -> cython.int:
+        named = cython.declare(Labels)
+        has_labels: cython.bint = self.labels != cython.NULL
+        term: cython.size_t
+        at: int64_t
+        start: int64_t
+        stop: int64_t
+        for term in range(matches.keys.size()):
+            start, stop = self.span(matches.keys[term])
+            found = cython.address(matches.postings[term])
+            if part.rows != cython.NULL and part.mask != cython.NULL and not has_labels:
+                self.collect_few(start, stop, part, first, found)
+                continue
+            # Each pass is simple enough for the processor to wait for many rows at once.
+            named.resize(stop - start)
+            for at in range(start, stop):
+                document: int64_t = self.documents[at]
+                if 0 <= document < (self.document_count if has_labels else part.size):
+                    named[at - start] = self.labels[document] if has_labels else document
+                elif self.impacts[at]:  # an erased posting names no document
+                    raise IndexError("no such document")
+            found.reserve(found.size() + stop - start)
+            for at in range(start, stop):
+                if at + AHEAD < stop:
+                    prefetch_row(part, named[at - start + AHEAD] & ROW_MASK)
+                row: int64_t = _row_of(part, named[at - start]) if has_labels else named[at - start]
+                if self.impacts[at] and row >= 0 and is_visible(part, row):  # 0 once erased
+                    found.push_back(Posting(first + row, self.impacts[at]))
+        return 0
+
+    @cython.cfunc
+    @cython.exceptval(-1, check=False)
+    def collect_few(
+        self,
+        start: int64_t,
+        stop: int64_t,
+        part: Part,
+        first: cython.int,
+        found: cython.pointer[Found],
+    ) -> cython.int:
+        """`collect` for one term in a part whose mask leaves few rows."""
+        at: int64_t
+        for at in range(start, stop):
+            row: cython.int = self.documents[at]
+            if not 0 <= row < part.size:
+                if self.impacts[at]:
+                    raise IndexError("no such document")
+            elif is_visible(part, row) and self.impacts[at]:
+                found.push_back(Posting(first + row, self.impacts[at]))
+        return 0
+
+    def holders(self, key: int64_t):
+        """The documents that have a key, as int32; None if there is none."""
+        found = cython.declare(vector[cython.int])
+        start: int64_t
+        stop: int64_t
+        at: int64_t
+        start, stop = self.span(key)
+        for at in range(start, stop):
+            if self.impacts[at]:
+                found.push_back(self.documents[at])
+        if found.empty():
+            return None
+        rows = np.empty(found.size(), np.int32)
+        memcpy(cython.cast(cython.p_void, address(rows, 4, 0)), found.data(), 4 * found.size())
+        return rows
+
+
+@cython.cfunc
+@cython.inline
+@cython.exceptval(check=False)
+def _row_of(part: Part, label: int64_t) -> int64_t:
+    """The row of a resident; -1 once it has left the graph."""
+    row: int64_t = label & ROW_MASK
+    is_live: cython.bint = row < part.size and part.table.labels != cython.NULL
+    return row if is_live and part.table.labels[row] == label else -1
+
+
+@cython.cclass
+class Forward(Postings):
+    """The postings of a few rows in `Lists`. Row r has those at places[starts[r] : starts[r+1]]."""
+
+    arrays: object
+    lists: Lists
+    size: cython.Py_ssize_t
+    starts: cython.pointer[cython.const[int64_t]]
+    places: cython.p_const_int
+
+    def __init__(self, lists: Lists, starts, places):
+        self.arrays, self.lists, self.size = (starts, places), lists, len(starts) - 1
+        self.starts = cython.cast(cython.pointer[cython.const[int64_t]], address(starts, 8, 0))
+        self.places = cython.cast(cython.p_const_int, address(places, 4, lists.size))
+
+    @cython.cfunc
+    @cython.exceptval(-1, check=False)
+    def collect(self, matches: Matches, part: Part, first: cython.int) -> cython.int:
+        if part.rows == cython.NULL or part.size > self.size:
+            raise IndexError("the part does not fit its postings")
+        term: cython.size_t
+        number: cython.Py_ssize_t
+        at: int64_t
+        start: int64_t
+        stop: int64_t
+        for term in range(matches.keys.size()):
+            start, stop = self.lists.span(matches.keys[term])
+            for number in range(part.count if start < stop else 0):
+                row: cython.Py_ssize_t = part.rows[number]
+                if not 0 <= self.starts[row] <= self.starts[row + 1] <= self.lists.size:
+                    raise IndexError("the postings are cut")
+                for at in range(self.starts[row], self.starts[row + 1]):
+                    if start <= self.places[at] < stop and is_visible(part, row):
+                        impact: cython.float = self.lists.impacts[self.places[at]]
+                        matches.postings[term].push_back(Posting(first + row, impact))
+        return 0
+
+
+@cython.cclass
+class Buffered(Postings):
+    """The postings of `word_index.Buffer`: by key, an array of document << 8 | weight."""
+
+    arrays: object
+    postings: object
+    size: cython.Py_ssize_t
+    labels: cython.pointer[cython.const[int64_t]]
+    lengths: cython.p_const_float
+    average = cython.declare(cython.float, visibility="public")
+
+    def __init__(self, postings, labels, lengths):
+        self.arrays, self.postings, self.size = (labels, lengths), postings, len(labels)
+        self.labels = cython.cast(cython.pointer[cython.const[int64_t]], address(labels, 8, 0))
+        self.lengths = cython.cast(cython.p_const_float, address(lengths, 4, self.size))
+
+    @cython.cfunc
+    @cython.exceptval(-1, check=False)
+    def collect(self, matches: Matches, part: Part, first: cython.int) -> cython.int:
+        view = cython.declare(Py_buffer)
+        term: cython.size_t
+        at: cython.Py_ssize_t
+        for term in range(matches.keys.size()):
+            listed = self.postings.get(matches.keys[term])
+            if listed is None:
+                continue
+            PyObject_GetBuffer(listed, cython.address(view), PyBUF_SIMPLE)
+            for at in range(view.len // 8):
+                posting: uint64_t = cython.cast(cython.pointer[uint64_t], view.buf)[at]
+                document: cython.Py_ssize_t = posting >> 8
+                row: int64_t = _row_of(part, self.labels[document]) if document < self.size else -1
+                if row >= 0 and is_visible(part, row):
+                    impact = _impact(posting & 255, self.lengths[document], self.average)
+                    matches.postings[term].push_back(Posting(first + row, impact))
+            PyBuffer_Release(cython.address(view))
+        return 0
+
+
+@cython.cclass
+class Packed(Postings):
+    """The terms of the rows that a part lists, as `user_words.packed_terms` has them by row.
+
+    Without an `average`, a text's length is compared with that of the others in the part.
+    """
+
+    terms: list
+    average: cython.float
+
+    def __init__(self, terms: list, average: cython.float = 0):
+        self.terms, self.average = terms, average
+
+    @cython.cfunc
+    @cython.exceptval(-1, check=False)
+    def collect(self, matches: Matches, part: Part, first: cython.int) -> cython.int:
+        if part.rows == cython.NULL:
+            raise IndexError("the part lists no rows")
+        sieve = cython.declare(vector[uint8_t])  # rules out nearly all terms in one step
+        sieve.resize(SIEVE + 1)
+        term: cython.size_t
+        for term in range(matches.keys.size()):
+            sieve[matches.keys[term] & SIEVE] = True
+        average: cython.float = self.average or self.mean_words(part)
+        number: cython.Py_ssize_t
+        at: cython.Py_ssize_t
+        for number in range(part.count):
+            row: cython.Py_ssize_t = part.rows[number]
+            packed: bytes = self.terms[row]
+            if packed is None or not is_visible(part, row):
+                continue
+            entries: cython.p_const_uchar = packed
+            for at in range(1, len(packed) // PACKED_BYTES):
+                key: uint32_t = _key_at(entries + at * PACKED_BYTES)
+                for term in range(matches.keys.size() if sieve[key & SIEVE] else 0):
+                    if cython.cast(uint32_t, matches.keys[term]) == key:
+                        weight: cython.float = entries[at * PACKED_BYTES + 4]
+                        impact = _impact(weight, _key_at(entries), average)
+                        matches.postings[term].push_back(Posting(first + row, impact))
+        return 0
+
+    @cython.cfunc
+    def mean_words(self, part: Part) -> cython.float:
+        total: cython.double = 0
+        count: cython.Py_ssize_t = 0
+        number: cython.Py_ssize_t
+        for number in range(part.count):
+            packed: bytes = self.terms[part.rows[number]]
+            if packed and len(packed) >= PACKED_BYTES and is_visible(part, part.rows[number]):
+                total += _key_at(packed)
+                count += 1
+        return total / max(count, 1)
+
+
+@cython.cfunc
+@cython.inline
+@cython.exceptval(check=False)
+def _key_at(entry: cython.p_const_uchar) -> uint32_t:
+    low: uint32_t = entry[0] | entry[1] << 8 | entry[2] << 16
+    return low | cython.cast(uint32_t, entry[3]) << 24
+
+
+class Matches:
+    """The rows with any of the words of `query_words`, and their scores.
+
+    `names` has a bit for each word that names a speaker. `weigh(counts, total)` gives the weight of
+    each term, from the number of visible rows that have it, and that of all visible rows.
+    """
+
+    def __init__(self, scope: Scope, words, weigh, names: uint64_t = 0):
+        self.scope = scope
+        for forms in words:
+            for form in forms:
+                self.keys.push_back(cached_key(form))
+        self.postings.resize(self.keys.size())
+        number: cython.Py_ssize_t
+        part: Part
+        source: Postings
+        for number in range(len(scope.parts) if words else 0):
+            part = scope.parts[number]
+            for source in part.words:
+                source.collect(self, part, scope.firsts[number])
+        self.counts = [self.postings[number].size() for number in range(self.keys.size())]
+        self.weights = weigh(self.counts, scope.visible)
+        self.add_up(words, names)
+
+    def add_up(self, words, names):
+        total: cython.size_t = 0
+        term: cython.size_t
+        for term in range(self.keys.size()):
+            total += self.postings[term].size()
+        self.shift = 28
+        while self.shift and (cython.cast(cython.size_t, 1) << (32 - self.shift)) < 2 * total:
+            self.shift -= 1
+        self.is_dense = DENSE * total >= cython.cast(cython.size_t, self.scope.size)
+        hashed: cython.size_t = cython.cast(cython.size_t, 1) << (32 - self.shift)
+        self.slots.resize(self.scope.size if self.is_dense else hashed)
+        self.tallies.reserve(total)
+        word: cython.Py_ssize_t
+        at: cython.size_t
+        term = 0
+        for word in range(len(words)):
+            bit: uint64_t = cython.cast(uint64_t, word < 64) << (word & 63)
+            self.frequencies.push_back(0)
+            self.rarities.push_back(0)
+            for _ in words[word]:
+                weight: cython.float = self.weights[term]
+                count: cython.Py_ssize_t = self.counts[term]
+                self.frequencies[word] = max(self.frequencies[word], count)
+                self.rarities[word] = max(self.rarities[word], weight)
+                for at in range(self.postings[term].size()):
+                    tally = self.tally_of(self.postings[term][at].place, True)
+                    # A restored snapshot may have indexed a memory twice.
+                    if tally.last_term != cython.cast(cython.int, term):
+                        added: cython.float = weight / SCALE * self.postings[term][at].impact
+                        tally.score += added
+                        tally.of_names += added if names & bit else 0
+                        tally.held |= bit
+                        tally.last_term = term
+                term += 1
+        return 0
+
+    def tally_of(self, place, is_added):
+        """The tally of a row; NULL for one without any word, unless `is_added`."""
+        at: cython.size_t = cython.cast(uint32_t, cython.cast(uint32_t, place) * 0x61C88647)
+        at = place if self.is_dense else at >> self.shift
+        while self.slots[at]:
+            if self.tallies[self.slots[at] - 1].place == place:
+                return cython.address(self.tallies[self.slots[at] - 1])
+            at = (at + 1) & (self.slots.size() - 1)
+        if not is_added:
+            return cython.NULL
+        self.tallies.push_back(Tally(place, -1, 0, 0, 0))
+        self.slots[at] = self.tallies.size()
+        return cython.address(self.tallies.back())
+
+    def best(self, count, enough, found):
+        """Add those of the `count` best rows that may be hits, and further ones up to `enough`."""
+        scope: Scope = self.scope
+        best: BestFirst = BestFirst(count)
+        best.keys.resize(self.tallies.size())
+        scored: cython.size_t = 0
+        at: cython.size_t
+        for at in range(self.tallies.size()):
+            best.keys[scored] = sort_key(self.tallies[at].score, self.tallies[at].place)
+            scored += self.tallies[at].score > 0
+        best.keys.resize(scored)
+        while (
+            count > 0 or cython.cast(cython.Py_ssize_t, found.size()) < enough
+        ) and best.advance():
+            number: cython.Py_ssize_t = scope.number_of(best.place)
+            row: cython.Py_ssize_t = best.place - scope.firsts[number]
+            if passes(scope, scope.parts[number], row):
+                count -= 1
+                if scope.accepts(best.place):
+                    found.push_back(self.tally_of(best.place, False)[0])
+        return 0

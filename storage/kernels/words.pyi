@@ -1,0 +1,36 @@
+from array import array
+from collections.abc import Mapping
+
+import numpy as np
+from numpy.typing import NDArray
+
+class Postings: ...
+
+class Lists(Postings):
+    def __init__(
+        self,
+        keys: NDArray[np.int64],
+        offsets: NDArray[np.int64],
+        documents: NDArray[np.int32],
+        impacts: NDArray[np.uint8],
+        labels: NDArray[np.int64] | None = None,
+    ) -> None: ...
+    def holders(self, key: int) -> NDArray[np.int32] | None: ...
+
+class Forward(Postings):
+    def __init__(
+        self, lists: Lists, starts: NDArray[np.int64], places: NDArray[np.int32]
+    ) -> None: ...
+
+class Buffered(Postings):
+    average: float
+    """The mean number of words of a document."""
+    def __init__(
+        self,
+        postings: Mapping[int, array[int]],
+        labels: NDArray[np.int64],
+        lengths: NDArray[np.float32],
+    ) -> None: ...
+
+class Packed(Postings):
+    def __init__(self, terms: list[bytes | None], average: float = 0.0) -> None: ...

@@ -1,0 +1,87 @@
+"""What the ranking needs to know about the wording of a text, as bits. It is read once, when the
+text enters a table of rows, and no search reads it again unless a rule is due."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+from zlib import crc32
+
+from storage.words import dates
+from storage.words.languages import FILLERS, LANGUAGES, LIKING, phrases
+from storage.words.terms import text_cache
+
+LENGTH: Final = 0xFFFF
+"""The low bits have the number of characters, up to this many."""
+ASKS: Final = 1 << 16
+"""It has a question mark."""
+MAY_NAME_DATE: Final = 1 << 17
+PERSONAL: Final = 1 << 18
+"""It has a pronoun of the first person. Each of LANGUAGES has a bit, from this one upwards."""
+TIMELY: Final = PERSONAL << len(LANGUAGES)
+"""It has a time word, with a bit for each language, too."""
+UNUSED: Final = TIMELY << len(LANGUAGES)
+"""The lowest bit that is left for the traits of a memory; see `storage/row_table.py`."""
+
+READ_CHARACTERS: Final = 1_000
+LONGEST_REWORDED: Final = 240
+"""Characters above which only an equal text says the same."""
+
+_PREFIXES: Final = re.compile(r"\b\w\w\w")
+_EMPTY_PREFIXES: Final = frozenset(each[:3] for each in FILLERS | LIKING)
+_IN_ANY_LANGUAGE: Final = UNUSED - TIMELY
+
+
+def _traits_by_word() -> dict[str, int]:
+    found = dict.fromkeys(dates.TRIGGERS, MAY_NAME_DATE)
+    for number, language in enumerate(LANGUAGES):
+        for trait, words in (
+            (PERSONAL, phrases(language.first_person)),
+            (TIMELY, dates.time_words(language)),
+        ):
+            for word in words:
+                found[word] = found.get(word, 0) | trait << number
+    return found
+
+
+_BY_WORD: Final = _traits_by_word()
+
+
+def traits_of(text: str) -> tuple[int, int]:
+    """The traits of a text, and the `signature` of its `prefixes`."""
+    length, start = min(len(text), LENGTH), text[:READ_CHARACTERS]
+    traits, wording = _read(start)
+    if len(text) > len(start):
+        wording = signature([f"{length} {start}"])
+    return traits | length | ASKS * ("?" in text), wording
+
+
+@text_cache  # the hot graph and the cold index read a new text in turn
+def _read(text: str) -> tuple[int, int]:
+    traits = 0
+    for word in _BY_WORD.keys() & dates.words_of(text):
+        traits |= _BY_WORD[word]
+    if dates.HAS_YEAR.search(text):
+        traits |= MAY_NAME_DATE
+    if dates.TIME_IN_DIGITS.search(text):
+        traits |= _IN_ANY_LANGUAGE
+    return traits, signature(prefixes(text))
+
+
+def prefixes(text: str) -> frozenset[str]:
+    """The beginnings of a text's content words. Most pairs are told apart by these alone."""
+    if len(text) > LONGEST_REWORDED:
+        return frozenset((text,))
+    return frozenset(_PREFIXES.findall(text.lower())) - _EMPTY_PREFIXES
+
+
+def signature(words: Iterable[str]) -> int:
+    """A set as 64 bits, the same in every process. A long text has several bits to itself."""
+    bits = 0
+    for word in words:
+        code = crc32(word.encode("utf-8", "surrogatepass"))
+        bits |= 1 << (code & 63)
+        if len(word) > LONGEST_REWORDED:
+            bits |= sum({1 << (code >> shift & 63) for shift in (6, 12, 18, 24)})
+    return bits

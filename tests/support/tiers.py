@@ -1,0 +1,84 @@
+"""The two tiers of tests, and the programs that the README does not list as prerequisites.
+
+A test is slow if it has that marker, starts node processes or needs such a program. Slow tests run
+with `--all`, with `--lf`, or when their file or folder is named.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+TESTS = Path(__file__).parents[1]
+E2E = TESTS / "e2e"
+UNPACKED = TESTS.parent / ".venv-promtool"
+"""Where `ops/dev promtool` puts that program."""
+HINTS = {
+    "chromium": "install the package chromium, or set CHROMIUM",
+    "npm": "install the packages nodejs and npm",
+    "promtool": "run `ops/dev promtool --version`, which downloads it",
+    "systemd-analyze": "install the package systemd",
+}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    group = parser.getgroup("mnemesh")
+    group.addoption("--all", action="store_true", help="also run the slow tests")
+    group.addoption(
+        "--require-programs",
+        action="store_true",
+        help="fail a test whose optional program is missing, instead of skipping it",
+    )
+
+
+def runs_slow_tests(config: pytest.Config) -> bool:
+    is_named = config.args_source == pytest.Config.ArgsSource.ARGS
+    return is_named or config.getoption("all") or config.getoption("lf", False)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    return True if collection_path == E2E and not runs_slow_tests(config) else None
+
+
+@pytest.hookimpl(tryfirst=True)  # before `-m` reads the markers
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    for item in items:
+        fixtures = getattr(item, "fixturenames", ())
+        if item.path.is_relative_to(E2E):
+            item.add_marker("e2e")
+        if item.get_closest_marker("e2e") or "optional_program" in fixtures:
+            item.add_marker("slow")
+        if item.path.is_relative_to(TESTS / "postgres") or "postgres_server" in fixtures:
+            item.add_marker("postgres")
+    if not runs_slow_tests(config):
+        config.hook.pytest_deselected(items=[i for i in items if i.get_closest_marker("slow")])
+        items[:] = [each for each in items if not each.get_closest_marker("slow")]
+
+
+@pytest.fixture(scope="session")
+def optional_program(pytestconfig: pytest.Config) -> Callable[[str], str]:
+    """Returns the path of a program. Without that program, it ends the test and says what to do.
+
+    An async test calls it in a fixture, since an exception group would hide that message.
+    """
+
+    def find(name: str) -> str:
+        hint = HINTS[name]
+        wanted = (name == "chromium" and os.environ.get("CHROMIUM")) or name
+        if found := shutil.which(wanted) or shutil.which(UNPACKED / name):
+            return os.fspath(found)
+        if pytestconfig.getoption("require_programs"):
+            pytest.fail(f"{name} is missing: {hint}", pytrace=False)
+        pytest.skip(f"{name} is missing: {hint}")
+
+    return find
+
+
+@pytest.fixture(scope="session")
+def with_chromium(optional_program: Callable[[str], str]) -> None:
+    """For tests that open `ops.browser`."""
+    optional_program("chromium")

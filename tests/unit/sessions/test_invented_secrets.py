@@ -1,0 +1,170 @@
+"""The filter for credentials misses few invented secrets, and removes little from ordinary text.
+
+`pytest -s` prints the figures of `docs/performance.md`.
+"""
+
+from __future__ import annotations
+
+import base64
+import random
+import sysconfig
+import uuid
+from collections import Counter
+from collections.abc import Iterator
+from itertools import product
+from pathlib import Path
+from re import _parser
+from typing import Any, Final
+
+import pytest
+
+from mnemesh.credentials import REDACTED, without_credentials
+
+SAMPLES: Final = 20
+PACKAGES: Final = ("httpx", "starlette", "uvicorn", "asyncpg", "mcp", "huggingface_hub", "rich")
+_B62, _URL, _HEX = "[A-Za-z0-9]", "[A-Za-z0-9_-]", "[0-9a-f]"
+KEYS: Final = (
+    *(f"sk-ant-api03-{_URL}{{93}}AA", f"sk-proj-{_URL}{{120}}", f"sk-{_HEX}{{32}}"),
+    *(f"gh[pos]_{_B62}{{36}}", f"github_pat_{_B62}{{22}}_{_B62}{{59}}", f"glpat-{_URL}{{20}}"),
+    *(rf"glpat-{_URL}{{30}}\.01\.[a-z0-9]{{9}}", f"xoxb-[0-9]{{12}}-[0-9]{{13}}-{_B62}{{24}}"),
+    *("AKIA[A-Z2-7]{16}", "[A-Za-z0-9+/]{40}", f"AIza{_URL}{{35}}", rf"ya29\.{_URL}{{90}}"),
+    *(f"sk_live_{_B62}{{24}}", rf"SG\.{_URL}{{22}}\.{_URL}{{43}}", "hf_[A-Za-z]{34}"),
+    *(f"npm_{_B62}{{36}}", f"pypi-AgEI{_URL}{{80}}", f"dckr_pat_{_URL}{{27}}", f"SK{_HEX}{{32}}"),
+    *(rf"hvs\.{_URL}{{90}}", f"dop_v1_{_HEX}{{64}}", f"[0-9]{{10}}:AA{_URL}{{33}}"),
+    *(
+        rf"eyJ{_URL}{{30}}\.eyJ{_URL}{{60}}\.{_URL}{{43}}",
+        rf"M{_B62}{{25}}\.{_URL}{{6}}\.{_URL}{{38}}",
+    ),
+    *(f"{_B62}{{3}}8Q~{_URL}{{34}}", "[A-Za-z0-9+/]{86}==", f"{_B62}{{40}}"),
+)
+"""Formats that should be found without a name beside them."""
+TOKENS: Final = (
+    *(f"{_HEX}{{32}}", f"{_B62}{{24}}", "[a-z0-9]{20}", rf"{_HEX}{{32}}\.{_B62}{{16}}"),
+    f"{_HEX}{{8}}-{_HEX}{{4}}-{_HEX}{{4}}-{_HEX}{{4}}-{_HEX}{{12}}",
+)
+PASSWORDS: Final = (
+    "(Winter|Heron|Teapot|Fjord)[0-9]{2,4}!?",
+    "(maple|otter|quartz)-(river|lamp|cloud)-(stone|piano)[0-9]",
+    f"{_B62}{{5}}[0-9][!#%]{_B62}{{7}}",
+)
+TOKEN_PLACES: Final = (
+    *("API_TOKEN_STAGING={}", "export STRIPE_KEY_PROD='{}'", '"clientSecretOld": "{}",'),
+    *("  api-key: {}", "<ApiKey>{}</ApiKey>", '<add key="AuthToken" value="{}" />'),
+    *("deploy --auth-token {} --wait", "tool --api-key={}", "Cookie: lang=en; sid={}; x=1"),
+    *("Set-Cookie: _app_session={}; HttpOnly", "curl -H 'X-Api-Key: {}' localhost"),
+    *("Authorization: Bearer {}", "GET /v1/items?access_token={}&page=2", "ENV NPM_TOKEN {}"),
+    *("The token for staging is {}.", "use {} as the api key", "here is my API key: {}"),
+    *("- name: SERVICE_TOKEN\n  value: {}", 'os.environ["APP_SECRET"] = "{}"'),
+    *("aws configure set aws_secret_access_key {}", "try the token {} instead"),
+)
+PASSWORD_PLACES: Final = (
+    *("DB_PASSWORD_REPLICA={}", "spring.datasource.password={}", "  password: {}"),
+    *("<password>{}</password>", '<user name="ann" password="{}"/>', 'password: str = "{}"'),
+    *("mysql -u root -p{} shop", "docker login -u ann -p {}", "sshpass -p '{}' ssh db"),
+    *("redis-cli -h db -a {} ping", "psql --password {}", "curl -u ann:{} localhost"),
+    *("postgres://shop:{}@db/shop", "Server=db;Password={};Encrypt=true"),
+    *("CREATE USER ann WITH PASSWORD '{}';", "ALTER USER ann IDENTIFIED BY '{}';"),
+    *("The password for the staging database is {}.", "I changed the admin password to {}"),
+    *("log in as ann with password {} and retry", "das Passwort lautet {}", "pw: {}"),
+    *("define('DB_PASSWORD', '{}');", 'source.setPassword("{}");', "**Password:** {}"),
+)
+LOG_LINES: Final = (
+    "commit {sha} Merge pull request #{n} from acme/fix-token-refresh",
+    "INFO request_id={uuid} user={n} path=/api/tokens/{uuid} status=200",
+    "WARN password authentication failed for user app, token expired at 2026-03-0{d}T10:00:00Z",
+    "DEBUG cache_key={md5} idempotency_key={uuid} prompt_tokens={n} max_tokens=4096",
+    '"integrity": "sha512-{b64}",',
+    "example.org/text v0.{d}.0 h1:{b32}",
+    "image: shop@sha256:{sha}{md5}",
+    "Key (id)=({uuid}) already exists; the session id is {uuid}",
+    "FAILED tests/auth/test_password_reset.py::test_token_is_single_use[{n}] - KeyError: 'secret'",
+    "ED25519 key fingerprint is SHA256:{b32}",
+    "{n} passed in {d}.2s; TOKEN_TTL={n} PASSWORD_MIN_LENGTH=12 SECRET_FILE=/run/secrets/db{d}",
+    "see https://docs.example.org/document/d/{b62}/edit for the key rotation",
+)
+
+
+@pytest.mark.parametrize(
+    ("cases", "most_missed"),
+    [
+        pytest.param([*product(["try {} again"], KEYS)], 0.01, id="keys"),
+        pytest.param(
+            [*product(TOKEN_PLACES, TOKENS), *product(PASSWORD_PLACES, PASSWORDS)],
+            0.002,
+            id="beside a name",
+        ),
+    ],
+)
+def test_few_secrets_stay(cases: list[tuple[str, str]], most_missed: float) -> None:
+    rng, missed = random.Random(0), Counter()
+    for place, form in cases * SAMPLES:
+        secret = invent(form, rng)
+        missed[place, form] += secret[-8:] in without_credentials(place.format(secret))
+    print(f"{missed.total()} of {len(cases) * SAMPLES} missed")
+    assert missed.total() <= most_missed * len(cases) * SAMPLES, +missed
+
+
+def test_nothing_is_removed_from_logs_with_hashes_and_ids() -> None:
+    assert [line for line in _logs(random.Random(0)) if without_credentials(line) != line] == []
+
+
+@pytest.mark.slow
+def test_little_is_removed_from_source_code() -> None:
+    lines = removals = 0
+    for text in _code():
+        lines += text.count("\n")
+        removals += without_credentials(text).count(REDACTED)
+    print(f"{removals} removals in {lines} lines")
+    assert lines > 100_000
+    assert removals <= lines / 5_000
+
+
+def invent(pattern: str, rng: random.Random) -> str:
+    """A random text that matches a regular expression."""
+    return _text(_parser.parse(pattern), rng)
+
+
+def _text(parts: Any, rng: random.Random) -> str:
+    text = ""
+    for operation, given in parts:
+        kind = str(operation)
+        if kind == "LITERAL":
+            text += chr(given)
+        elif kind == "IN":
+            text += rng.choice("".join(_characters(*each) for each in given))
+        elif kind == "BRANCH":
+            text += _text(rng.choice(given[1]), rng)
+        elif kind == "SUBPATTERN":
+            text += _text(given[3], rng)
+        elif kind.endswith("_REPEAT"):
+            least, most, inner = given
+            count = rng.randint(least, most)
+            text += "".join(_text(inner, rng) for _ in range(count))
+    return text
+
+
+def _characters(operation: Any, given: Any) -> str:
+    if str(operation) == "LITERAL":
+        return chr(given)
+    return "".join(map(chr, range(given[0], given[1] + 1)))
+
+
+def _code() -> Iterator[str]:
+    library, packages = Path(sysconfig.get_path("stdlib")), Path(sysconfig.get_path("purelib"))
+    files = [*library.glob("*.py")]
+    files += [file for name in ("http", "urllib", "email") for file in library.glob(f"{name}/*.py")]
+    files += [file for name in PACKAGES for file in packages.glob(f"{name}/**/*.py")]
+    return (file.read_text(encoding="utf-8", errors="replace") for file in sorted(files))
+
+
+def _logs(rng: random.Random) -> Iterator[str]:
+    for line in LOG_LINES * 200:
+        values = {
+            "sha": rng.randbytes(20).hex(),
+            "md5": rng.randbytes(16).hex(),
+            "uuid": uuid.UUID(bytes=rng.randbytes(16), version=4),
+            "b64": base64.b64encode(rng.randbytes(64)).decode(),
+            "b32": base64.b64encode(rng.randbytes(32)).decode(),
+            "b62": invent(f"{_URL}{{44}}", rng),
+        }
+        yield line.format(n=rng.randrange(9_999), d=rng.randrange(1, 10), **values) + "\n"

@@ -17,8 +17,8 @@ from erasure.log_entries import LedgerKind
 from erasure.offline.schema import ROWS, AddendumKind, Doc
 from erasure.parts import DestroyedKeys, Evidence, LevelChange, Pending, Recipient
 from storage.postgres.pool import Tx
-from storage.rows import erasures
-from storage.rows.erasures import DocumentRow, ErasureRow
+from storage.rows.deletion import erasures
+from storage.rows.deletion.erasures import DocumentRow, ErasureRow
 
 
 @dataclass(frozen=True, slots=True)

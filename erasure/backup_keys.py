@@ -19,9 +19,10 @@ from storage.backups.keyring import Keyring
 from storage.backups.owners import Owners
 from storage.model import Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, registry
-from storage.rows.erasures import ErasureRow
-from storage.rows.revisions import Shared
+from storage.rows.deletion import erasure_items, erasures
+from storage.rows.deletion.erasures import ErasureRow
+from storage.rows.memory.revisions import Shared
+from storage.rows.mesh import registry
 from storage.user_scope import UserScope
 
 

@@ -21,8 +21,8 @@ from erasure.offline.trust import KeyRole
 from storage.errors import Conflict, NotFound
 from storage.model import MemoryId, NodeId
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, ledger
-from storage.rows.erasures import DocumentRow
+from storage.rows.deletion import erasure_items, erasures, ledger
+from storage.rows.deletion.erasures import DocumentRow
 from storage.signers import peer_keys
 
 MEMORIES: Final = "pg.memories"

@@ -33,9 +33,10 @@ from storage.errors import MnemeshError, NotFound
 from storage.health import TaskKind
 from storage.model import Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import cluster_rows, erasure_items, erasures, tombstones, user_scopes
-from storage.rows.erasures import ErasureRow
-from storage.rows.scopes import Bounds
+from storage.rows.deletion import erasure_items, erasures, tombstones, user_scopes
+from storage.rows.deletion.erasures import ErasureRow
+from storage.rows.deletion.scopes import Bounds
+from storage.rows.search import cluster_rows
 
 log = logging.getLogger(__name__)
 POLL_SECONDS = 1.0

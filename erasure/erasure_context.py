@@ -28,9 +28,9 @@ from storage.health import TaskKind
 from storage.local_node import LocalNode, Notifier
 from storage.model import MemoryId, NodeId, Scope
 from storage.postgres.pool import Database
-from storage.rows.erasures import ErasureRow
-from storage.rows.registry import LiveAccess
-from storage.rows.scopes import Bounds
+from storage.rows.deletion.erasures import ErasureRow
+from storage.rows.deletion.scopes import Bounds
+from storage.rows.mesh.registry import LiveAccess
 
 
 class State(StrEnum):

@@ -55,11 +55,13 @@ from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasures, ledger, outbox, providers, scopes, tombstones, user_scopes
-from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
+from storage.rows.deletion import erasures, ledger, scopes, tombstones, user_scopes
+from storage.rows.deletion.erasures import DocumentRow, ErasureRow, RecipientRow
+from storage.rows.deletion.scopes import Bounds
 from storage.rows.maintenance import rewrite
-from storage.rows.outbox import OutboxTopic
-from storage.rows.scopes import Bounds
+from storage.rows.mesh import outbox
+from storage.rows.mesh.outbox import OutboxTopic
+from storage.rows.privacy import providers
 
 FINAL = frozenset(
     {

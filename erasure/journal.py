@@ -31,8 +31,9 @@ from storage.errors import StartRefused
 from storage.local_node import LocalNode
 from storage.model import NodeId
 from storage.postgres.pool import Tx
-from storage.rows import ledger, peers
-from storage.rows.ledger import EntryRow
+from storage.rows.deletion import ledger
+from storage.rows.deletion.ledger import EntryRow
+from storage.rows.mesh import peers
 
 log = logging.getLogger(__name__)
 PAGE = 500

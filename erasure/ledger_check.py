@@ -18,8 +18,8 @@ from erasure.offline.signed_json import HEAD_PAYLOAD, Envelope, public_bytes, ve
 from storage.backups.keyring import Keyring
 from storage.errors import StartRefused
 from storage.postgres.pool import Database, Tx
-from storage.rows import ledger
-from storage.rows.ledger import EntryRow
+from storage.rows.deletion import ledger
+from storage.rows.deletion.ledger import EntryRow
 
 
 async def check(ctx: ErasureContext) -> LogState:

@@ -27,10 +27,11 @@ from storage.errors import InvalidInput
 from storage.identity.access_list import AccessList
 from storage.model import NodeId
 from storage.postgres.pool import Tx
-from storage.rows import erasures, ledger, ledger_copies, outbox, peers
-from storage.rows.ledger import EntryRow
-from storage.rows.ledger_copies import CopiedEntry, Position
-from storage.rows.outbox import OutboxTopic
+from storage.rows.deletion import erasures, ledger, ledger_copies
+from storage.rows.deletion.ledger import EntryRow
+from storage.rows.deletion.ledger_copies import CopiedEntry, Position
+from storage.rows.mesh import outbox, peers
+from storage.rows.mesh.outbox import OutboxTopic
 
 log = logging.getLogger(__name__)
 

@@ -20,7 +20,7 @@ from storage.errors import Conflict, NotFound
 from storage.local_node import LocalNode
 from storage.model import MemoryId, Scope, id_text
 from storage.postgres.pool import Tx
-from storage.rows import user_scopes
+from storage.rows.deletion import user_scopes
 from storage.rows.privacy import holds
 from storage.rows.privacy.holds import Hold, HoldFacts
 from storage.user_scope import UserScope

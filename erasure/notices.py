@@ -43,9 +43,9 @@ from storage.identity.record_verification import Unverifiable, fence_home, verif
 from storage.identity.records import FenceBody, SelectionFence, SignedRecord, UserFence
 from storage.model import Handle, MemoryId, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasures, scopes, tombstones
-from storage.rows.erasures import DocumentRow, ErasureIntent
-from storage.rows.tombstones import Fence
+from storage.rows.deletion import erasures, scopes, tombstones
+from storage.rows.deletion.erasures import DocumentRow, ErasureIntent
+from storage.rows.deletion.tombstones import Fence
 
 APPLIED, ALREADY = "applied", "already"
 MAX_FENCES = 10_000

@@ -25,7 +25,7 @@ from erasure.parts import Evidence
 from storage.errors import Conflict, NotFound
 from storage.postgres.database_errors import DatabaseError
 from storage.postgres.pool import Tx
-from storage.rows import erasures
+from storage.rows.deletion import erasures
 from storage.rows.maintenance import rewrite
 from storage.rows.maintenance.rewrite import WalRetention
 from storage.table_registry import EXEMPT

@@ -22,8 +22,9 @@ from erasure.offline.schema import AddendumKind, Doc, ReceiptStatus, RecipientSt
 from erasure.parts import Recipient
 from storage.model import NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasures, peers
-from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
+from storage.rows.deletion import erasures
+from storage.rows.deletion.erasures import DocumentRow, ErasureRow, RecipientRow
+from storage.rows.mesh import peers
 
 ACCEPTED, DUPLICATE = "accepted", "duplicate"
 MAX_ADDENDA = 1_000

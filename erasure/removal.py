@@ -40,11 +40,11 @@ from storage.identity.keyring import KeyStore
 from storage.local_node import LocalNode
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, scopes, tombstones, user_scopes
-from storage.rows.erasure_items import ErasureItem
+from storage.rows.deletion import erasure_items, erasures, scopes, tombstones, user_scopes
+from storage.rows.deletion.erasure_items import ErasureItem
+from storage.rows.deletion.scopes import Bounds
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import suppressed_texts
-from storage.rows.scopes import Bounds
 from storage.table_registry import GRAPH_PLAN, GRAPH_TABLES, TableTier
 
 SAMPLES = 20

@@ -20,8 +20,8 @@ from erasure.offline.schema import AddendumKind, Doc, ReceiptStatus, RecipientSt
 from storage.local_node import LocalNode
 from storage.model import ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasures, ledger, scopes, tombstones
-from storage.rows.erasures import DocumentRow, ErasureRow
+from storage.rows.deletion import erasures, ledger, scopes, tombstones
+from storage.rows.deletion.erasures import DocumentRow, ErasureRow
 
 CAUSE = "erased again after the database was restored"
 UNKNOWN_IDS = "listed memories whose ids were lost with the restore, if the backup had them"

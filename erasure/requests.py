@@ -49,11 +49,12 @@ from storage.model import (
     parse_id,
 )
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, registry, scopes, tombstones, user_scopes
-from storage.rows.erasure_items import HeldMemory
-from storage.rows.erasures import ErasureIntent, ErasureRow
-from storage.rows.scopes import Bounds, ScopeRow
-from storage.rows.tombstones import Fence
+from storage.rows.deletion import erasure_items, erasures, scopes, tombstones, user_scopes
+from storage.rows.deletion.erasure_items import HeldMemory
+from storage.rows.deletion.erasures import ErasureIntent, ErasureRow
+from storage.rows.deletion.scopes import Bounds, ScopeRow
+from storage.rows.deletion.tombstones import Fence
+from storage.rows.mesh import registry
 from storage.user_scope import UserScope
 
 MAX_REQUEST_ID = 200  # characters

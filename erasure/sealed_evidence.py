@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 from storage.errors import InvalidInput
 from storage.local_node import LocalNode
-from storage.rows.erasures import DocumentRow
+from storage.rows.deletion.erasures import DocumentRow
 
 T = TypeVar("T")
 KEY_LABEL: Final = b"mnemesh/erasure/evidence-copy/v1"

@@ -46,9 +46,10 @@ from storage.model import (
     id_text,
 )
 from storage.postgres.pool import Tx
-from storage.rows import memories, scopes, tombstones
+from storage.rows.deletion import scopes, tombstones
+from storage.rows.deletion.tombstones import Fence
 from storage.rows.maintenance import logged_recalls
-from storage.rows.tombstones import Fence
+from storage.rows.memory import memories
 
 EPOCH = 1
 """The only epoch (erasure generation) of a selection: the same list again is the same erasure."""

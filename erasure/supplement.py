@@ -30,11 +30,12 @@ from erasure.tier_registry import (
 from storage.identity import records
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, memories, scopes, tombstones
-from storage.rows.erasures import ErasureRow
+from storage.rows.deletion import erasure_items, erasures, scopes, tombstones
+from storage.rows.deletion.erasures import ErasureRow
+from storage.rows.deletion.scopes import Bounds
 from storage.rows.knowledge import derived_memories
 from storage.rows.maintenance import logged_recalls
-from storage.rows.scopes import Bounds
+from storage.rows.memory import memories
 from storage.table_registry import TableTier
 
 CAUSE = "found again when the erasure was repeated"

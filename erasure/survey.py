@@ -20,10 +20,10 @@ from erasure.verification import TierRecords
 from storage.errors import MnemeshError
 from storage.model import MemoryId, Scope
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, scopes
-from storage.rows.erasure_items import HELD, LeafBatch
-from storage.rows.erasures import DocumentRow
-from storage.rows.scopes import Bounds
+from storage.rows.deletion import erasure_items, erasures, scopes
+from storage.rows.deletion.erasure_items import HELD, LeafBatch
+from storage.rows.deletion.erasures import DocumentRow
+from storage.rows.deletion.scopes import Bounds
 from storage.table_registry import EXEMPT
 from storage.user_scope import UserScope
 

@@ -22,9 +22,9 @@ from storage.hot.graph import HotGraph
 from storage.local_node import LocalNode
 from storage.model import AgentId, MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import scopes, user_scopes
-from storage.rows.scopes import ScopedTable
-from storage.rows.tombstones import Fence
+from storage.rows.deletion import scopes, user_scopes
+from storage.rows.deletion.scopes import ScopedTable
+from storage.rows.deletion.tombstones import Fence
 from storage.table_registry import EXEMPT, TABLES, TableTier
 from storage.user_scope import UserScope
 

@@ -36,11 +36,13 @@ from storage.model import (
     to_ms,
 )
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, history, memories, outbox, registry, tombstones
+from storage.rows.deletion import tombstones
+from storage.rows.deletion.tombstones import Tombstone
 from storage.rows.knowledge import derived_memories
-from storage.rows.outbox import OutboxTopic
+from storage.rows.memory import history, memories
+from storage.rows.mesh import deliveries, diffs, outbox, registry
+from storage.rows.mesh.outbox import OutboxTopic
 from storage.rows.privacy import restrictions
-from storage.rows.tombstones import Tombstone
 
 NOTICE_WAIT: Final = timedelta(days=1)
 """How long erased rows wait for a notice; a restored node gets none for earlier erasures."""

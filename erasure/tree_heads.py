@@ -38,9 +38,10 @@ from erasure.offline.signed_json import (
 from storage.errors import NotFound
 from storage.model import NodeId
 from storage.postgres.pool import Tx
-from storage.rows import erasures, ledger, outbox, peers
-from storage.rows.ledger import EntryRow, WitnessedRow
-from storage.rows.outbox import OutboxTopic
+from storage.rows.deletion import erasures, ledger
+from storage.rows.deletion.ledger import EntryRow, WitnessedRow
+from storage.rows.mesh import outbox, peers
+from storage.rows.mesh.outbox import OutboxTopic
 
 FORKED = "refused:fork"
 MAX_AHEAD = timedelta(hours=1)

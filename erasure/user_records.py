@@ -17,8 +17,8 @@ from erasure.tier_registry import TABLE_TIERS
 from storage.model import ID_BYTES, id_text
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
-from storage.rows import scopes, user_scopes
-from storage.rows.scopes import Bounds
+from storage.rows.deletion import scopes, user_scopes
+from storage.rows.deletion.scopes import Bounds
 from storage.table_registry import TableTier
 from storage.user_scope import UserScope
 

@@ -35,11 +35,12 @@ from storage.identity.records import (
 from storage.local_node import LocalNode
 from storage.model import AgentId, Hlc, MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasures, memories, scopes, tombstones, user_scopes
-from storage.rows.erasures import ErasureRow
-from storage.rows.scopes import ScopeRow
-from storage.rows.tombstones import Fence
-from storage.rows.user_scopes import LostIntent
+from storage.rows.deletion import erasures, scopes, tombstones, user_scopes
+from storage.rows.deletion.erasures import ErasureRow
+from storage.rows.deletion.scopes import ScopeRow
+from storage.rows.deletion.tombstones import Fence
+from storage.rows.deletion.user_scopes import LostIntent
+from storage.rows.memory import memories
 from storage.user_scope import UserScope, masked
 
 MAX_PROJECTS = 64

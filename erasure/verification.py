@@ -38,10 +38,10 @@ from storage.foreground import pause, slices
 from storage.hot.graph import HotGraph
 from storage.model import OWNERS, MemoryId, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, scopes, tombstones, user_scopes
-from storage.rows.erasure_items import HELD, LEAF_BYTES, LeafBatch, split
+from storage.rows.deletion import erasure_items, erasures, scopes, tombstones, user_scopes
+from storage.rows.deletion.erasure_items import HELD, LEAF_BYTES, LeafBatch, split
+from storage.rows.deletion.scopes import ScopedTable
 from storage.rows.privacy import suppressed_texts
-from storage.rows.scopes import ScopedTable
 from storage.user_scope import UserScope
 from storage.words.terms import all_of
 

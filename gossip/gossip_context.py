@@ -43,7 +43,7 @@ from gossip.settings import AskSettings, GossipSettings
 from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId
 from storage.postgres.cached_read import CachedRead
-from storage.rows import repair
+from storage.rows.mesh import repair
 
 
 class GossipContext:

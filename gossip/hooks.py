@@ -16,7 +16,7 @@ from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.messages import Ask, SubjectAsk
 from storage.model import Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
-from storage.rows.memories import StoredMemory
+from storage.rows.memory.memories import StoredMemory
 
 StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
 ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]

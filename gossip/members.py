@@ -24,7 +24,7 @@ from gossip.wire.messages import Message
 from storage.identity import records
 from storage.local_node import LocalNode, Notifier
 from storage.model import NodeId, ProjectId
-from storage.rows.registry import LiveAccess
+from storage.rows.mesh.registry import LiveAccess
 
 CONNECT_MS: Final = 10_000
 """How long a message or a caller waits for a link that is opened on demand."""

@@ -18,7 +18,7 @@ from storage.activity import REST_S
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Database
-from storage.rows.registry import LiveAccess
+from storage.rows.mesh.registry import LiveAccess
 
 
 @dataclass(slots=True, kw_only=True)

@@ -37,7 +37,8 @@ from gossip.gossip_context import GossipContext
 from gossip.replica import Replica
 from storage.model import ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import node_state, tombstones
+from storage.rows.deletion import tombstones
+from storage.rows.local import node_state
 
 log = logging.getLogger(__name__)
 

@@ -13,8 +13,7 @@ from gossip.cores.affinity import nearest_cosine
 from gossip.gossip_context import GossipContext
 from gossip.wire.hello import version_of
 from storage.model import NodeId
-from storage.rows import outbox
-from storage.rows.mesh import scarce_memories
+from storage.rows.mesh import outbox, scarce_memories
 
 
 class MemberView(msgspec.Struct, frozen=True):

@@ -45,8 +45,8 @@ from storage.local_node import LocalNode
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database
-from storage.rows.node_files import SealedFiles
-from storage.rows.registry import LiveAccess
+from storage.rows.local.node_files import SealedFiles
+from storage.rows.mesh.registry import LiveAccess
 
 
 @dataclass(frozen=True, slots=True)

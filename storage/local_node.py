@@ -16,7 +16,7 @@ from storage.health import Health
 from storage.identity.clock import HybridClock
 from storage.identity.keyring import KeyStore, NodeIdentity
 from storage.model import Handle, NodeId, Scope
-from storage.rows.scopes import Scopes
+from storage.rows.deletion.scopes import Scopes
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,8 +15,8 @@ from storage.backups import owners
 from storage.backups.owners import Ownership
 from storage.model import Scope
 from storage.postgres.queries import Query, load
-from storage.rows import user_scopes
-from storage.rows.scopes import SQL
+from storage.rows.deletion import user_scopes
+from storage.rows.deletion.scopes import SQL
 from storage.user_scope import UserScope
 
 BackupRule: TypeAlias = Ownership | Literal["unowned", "rebuilt"]

@@ -28,7 +28,7 @@ from storage.identity import access_list, keyring, records
 from storage.identity.access_list import AclBody, AclNode, ProjectAccess, open_acl
 from storage.identity.records import MAX_MEMBERS, SignedRecord
 from storage.model import ProjectId
-from storage.rows import registry
+from storage.rows.mesh import registry
 
 log = logging.getLogger(__name__)
 

@@ -27,14 +27,11 @@ from storage.identity.record_verification import Unverifiable, open_card
 from storage.identity.records import BadSignature, InvalidRecord, NodeCard
 from storage.model import AgentId, MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import (
-    memories,
-    node_state,
-    registry,
-    scopes,
-    tombstones,
-)
+from storage.rows.deletion import scopes, tombstones
 from storage.rows.knowledge import graphs
+from storage.rows.local import node_state
+from storage.rows.memory import memories
+from storage.rows.mesh import registry
 from storage.signers import agent_cards, peer_keys
 from storage.signers.peer_keys import KeyProof
 

@@ -20,7 +20,8 @@ from storage.errors import ScopeErased, Tombstoned
 from storage.identity import records
 from storage.model import ProjectId
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, memories
+from storage.rows.memory import memories
+from storage.rows.mesh import deliveries
 
 FETCH_S = 30.0
 """Timeout for fetching a whole text, in seconds."""

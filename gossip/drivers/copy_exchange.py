@@ -31,7 +31,7 @@ from gossip.wire.hello import takes_batches
 from gossip.wire.messages import Ack, Acks, AckStatus, Branch, Cards, Copies, Copy, Hop, Keep
 from storage.identity import records
 from storage.local_node import Notifier
-from storage.rows import diffs
+from storage.rows.mesh import diffs
 
 INBOX = 2 * WINDOW
 """Number of waiting copies above which the link is not read; an honest peer sends no more."""

@@ -26,7 +26,8 @@ from gossip.wire.field_limits import CARDS_PER_PAGE, COPIES_PER_FRAME
 from gossip.wire.hello import KNOWS_USERS, takes_batches
 from gossip.wire.messages import Cards, Copies, Copy, Hop, WalkCopy
 from storage.postgres.pool import Tx
-from storage.rows import tombstones, withdrawals
+from storage.rows.deletion import tombstones
+from storage.rows.mesh import withdrawals
 
 WINDOW = 256
 """Most unanswered copies of bursts. Twice as many are allowed with single ones."""

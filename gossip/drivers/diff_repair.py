@@ -35,9 +35,10 @@ from storage.identity import clock
 from storage.model import Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.cached_read import CachedRead
 from storage.postgres.pool import Database, Tx
-from storage.rows import diffs, memories, repair
-from storage.rows.diffs import DiffSummary
-from storage.rows.repair import DiffMark, Marks, NumberedDiff
+from storage.rows.memory import memories
+from storage.rows.mesh import diffs, repair
+from storage.rows.mesh.diffs import DiffSummary
+from storage.rows.mesh.repair import DiffMark, Marks, NumberedDiff
 
 SCAN_PAGE = 1_000
 """Diffs that are compared with the profile of a peer per batch."""

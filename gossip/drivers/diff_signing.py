@@ -25,9 +25,10 @@ from storage.identity.records import DiffKind
 from storage.local_node import LocalNode
 from storage.model import Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
-from storage.rows import diffs, memories
-from storage.rows.diffs import DiffRow, SeenRow
-from storage.rows.memories import StoredMemory
+from storage.rows.memory import memories
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.mesh import diffs
+from storage.rows.mesh.diffs import DiffRow, SeenRow
 
 PAGE = 250
 """Memories that are read per batch."""

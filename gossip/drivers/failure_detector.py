@@ -13,9 +13,7 @@ from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.messages import Ping
 from storage.model import NodeId
-from storage.rows import (
-    peers,
-)
+from storage.rows.mesh import peers
 
 
 @dataclass(eq=False)

@@ -18,7 +18,7 @@ from gossip.wire.hello import (
 from gossip.wire.messages import Hello
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId
-from storage.rows.registry import LiveAccess
+from storage.rows.mesh.registry import LiveAccess
 
 
 @dataclass(slots=True, kw_only=True)

@@ -36,10 +36,12 @@ from storage.items.values import ITEM, item_content
 from storage.metadata import parse_metadata
 from storage.model import MAX_AHEAD, Memory, MemoryId, MemoryKind, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import corrections, diffs, memories, revisions, tombstones, withdrawals
+from storage.rows.deletion import tombstones
+from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge import derived_memories
-from storage.rows.memories import StoredMemory
-from storage.rows.scopes import Epochs
+from storage.rows.memory import corrections, memories, revisions
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.mesh import diffs, withdrawals
 from storage.users import check_user_id
 
 CREATED_AHEAD_MS = 86_400_000

@@ -25,12 +25,8 @@ from storage.identity.access_list import ProjectAccess
 from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Tx
-from storage.rows import (
-    erasures,
-    outbox,
-    peers,
-    user_scopes,
-)
+from storage.rows.deletion import erasures, user_scopes
+from storage.rows.mesh import outbox, peers
 from storage.signers import agent_cards
 
 log = logging.getLogger(__name__)

@@ -42,8 +42,8 @@ from storage.local_node import LocalNode, Notifier
 from storage.model import NodeId, OutboxItem
 from storage.postgres.cached_read import CachedRead
 from storage.postgres.pool import Database, Tx
-from storage.rows import outbox, repair, withdrawals
-from storage.rows.outbox import OutboxTopic
+from storage.rows.mesh import outbox, repair, withdrawals
+from storage.rows.mesh.outbox import OutboxTopic
 
 BATCH = TOMBS_PER_PAGE
 """Outbox rows that are read per batch."""

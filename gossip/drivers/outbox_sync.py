@@ -40,8 +40,9 @@ from storage.identity.records import (
 from storage.local_node import Notifier
 from storage.model import AgentId, MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import memories, tombstones
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories
+from storage.rows.memory import memories
 
 MAX_DOCUMENTS = 16
 """Maximum number of partly received documents per link."""

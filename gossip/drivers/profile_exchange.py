@@ -34,8 +34,8 @@ from storage.identity.clock import ObserveResult
 from storage.local_node import Notifier
 from storage.model import MemoryKind, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import peers, scopes, tombstones
-from storage.rows.mesh import shared_rows
+from storage.rows.deletion import scopes, tombstones
+from storage.rows.mesh import peers, shared_rows
 
 CHECK_S: Final = 5.0
 RENEWAL = timedelta(seconds=3 * CHECK_S)

@@ -26,7 +26,7 @@ from storage.identity import records
 from storage.identity.access_list import AclBody, AclNode, ProjectAccess, node_entry
 from storage.identity.keyring import public_bytes
 from storage.identity.rotation import DOMAIN_ENDORSEMENT, KeyHistory, open_chain
-from storage.rows import registry
+from storage.rows.mesh import registry
 
 log = logging.getLogger(__name__)
 

@@ -11,9 +11,7 @@ from gossip.members import Members
 from gossip.replica import Replica
 from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId
-from storage.rows import (
-    node_state,
-)
+from storage.rows.local import node_state
 
 
 @dataclass(eq=False)

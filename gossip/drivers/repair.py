@@ -40,10 +40,12 @@ from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
 from storage.model import Memory, MemoryId, NodeId, OutboxItem, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, memories, outbox, tombstones, withdrawals
-from storage.rows.deliveries import PeerDelivery
-from storage.rows.diffs import SignedDiff
-from storage.rows.memories import StoredMemory
+from storage.rows.deletion import tombstones
+from storage.rows.memory import memories
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.mesh import deliveries, diffs, outbox, withdrawals
+from storage.rows.mesh.deliveries import PeerDelivery
+from storage.rows.mesh.diffs import SignedDiff
 
 log = logging.getLogger(__name__)
 

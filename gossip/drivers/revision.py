@@ -18,10 +18,10 @@ from storage.identity.records import WithdrawalBody
 from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, outbox, withdrawals
-from storage.rows.diffs import DiffRow
-from storage.rows.outbox import OutboxTopic
-from storage.rows.withdrawals import Withdrawal
+from storage.rows.mesh import deliveries, diffs, outbox, withdrawals
+from storage.rows.mesh.diffs import DiffRow
+from storage.rows.mesh.outbox import OutboxTopic
+from storage.rows.mesh.withdrawals import Withdrawal
 
 
 async def announce(tx: Tx, node: LocalNode, diff: DiffRow) -> None:

@@ -45,7 +45,7 @@ from storage.identity.record_verification import Unverifiable
 from storage.identity.rotation import open_chain
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Database, Tx
-from storage.rows import node_state
+from storage.rows.local import node_state
 
 log = logging.getLogger(__name__)
 

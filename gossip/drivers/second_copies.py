@@ -27,7 +27,7 @@ from gossip.replica import Replica
 from gossip.wire.field_limits import IDS_PER_FETCH
 from gossip.wire.hello import KEEPS_COPIES
 from storage.model import MemoryId, NodeId, ProjectId
-from storage.rows import memories
+from storage.rows.memory import memories
 from storage.rows.mesh import scarce_memories
 from storage.rows.mesh.scarce_memories import ScarceMemory
 

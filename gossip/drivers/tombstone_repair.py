@@ -38,8 +38,9 @@ from gossip.wire.messages import (
 from storage.model import NodeId, ProjectId
 from storage.postgres.cached_read import CachedRead
 from storage.postgres.pool import Database
-from storage.rows import repair, tombstones
-from storage.rows.repair import Marks, record_id
+from storage.rows.deletion import tombstones
+from storage.rows.mesh import repair
+from storage.rows.mesh.repair import Marks, record_id
 
 TOMB_PAGE = IDS_PER_PAGE
 """Records that are read per batch."""

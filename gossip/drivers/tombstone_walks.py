@@ -15,8 +15,8 @@ from storage.identity import records
 from storage.identity.records import TombstoneBody
 from storage.model import MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Database
-from storage.rows import repair
-from storage.rows.repair import Whereabouts, record_id
+from storage.rows.mesh import repair
+from storage.rows.mesh.repair import Whereabouts, record_id
 
 PAGE = 128
 """Tombstones in one message."""

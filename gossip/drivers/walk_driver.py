@@ -65,8 +65,8 @@ from storage.identity import clock
 from storage.identity.records import or_none
 from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId, Scope, ScopeKind
-from storage.rows import deliveries, diffs
-from storage.rows.memories import StoredMemory
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.mesh import deliveries, diffs
 
 BATCH = 128
 """Maximum number of diffs in one transaction."""

@@ -33,10 +33,12 @@ from storage.identity.records import or_none
 from storage.local_node import LocalNode
 from storage.model import AgentId, MemoryId
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, memories, new_memories, outbox, tombstones
-from storage.rows.deliveries import PeerDelivery
-from storage.rows.memories import StoredMemory
-from storage.rows.new_memories import NewMemory
+from storage.rows.deletion import tombstones
+from storage.rows.memory import memories, new_memories
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.memory.new_memories import NewMemory
+from storage.rows.mesh import deliveries, diffs, outbox
+from storage.rows.mesh.deliveries import PeerDelivery
 
 UNANSWERED = frozenset({"intent", "served", "timeout"})
 """Delivery statuses that any ack replaces, however late it arrives. `intent` is recorded before a

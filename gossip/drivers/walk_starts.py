@@ -24,7 +24,7 @@ from gossip.settings import LimitSettings
 from storage.identity import clock
 from storage.local_node import Notifier
 from storage.model import AgentId, Hlc, NodeId, ProjectId
-from storage.rows import diffs
+from storage.rows.mesh import diffs
 
 MAX_SINGLES = 8
 """Most diffs of an agent in one commit that are no burst."""

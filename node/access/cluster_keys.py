@@ -17,9 +17,9 @@ from storage.postgres.asyncio_thread import AsyncioThread, open_asyncio_thread
 from storage.postgres.connector import connect, set_search_path
 from storage.postgres.database_errors import DRIVER_ERRORS, translate
 from storage.postgres.pool import Database, Tx
-from storage.rows import node_files, node_state
-from storage.rows.node_files import ClusterKeyError, SealedFiles
-from storage.rows.node_state import DatabaseTaken
+from storage.rows.local import node_files, node_state
+from storage.rows.local.node_files import ClusterKeyError, SealedFiles
+from storage.rows.local.node_state import DatabaseTaken
 from storage.settings import DatabaseSettings
 
 KEY: Final = "MNEMESH_CLUSTER_KEY"

@@ -39,9 +39,11 @@ from storage.identity.keyring import KeyStore
 from storage.postgres import dump, migrate
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database, Tx
-from storage.rows import deletion_log, ledger, node_state, registry
-from storage.rows.ledger import HeadRow
-from storage.rows.node_state import DatabaseFacts
+from storage.rows.deletion import deletion_log, ledger
+from storage.rows.deletion.ledger import HeadRow
+from storage.rows.local import node_state
+from storage.rows.local.node_state import DatabaseFacts
+from storage.rows.mesh import registry
 
 FORMAT: Final = 1  # version of the manifest
 KEYRING_FORMAT: Final = 2  # of a node with a keyring

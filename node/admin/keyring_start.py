@@ -26,7 +26,7 @@ from storage.backups import binding
 from storage.backups.keyring import Keyring, KeyringRefused, create_keyring, open_keyring
 from storage.identity.keyring import KeyStore
 from storage.postgres.pool import Database
-from storage.rows import node_state
+from storage.rows.local import node_state
 
 if TYPE_CHECKING:
     from node.services import Services

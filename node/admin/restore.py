@@ -64,16 +64,9 @@ from storage.postgres.asyncio_thread import AsyncioThread, open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.embedded import open_embedded
 from storage.postgres.pool import Database, Tx, open_database
-from storage.rows import (
-    deletion_log,
-    erasures,
-    generations,
-    issued_tokens,
-    ledger,
-    node_state,
-    revisions,
-    scopes,
-)
+from storage.rows.deletion import deletion_log, erasures, ledger, scopes
+from storage.rows.local import generations, issued_tokens, node_state
+from storage.rows.memory import revisions
 
 log = logging.getLogger(__name__)
 

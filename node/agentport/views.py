@@ -27,8 +27,8 @@ from node.services import Services
 from storage.errors import MnemeshError
 from storage.items.values import namespace_labels
 from storage.model import EPOCH, NO_DETAILS, Memory, Resident, to_ms, version_text
-from storage.rows import history
-from storage.rows.items import FoundItem
+from storage.rows.memory import history
+from storage.rows.memory.items import FoundItem
 
 log = logging.getLogger(__name__)
 ITEM_BYTES: Final = 2_048

@@ -24,7 +24,7 @@ from storage.model import (
     id_text,
     name_key,
 )
-from storage.rows.registry import LiveAccess
+from storage.rows.mesh.registry import LiveAccess
 
 DEFAULT_AGENT = "default"
 """The agent that owns memories written by the node itself."""

@@ -22,8 +22,10 @@ from node.memory.delivery.local import LocalAgent
 from storage.local_node import LocalNode
 from storage.model import AgentId, AgentProfile, MemoryId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Database, Tx
-from storage.rows import cluster_rows, memories, scopes
+from storage.rows.deletion import scopes
+from storage.rows.memory import memories
 from storage.rows.mesh import interest_vectors
+from storage.rows.search import cluster_rows
 from storage.users import EVERYONE
 
 INTEREST_MEMORIES: Final = 500

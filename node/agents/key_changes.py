@@ -21,7 +21,8 @@ from storage.identity.keyring import public_bytes
 from storage.identity.rotation import MAX_HOLDERS, KeyChain, KeyHistory, Rotation
 from storage.model import NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasures, outbox, registry, scopes
+from storage.rows.deletion import erasures, scopes
+from storage.rows.mesh import outbox, registry
 from storage.signers import peer_keys
 
 CONFIRM_S: Final = 10.0

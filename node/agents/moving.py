@@ -41,25 +41,13 @@ from storage.model import (
     may_own,
 )
 from storage.postgres.pool import Tx
-from storage.rows import (
-    deliveries,
-    earlier_rows,
-    history,
-    memories,
-    memory_lists,
-    new_memories,
-    registry,
-    revisions,
-    scopes,
-    sessions,
-    tombstones,
-    user_scopes,
-    withdrawals,
-)
-from storage.rows.earlier_rows import EarlierRow
+from storage.rows.deletion import earlier_rows, scopes, tombstones, user_scopes
+from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.knowledge import derived_memories, graphs
-from storage.rows.memories import StoredMemory
-from storage.rows.new_memories import SourceState
+from storage.rows.memory import history, memories, memory_lists, new_memories, revisions, sessions
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.memory.new_memories import SourceState
+from storage.rows.mesh import deliveries, registry, withdrawals
 from storage.rows.privacy import restrictions
 from storage.user_scope import scopes_of_user
 

@@ -30,8 +30,10 @@ from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS
 from storage.local_node import LocalNode
 from storage.model import NodeId, name_key
 from storage.postgres.pool import Database, Tx
-from storage.rows import deletion_log, node_state, registry, scopes
-from storage.rows.registry import LiveAccess
+from storage.rows.deletion import deletion_log, scopes
+from storage.rows.local import node_state
+from storage.rows.mesh import registry
+from storage.rows.mesh.registry import LiveAccess
 
 MAX_NAME = 64  # characters
 INVITATION_KEYS = {"v", "mesh_id", "handle_key", "project_key", "acl", "addresses"}

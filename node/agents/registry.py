@@ -38,9 +38,11 @@ from storage.model import (
     Visibility,
 )
 from storage.postgres.pool import Database, Tx
-from storage.rows import history, memories, registry, scopes
+from storage.rows.deletion import scopes
+from storage.rows.memory import history, memories
+from storage.rows.mesh import registry
+from storage.rows.mesh.registry import LiveAccess
 from storage.rows.privacy import holds
-from storage.rows.registry import LiveAccess
 from storage.signers import agent_cards
 
 MAX_DESCRIPTION = 4096

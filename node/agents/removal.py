@@ -13,9 +13,10 @@ from node.memory.forget import forget_all
 from node.memory.modify import archive_all
 from storage.errors import Conflict
 from storage.model import AgentProfile
-from storage.rows import deletion_log, sessions
+from storage.rows.deletion import deletion_log
+from storage.rows.deletion.scopes import drop_epochs
 from storage.rows.knowledge import graphs
-from storage.rows.scopes import drop_epochs
+from storage.rows.memory import sessions
 
 
 class RemovedAgent(msgspec.Struct, frozen=True):

@@ -40,7 +40,8 @@ from storage.identity.access_list import build_access_list
 from storage.identity.keyring import node_id_of
 from storage.model import NodeId, ProjectId, id_text
 from storage.postgres.pool import Tx
-from storage.rows import node_state, scopes
+from storage.rows.deletion import scopes
+from storage.rows.local import node_state
 
 log = logging.getLogger(__name__)
 

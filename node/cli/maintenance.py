@@ -124,7 +124,7 @@ async def _database(
     """The configured database, or the embedded one with its data folder."""
     from storage.postgres.asyncio_thread import open_asyncio_thread
     from storage.postgres.embedded import open_embedded
-    from storage.rows.node_state import reserve_in_file
+    from storage.rows.local.node_state import reserve_in_file
 
     async with open_asyncio_thread() as asyncio_thread:
         if config.database.dsn is not None:
@@ -232,7 +232,7 @@ async def _backup(
     plain: bool,
 ) -> Manifest:
     from node.admin.backup import write_backup
-    from storage.rows import node_state
+    from storage.rows.local import node_state
 
     reserve = node_state.reserve_in_file(workspace.ledger)  # first, as the node writes it last
     async with _any_database(workspace, config) as (db, target):
@@ -606,8 +606,8 @@ async def _reembed(
     from node.workers import embedding_migration
     from storage.identity.access_list import AccessList
     from storage.identity.keyring import KeyStore
-    from storage.rows import registry
     from storage.rows.maintenance import reembed_rows
+    from storage.rows.mesh import registry
 
     config = load_config(workspace.root, os.environ).config
     section = config.embedding if keys is None else keys.applied_to(config.embedding)
@@ -664,8 +664,8 @@ def cancel_stopped(path: str | None) -> dict[str, str | None]:
     """`model cancel` for a stopped node. Raises Failure."""
     from node.config.load import load_config
     from node.workers.embedding_migration import discard
-    from storage.rows import memories
     from storage.rows.maintenance import reembed_rows
+    from storage.rows.memory import memories
 
     async def cancel(workspace: Workspace) -> dict[str, str | None]:
         config = load_config(workspace.root, os.environ).config

@@ -18,7 +18,7 @@ from node.embed.prefixes import for_queries
 from node.search.ranking.relevance import relevance
 from node.search.ranking.scripts import script_of
 from storage.postgres.pool import Database
-from storage.rows import node_state
+from storage.rows.local import node_state
 
 log = logging.getLogger(__name__)
 

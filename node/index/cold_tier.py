@@ -35,8 +35,8 @@ from storage.errors import MnemeshError
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database
-from storage.rows import cold_rows
-from storage.rows.generations import Marks
+from storage.rows.local.generations import Marks
+from storage.rows.search import cold_rows
 
 log = logging.getLogger(__name__)
 

@@ -19,7 +19,7 @@ from node.telemetry.metrics import EvictionMetrics
 from storage.health import Health
 from storage.identity.clock import wall_ms
 from storage.postgres.pool import Database
-from storage.rows import memories
+from storage.rows.memory import memories
 
 INTERVAL_S: Final = 60.0
 INLINE_RESIDENTS: Final = 2_000

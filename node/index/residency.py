@@ -31,8 +31,8 @@ from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, Resident, Scope, ScopeKind
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Database, Tx
-from storage.rows import memories
-from storage.rows.memories import StoredMemory
+from storage.rows.memory import memories
+from storage.rows.memory.memories import StoredMemory
 from storage.user_scope import scopes_of_user
 from storage.vectors.linked_index import IndexFault
 from storage.words.terms import text_terms

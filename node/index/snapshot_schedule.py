@@ -41,8 +41,9 @@ from storage.hot.snapshot import (
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database
-from storage.rows import generations, resident_rows
-from storage.rows.generations import Marks
+from storage.rows.local import generations
+from storage.rows.local.generations import Marks
+from storage.rows.search import resident_rows
 
 log = logging.getLogger(__name__)
 

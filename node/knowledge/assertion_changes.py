@@ -11,9 +11,9 @@ from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Moment, Payload, Share  # Share: a number from 0 to 1
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import MAX_AHEAD, MemoryId, find_id, id_text
-from storage.rows import memories
 from storage.rows.knowledge import assertions
 from storage.rows.knowledge.assertions import Assertion
+from storage.rows.memory import memories
 
 Predicate: TypeAlias = Literal[
     "claims", "believes", "observed", "decided", "prefers", "denies", "questions"

@@ -20,13 +20,13 @@ from node.memory.soft_delete import supersede_rows
 from node.memory.writing.writer import insert_rows
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
-from storage.rows import memories
 from storage.rows.knowledge import claims, derived_memories, entities, entity_links
 from storage.rows.knowledge.claims import SUPERSEDED, Claim, NewContradiction, Slot
 from storage.rows.knowledge.entities import Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink, LinkKey
 from storage.rows.knowledge.graphs import OpenGraphs
-from storage.rows.new_memories import NewMemory
+from storage.rows.memory import memories
+from storage.rows.memory.new_memories import NewMemory
 
 ENDS: Final = ("source_entity", "target_entity")
 NAMES: Final = (*ENDS, "entity", "name", "interface")

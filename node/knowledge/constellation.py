@@ -31,7 +31,7 @@ from storage.rows.knowledge.drawn_rows import (
 )
 from storage.rows.knowledge.graph_summaries import GraphSummary
 from storage.rows.knowledge.proposals import PENDING, Proposal
-from storage.rows.memories import viewer_arguments
+from storage.rows.memory.memories import viewer_arguments
 
 RECENT: Final = timedelta(days=7)
 MAX_LISTED: Final = 80

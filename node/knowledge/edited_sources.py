@@ -11,8 +11,8 @@ from node.memory.context import MemoryContext
 from node.memory.soft_delete import soft_delete_rows
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
-from storage.rows import memories
 from storage.rows.knowledge import derived_memories, entity_links, hints, proposals
+from storage.rows.memory import memories
 
 REASON: Final = "Its source was edited"
 _VALUES: Final = ("value", "new_value", "content")

@@ -13,7 +13,7 @@ from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import graph_summaries
 from storage.rows.knowledge.entities import Entity
-from storage.rows.sessions import Session
+from storage.rows.memory.sessions import Session
 
 MAX_SESSIONS: Final = 5
 MAX_MEMORIES: Final = 20

@@ -18,10 +18,10 @@ from node.knowledge.graph_transaction import GraphTransaction
 from node.memory.context import MemoryContext
 from storage.errors import ScopeErased
 from storage.postgres.pool import Tx
-from storage.rows import sessions
+from storage.rows.deletion.user_scopes import UserRestricted
 from storage.rows.knowledge import feedback, graphs
-from storage.rows.sessions import Session
-from storage.rows.user_scopes import UserRestricted
+from storage.rows.memory import sessions
+from storage.rows.memory.sessions import Session
 
 Trend: TypeAlias = Literal["improving", "declining", "stable"]
 STABLE: Final = 0.1

@@ -20,11 +20,12 @@ from node.memory.writing.drafts import PreparedDraft
 from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
 from storage.model import AgentProfile, Memory, MemoryId, find_id
 from storage.postgres.pool import Tx
-from storage.rows import memories, user_scopes
+from storage.rows.deletion import user_scopes
+from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge import graphs, mentions, proposals
 from storage.rows.knowledge.graphs import OpenGraphs
 from storage.rows.knowledge.proposals import APPLIED, PENDING, Proposal
-from storage.rows.scopes import Epochs
+from storage.rows.memory import memories
 
 Outcome: TypeAlias = Proposal | MnemeshError
 """The operation's log row, or the error that prevents applying it."""

@@ -30,14 +30,15 @@ from node.memory.writing.writer import (
 from storage.errors import Conflict, NotFound
 from storage.model import AgentId, AgentProfile, Memory, MemoryId, Visibility, find_id, id_text
 from storage.postgres.pool import Tx
-from storage.rows import memories, tombstones
+from storage.rows.deletion import tombstones
+from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge.claims import Claim
 from storage.rows.knowledge.entities import Archivable, Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink
 from storage.rows.knowledge.graph_summaries import SUMMARY
 from storage.rows.knowledge.graphs import OpenGraphs
+from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
-from storage.rows.scopes import Epochs
 
 MAX_ASPECTS = 20
 """Maximum active aspects (topics) per entity."""

@@ -26,9 +26,9 @@ from node.memory.context import MemoryContext
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import AgentProfile, Memory, id_text
 from storage.postgres.pool import Tx
-from storage.rows import memories
 from storage.rows.knowledge import entities, proposals
 from storage.rows.knowledge.proposals import PENDING, Proposal
+from storage.rows.memory import memories
 
 THE_USER: Final = "The user"
 """The entity of a speaker who is known only by the role `user`. Each user has their own graph."""

@@ -11,9 +11,9 @@ from storage.content import normal_label
 from storage.errors import InvalidInput, NotFound
 from storage.metadata import merged_metadata, metadata_text
 from storage.model import MemoryId, Visibility, id_text
-from storage.rows import memories, sessions
 from storage.rows.knowledge import graph_summaries
 from storage.rows.knowledge.graph_summaries import SUMMARY
+from storage.rows.memory import memories, sessions
 
 MODEL: Final = "model"
 """The kind of a session summary that this operation wrote."""

@@ -16,8 +16,8 @@ from numpy.typing import NDArray
 
 from storage.model import ProjectId
 from storage.postgres.pool import Database
-from storage.rows import cluster_rows
-from storage.rows.cluster_rows import Cluster
+from storage.rows.search import cluster_rows
+from storage.rows.search.cluster_rows import Cluster
 
 COUNTED_ROWS: Final = 32_000
 """Member count up to which every `refresh` recounts the members, which takes milliseconds."""

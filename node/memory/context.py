@@ -27,9 +27,9 @@ from node.search.prepared_query import AccessMasks
 from storage.local_node import LocalNode
 from storage.model import AgentId, MemoryId, ProjectId, Resident
 from storage.postgres.pool import Database
-from storage.rows.registry import LiveAccess
-from storage.rows.repair import Whereabouts
-from storage.rows.scopes import OpenEpochs, ScopeKey
+from storage.rows.deletion.scopes import OpenEpochs, ScopeKey
+from storage.rows.mesh.registry import LiveAccess
+from storage.rows.mesh.repair import Whereabouts
 
 
 @dataclass(slots=True)

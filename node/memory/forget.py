@@ -24,8 +24,10 @@ from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
 from storage.model import AgentId, AgentProfile, Memory, MemoryId, make_memory_id
 from storage.postgres.pool import Tx
-from storage.rows import history, imported, memories, memory_lists, repair, tombstones
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories, graphs
+from storage.rows.memory import history, imported, memories, memory_lists
+from storage.rows.mesh import repair
 from storage.rows.privacy import restrictions
 from storage.users import EVERYONE
 

@@ -56,10 +56,11 @@ from storage.model import (
     name_key,
 )
 from storage.postgres.pool import Tx
-from storage.rows import history, imported, memories, memory_lists, new_memories, tombstones
-from storage.rows.imported import SourceKey
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.maintenance import memory_jobs
+from storage.rows.memory import history, imported, memories, memory_lists, new_memories
+from storage.rows.memory.imported import SourceKey
 from storage.users import UserId
 
 T = TypeVar("T")

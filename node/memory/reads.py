@@ -11,8 +11,8 @@ from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, Memory, MemoryId, SortKey
 from storage.postgres.pool import Tx
-from storage.rows import history, memory_lists
-from storage.rows.history import Event, EventSortKey
+from storage.rows.memory import history, memory_lists
+from storage.rows.memory.history import Event, EventSortKey
 
 MAX_PAGE = 200
 EXPORT_PAGE = 500

@@ -11,8 +11,8 @@ from node.memory.modify import BATCH_ROWS, Changed, publish_changes
 from node.memory.writing.versions import revise
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
-from storage.rows import earlier_memories, history, memories
 from storage.rows.knowledge import graphs, mentions
+from storage.rows.memory import earlier_memories, history, memories
 
 
 async def unshared(

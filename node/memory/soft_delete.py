@@ -13,7 +13,7 @@ from gossip.drivers import revision
 from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, id_text
 from storage.postgres.pool import Tx
-from storage.rows import history, memories
+from storage.rows.memory import history, memories
 
 
 async def soft_delete_rows(

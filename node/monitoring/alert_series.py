@@ -15,7 +15,7 @@ from gossip.cores.liveness import PeerState
 from node.config.reload import Status
 from node.telemetry.metrics import Metrics
 from node.workers import retention
-from storage.rows.outbox import OutboxTopic
+from storage.rows.mesh.outbox import OutboxTopic
 
 PROBLEM_CODES: Final = (
     *("disk_low", "disk_full", "disk_read_only", "no_space"),

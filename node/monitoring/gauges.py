@@ -11,7 +11,9 @@ from gossip import views
 from node.monitoring.problem_checks import check_problems
 from node.services import Services
 from node.telemetry.metrics import set_counts
-from storage.rows import deliveries, erasures, ledger, node_state, outbox, tombstones
+from storage.rows.deletion import erasures, ledger, tombstones
+from storage.rows.local import node_state
+from storage.rows.mesh import deliveries, outbox
 from storage.rows.privacy import holds, subject_requests
 
 MAX_REQUESTS: Final = 10_000

@@ -24,7 +24,7 @@ from node.telemetry.problem_list import NodeProblem
 from storage.identity import clock
 from storage.identity.access_list import ProjectAccess
 from storage.model import NodeId, id_text
-from storage.rows import outbox
+from storage.rows.mesh import outbox
 
 FIRST_CONTACT: Final = timedelta(seconds=10)
 """Grace period after startup before unreachable peers are reported."""

@@ -24,7 +24,8 @@ from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError
 from storage.health import Failure, TaskKind
 from storage.postgres.database_errors import NoSpace
-from storage.rows import erasures, ledger, peers
+from storage.rows.deletion import erasures, ledger
+from storage.rows.mesh import peers
 from storage.rows.privacy import holds, subject_requests
 
 MAX_LISTED: Final = 20

@@ -10,7 +10,7 @@ from node.services import Services
 from node.telemetry.problem_list import NodeProblem
 from storage.postgres.connector import servers
 from storage.postgres.pool import Database
-from storage.rows import server_setup
+from storage.rows.local import server_setup
 from storage.rows.maintenance import rewrite
 
 ROLLBACK_SHOWN: Final = timedelta(days=1)

@@ -7,7 +7,7 @@ import shlex
 from node.services import Services
 from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError
-from storage.rows import earlier_memories
+from storage.rows.memory import earlier_memories
 
 
 async def sharing_warnings(services: Services) -> list[NodeProblem]:

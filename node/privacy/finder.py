@@ -28,9 +28,10 @@ from storage.errors import InvalidInput
 from storage.metadata import parse_conditions
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
-from storage.rows import data_subjects, holdings
-from storage.rows.data_subjects import SearchedPart, SubjectMatch, SubjectTraces
-from storage.rows.holdings import Inventory
+from storage.rows.deletion import holdings
+from storage.rows.deletion.holdings import Inventory
+from storage.rows.privacy import data_subjects
+from storage.rows.privacy.data_subjects import SearchedPart, SubjectMatch, SubjectTraces
 
 MAX_WHOLE: Final = 50  # maximum memories per page when full texts are requested
 MAX_TEXTS: Final = 4 << 20

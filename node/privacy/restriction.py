@@ -18,8 +18,9 @@ from node.memory.writing.versions import revise
 from storage.errors import NotFound
 from storage.model import AgentId, MemoryId, NodeId, id_text
 from storage.postgres.pool import Tx
-from storage.rows import history, memories, tombstones
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories
+from storage.rows.memory import history, memories
 from storage.rows.privacy import restrictions
 
 REASON = "restricted"

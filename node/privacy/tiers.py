@@ -34,8 +34,8 @@ from storage.foreground import pause
 from storage.model import ID_BYTES, OWNERS, AgentId, MemoryId, Scope, ScopeKind, id_text
 from storage.paths import is_folder
 from storage.postgres.pool import Database
-from storage.rows import memories
-from storage.rows.scopes import OpenEpochs, ScopeKey, drop_epochs
+from storage.rows.deletion.scopes import OpenEpochs, ScopeKey, drop_epochs
+from storage.rows.memory import memories
 from storage.words.terms import clear_caches
 from storage.words.word_index import WordIndex
 

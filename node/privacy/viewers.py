@@ -9,7 +9,7 @@ from typing import Any
 from node.agents.directory import AgentDirectory
 from storage.filters import visible
 from storage.model import MemoryKind, Resident, Viewer, Visibility
-from storage.rows.holdings import MemoryCount
+from storage.rows.deletion.holdings import MemoryCount
 
 
 def find_viewers(

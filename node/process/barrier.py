@@ -22,8 +22,8 @@ import trio
 
 from node.process.shared_call import SharedCall
 from storage.postgres.pool import Database
-from storage.rows import followers
-from storage.rows.followers import FollowerRow, Replica
+from storage.rows.local import followers
+from storage.rows.local.followers import FollowerRow, Replica
 
 DRIFT: Final = 1.02
 """How much slower the clock of a follower may run."""

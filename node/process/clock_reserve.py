@@ -7,7 +7,7 @@ from pathlib import Path
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
 from storage.postgres.pool import Database
-from storage.rows.node_state import (
+from storage.rows.local.node_state import (
     ClockReserve,
     ClockStart,
     extend_reserve,

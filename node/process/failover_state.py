@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from storage.postgres.node_lock import NodeLock
-from storage.rows.deletion_log import DeletionLog
+from storage.rows.deletion.deletion_log import DeletionLog
 
 
 @dataclass(frozen=True, slots=True)

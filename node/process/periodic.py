@@ -14,7 +14,7 @@ import trio
 from storage.activity import REST_S, Activity, next_beat
 from storage.health import Health, TaskKind
 from storage.postgres.pool import Database
-from storage.rows import node_state
+from storage.rows.local import node_state
 
 SOON_S = 2.0
 """Seconds after a start at which overdue work runs."""

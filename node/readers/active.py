@@ -17,7 +17,7 @@ from node.readers.pool import ReaderPool, remove_unused
 from node.readers.workspace import readers_folder
 from node.services import Services
 from storage.errors import Unavailable
-from storage.rows import followers
+from storage.rows.local import followers
 
 POLL_S: Final = 1.0
 DROP_S: Final = 600.0

@@ -25,7 +25,7 @@ from storage.postgres.database_errors import DRIVER_ERRORS, DatabaseError
 from storage.postgres.pool import PREPARED, Database, Record, Tx, close_pool
 from storage.postgres.queries import Query
 from storage.postgres.server_check import read_server
-from storage.rows import followers
+from storage.rows.local import followers
 from storage.settings import DatabaseSettings
 
 P = ParamSpec("P")

@@ -38,9 +38,9 @@ from storage.postgres.asyncio_thread import AsyncioThreadClosed
 from storage.postgres.connector import NotConnected, Target
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
-from storage.rows import followers, generations, node_state
-from storage.rows.followers import History, Position
-from storage.rows.generations import Mark
+from storage.rows.local import followers, generations, node_state
+from storage.rows.local.followers import History, Position
+from storage.rows.local.generations import Mark
 
 log = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from anyio.streams.tls import TLSAttribute, TLSStream
 from node.access.authority import Authority
 from storage.errors import Unavailable, ungrouped
 from storage.model import MemoryId
-from storage.rows.followers import History
+from storage.rows.local.followers import History
 
 T = TypeVar("T")
 

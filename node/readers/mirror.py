@@ -26,17 +26,12 @@ from storage.cold.segment import Keys, keys_of_ids
 from storage.local_node import LocalNode
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import (
-    cold_rows,
-    erasure_items,
-    erasures,
-    followers,
-    issued_tokens,
-    memories,
-    tombstones,
-)
-from storage.rows.generations import Mark
+from storage.rows.deletion import erasure_items, erasures, tombstones
 from storage.rows.knowledge import graphs
+from storage.rows.local import followers, issued_tokens
+from storage.rows.local.generations import Mark
+from storage.rows.memory import memories
+from storage.rows.search import cold_rows
 from storage.words.user_words import resident_of
 
 TOPICS: Final = frozenset({"access", "agents", "graphs", "hidden", "tokens"})

@@ -46,9 +46,10 @@ from storage.postgres import migrate
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.pool import Tx
-from storage.rows import memories, node_state
-from storage.rows.node_state import ClockStart
-from storage.rows.scopes import Scopes
+from storage.rows.deletion.scopes import Scopes
+from storage.rows.local import node_state
+from storage.rows.local.node_state import ClockStart
+from storage.rows.memory import memories
 
 log = logging.getLogger(__name__)
 

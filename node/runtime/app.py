@@ -52,12 +52,15 @@ from storage.postgres.embedded import open_embedded
 from storage.postgres.node_lock import NodeLock, hold_lock
 from storage.postgres.owner_role import migrate_as_owner
 from storage.postgres.pool import Database, Tx, open_database
-from storage.rows import full_text, issued_tokens, memories, node_files, node_state, providers
+from storage.rows.deletion.scopes import Scopes
 from storage.rows.knowledge import graphs
-from storage.rows.node_files import SealedFiles
-from storage.rows.node_state import ClockStart, read_reserve
-from storage.rows.registry import LiveAccess
-from storage.rows.scopes import Scopes
+from storage.rows.local import issued_tokens, node_files, node_state
+from storage.rows.local.node_files import SealedFiles
+from storage.rows.local.node_state import ClockStart, read_reserve
+from storage.rows.memory import memories
+from storage.rows.mesh.registry import LiveAccess
+from storage.rows.privacy import providers
+from storage.rows.search import full_text
 from storage.settings import DatabaseSettings
 from storage.signers import agent_ids
 

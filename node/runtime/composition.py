@@ -85,12 +85,12 @@ from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres import migrate
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database
-from storage.rows import issued_tokens
-from storage.rows.memories import StoredMemory
-from storage.rows.node_files import SealedFiles
-from storage.rows.node_state import ClockStart
-from storage.rows.registry import LiveAccess
-from storage.rows.scopes import OpenEpochs, ScopeKey
+from storage.rows.deletion.scopes import OpenEpochs, ScopeKey
+from storage.rows.local import issued_tokens
+from storage.rows.local.node_files import SealedFiles
+from storage.rows.local.node_state import ClockStart
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.mesh.registry import LiveAccess
 
 
 def compose(

@@ -31,28 +31,18 @@ from storage.local_node import LocalNode
 from storage.model import MemoryId, ProjectId, Scope, ScopeKind
 from storage.postgres.database_errors import ConstraintViolated
 from storage.postgres.pool import Database, Tx
-from storage.rows import (
-    deletion_log,
-    earlier_memories,
-    issued_tokens,
-    memories,
-    node_state,
-    registry,
-    revisions,
-    scopes,
-    sessions,
-    tombstones,
-    user_scopes,
-    withdrawals,
-)
-from storage.rows.deletion_log import DeletionLog, Step
-from storage.rows.erasures import DocumentRow
+from storage.rows.deletion import deletion_log, scopes, tombstones, user_scopes
+from storage.rows.deletion.deletion_log import DeletionLog, Step
+from storage.rows.deletion.erasures import DocumentRow
+from storage.rows.deletion.tombstones import Fence, Tombstone
 from storage.rows.knowledge import derived_memories, mentions
+from storage.rows.local import issued_tokens, node_state
+from storage.rows.memory import earlier_memories, memories, revisions, sessions
+from storage.rows.memory.revisions import Shared
+from storage.rows.mesh import registry, withdrawals
+from storage.rows.mesh.withdrawals import Withdrawal
 from storage.rows.privacy import holds, restrictions, subject_requests, suppressed_texts
 from storage.rows.privacy.subject_requests import SubjectRequest
-from storage.rows.revisions import Shared
-from storage.rows.tombstones import Fence, Tombstone
-from storage.rows.withdrawals import Withdrawal
 from storage.user_scope import UserScope
 
 ACTOR: Final = late_replay.ACTOR

@@ -32,8 +32,9 @@ from storage.model import MemoryId
 from storage.postgres.database_errors import DatabaseError, DatabaseUnavailable
 from storage.postgres.node_lock import DatabaseInUse
 from storage.postgres.pool import Database, Tx
-from storage.rows import deletion_log, ledger, node_state
-from storage.rows.deletion_log import open_deletion_log
+from storage.rows.deletion import deletion_log, ledger
+from storage.rows.deletion.deletion_log import open_deletion_log
+from storage.rows.local import node_state
 
 log = logging.getLogger(__name__)
 

@@ -21,8 +21,8 @@ from storage.postgres.asyncio_thread import AsyncioThread, AsyncioThreadClosed
 from storage.postgres.failover_lock import FailoverLock, new_holder
 from storage.postgres.node_lock import hold_lock, in_use
 from storage.postgres.pool import Database, Tx
-from storage.rows import generations, node_files, node_state
-from storage.rows.node_files import SealedFiles
+from storage.rows.local import generations, node_files, node_state
+from storage.rows.local.node_files import SealedFiles
 from storage.settings import DatabaseSettings
 
 WAS_ACTIVE: Final = "was-active"

@@ -20,10 +20,13 @@ from node.memory.writing.versions import announcement
 from storage.identity import clock
 from storage.model import Hlc
 from storage.postgres.pool import Tx
-from storage.rows import memories, node_state, tombstones, withdrawals
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories
+from storage.rows.local import node_state
+from storage.rows.local.node_state import CLOCK_AHEAD
 from storage.rows.maintenance import restamp
-from storage.rows.node_state import CLOCK_AHEAD
+from storage.rows.memory import memories
+from storage.rows.mesh import withdrawals
 
 log = logging.getLogger(__name__)
 

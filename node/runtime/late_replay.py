@@ -21,7 +21,10 @@ from storage.errors import Conflict, MnemeshError
 from storage.local_node import LocalNode
 from storage.model import ID_BYTES, ReadPolicy, Scope, Visibility
 from storage.postgres.pool import Tx
-from storage.rows import memories, node_state, registry, user_scopes
+from storage.rows.deletion import user_scopes
+from storage.rows.local import node_state
+from storage.rows.memory import memories
+from storage.rows.mesh import registry
 from storage.user_scope import UserScope
 
 if TYPE_CHECKING:

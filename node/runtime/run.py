@@ -58,7 +58,7 @@ from storage.identity.clock import wall_ms
 from storage.postgres.connector import DatabaseUnreachable
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
 from storage.postgres.embedded import EmbeddedServer
-from storage.rows.node_files import ClusterKeyError, SealedFiles
+from storage.rows.local.node_files import ClusterKeyError, SealedFiles
 
 if TYPE_CHECKING:
     from node.readers.reader import Parent

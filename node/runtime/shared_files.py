@@ -23,7 +23,7 @@ from node.agents.identity_files import TEMPLATES
 from node.process.workspace import Workspace
 from storage.durable_files import sync_folder, write_file
 from storage.model import id_text
-from storage.rows.node_files import SealedFiles
+from storage.rows.local.node_files import SealedFiles
 
 log = logging.getLogger(__name__)
 

@@ -27,8 +27,9 @@ from storage.errors import Unavailable, ungrouped
 from storage.postgres import migrate
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.failover_lock import FailoverLock
-from storage.rows import deletion_log, memories
-from storage.rows.deletion_log import open_deletion_log
+from storage.rows.deletion import deletion_log
+from storage.rows.deletion.deletion_log import open_deletion_log
+from storage.rows.memory import memories
 
 log = logging.getLogger(__name__)
 

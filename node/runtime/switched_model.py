@@ -22,8 +22,8 @@ from node.services import Services
 from storage.errors import Conflict, MnemeshError
 from storage.postgres.connector import Target
 from storage.postgres.pool import Database, Tx, open_database
-from storage.rows import memories
 from storage.rows.maintenance import reembed_rows
+from storage.rows.memory import memories
 
 log = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from storage.kernels.tables import Part, Scope
 from storage.kernels.words import Postings
 from storage.model import MemoryId, Resident, to_ms
 from storage.postgres.pool import CALLER
-from storage.rows import cold_rows
+from storage.rows.search import cold_rows
 
 T = TypeVar("T")
 Row: TypeAlias = tuple[Part, int]

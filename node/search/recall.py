@@ -26,8 +26,8 @@ from node.search.stages import Stage, Stages
 from storage.errors import ungrouped
 from storage.hot.speakers import name_words
 from storage.row_table import is_ordered
-from storage.rows import memory_lists
 from storage.rows.knowledge.graph_walk import WalkedClaim
+from storage.rows.memory import memory_lists
 
 DEEPER: Final = 40
 """Further hits that are ranked when rewordings took the places of other facts."""

@@ -19,8 +19,8 @@ from storage.local_node import LocalNode
 from storage.model import AgentId, AgentProfile, ProjectId
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database, Tx
-from storage.rows import earlier_rows
-from storage.rows.earlier_rows import EarlierRow
+from storage.rows.deletion import earlier_rows
+from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
 

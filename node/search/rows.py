@@ -18,8 +18,9 @@ from storage.filters import Filters, readable_agents
 from storage.kernels.scores import REACH
 from storage.model import EPOCH, MemoryId, Resident, Viewer
 from storage.row_table import is_ordered
-from storage.rows import cold_rows, full_text, memories, neighbours
-from storage.rows.memories import FoundRow
+from storage.rows.memory import memories
+from storage.rows.memory.memories import FoundRow
+from storage.rows.search import cold_rows, full_text, neighbours
 from storage.users import GENERAL
 from storage.words.bm25 import term_weights
 

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from storage import row_table
 from storage.model import MemoryId, Resident, Viewer
-from storage.rows.sessions import SessionKey
+from storage.rows.memory.sessions import SessionKey
 from storage.statements.quotes import ANSWER, GAP, closing_question, is_short
 from storage.words.traits import LENGTH
 

@@ -25,7 +25,7 @@ from node.sessions.tokens import estimate
 from node.sessions.values import Values
 from storage.filters import Filters
 from storage.model import NO_DETAILS, Resident
-from storage.rows.sessions import Session
+from storage.rows.memory.sessions import Session
 
 CLEAR: Final = 0.3
 """The relevance from which a hit is clearly relevant."""

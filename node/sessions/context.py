@@ -20,8 +20,8 @@ from node.sessions.store import Sessions
 from node.sessions.summaries import EXTRACTIVE
 from storage.model import NO_DETAILS, MemoryId, Resident
 from storage.row_table import is_listed
-from storage.rows import memory_lists, sessions
-from storage.rows.sessions import LoggedContext, Session, SessionKey
+from storage.rows.memory import memory_lists, sessions
+from storage.rows.memory.sessions import LoggedContext, Session, SessionKey
 
 LAST_TURNS: Final = 3
 """The turns that a follow-up refers to; the last may be the prompt itself."""

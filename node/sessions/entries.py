@@ -12,7 +12,7 @@ from node.sessions.packing import Entry, Section
 from storage.filters import CONVERSATION, repository_of
 from storage.model import NO_DETAILS, AgentProfile, Memory, Resident
 from storage.postgres.pool import Tx
-from storage.rows import memory_lists, sessions, standing
+from storage.rows.memory import memory_lists, sessions, standing
 
 
 class Entries(msgspec.Struct, frozen=True):

@@ -15,8 +15,8 @@ from node.memory.writing.drafts import MAX_LABEL
 from node.sessions.store import Sessions
 from storage.model import Memory, MemoryId, iso_time, to_ms
 from storage.postgres.pool import Tx
-from storage.rows import sessions
-from storage.rows.sessions import SessionKey
+from storage.rows.memory import sessions
+from storage.rows.memory.sessions import SessionKey
 
 SOURCES = ("turn", sessions.SUMMARY)
 

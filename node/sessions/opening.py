@@ -15,8 +15,8 @@ from node.sessions.summaries import EXTRACTIVE, Summary, quotation, summaries
 from storage.filters import NO_FILTERS, Filters, passes
 from storage.model import NO_DETAILS, AgentProfile, Details, MemoryId, Resident
 from storage.postgres.pool import Tx
-from storage.rows import memory_lists, sessions, standing
-from storage.rows.sessions import Session
+from storage.rows.memory import memory_lists, sessions, standing
+from storage.rows.memory.sessions import Session
 
 LAST_SESSIONS: Final = 50
 SUMMARIES: Final = 5

@@ -18,7 +18,7 @@ from node.sessions.small_talk import is_pleasantry
 from storage.filters import Filters, in_repository, passes
 from storage.model import NO_DETAILS, Memory, MemoryId, Resident
 from storage.postgres.pool import Tx
-from storage.rows import memory_lists, standing
+from storage.rows.memory import memory_lists, standing
 from storage.statements.cues import Weight
 from storage.statements.finder import HALF_EXCHANGE, is_own_words, is_vital, statements_of
 from storage.statements.quotes import GAP, WHOLE, Span, in_frame

@@ -44,7 +44,7 @@ from storage.health import Health
 from storage.identity import clock
 from storage.metadata import metadata_text
 from storage.model import EPOCH, MAX_AHEAD, AgentProfile, Visibility
-from storage.rows import sessions
+from storage.rows.memory import sessions
 from storage.users import check_user_id
 
 log = logging.getLogger(__name__)

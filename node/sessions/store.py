@@ -30,10 +30,11 @@ from storage.metadata import metadata_text
 from storage.model import AgentProfile, Memory, Visibility, to_ms
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
-from storage.rows import earlier_rows, sessions, user_scopes
-from storage.rows.earlier_rows import EarlierRow
+from storage.rows.deletion import earlier_rows, user_scopes
+from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
-from storage.rows.sessions import Fingerprint, LoggedContext, Session, SessionKey
+from storage.rows.memory import sessions
+from storage.rows.memory.sessions import Fingerprint, LoggedContext, Session, SessionKey
 
 IDLE: Final = timedelta(hours=1)
 """A session without activity for this long is ended; its next turn reopens it."""

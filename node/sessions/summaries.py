@@ -17,7 +17,7 @@ import msgspec
 from storage.metadata import metadata_object
 from storage.model import Memory
 from storage.postgres.pool import Tx
-from storage.rows import sessions
+from storage.rows.memory import sessions
 
 GIVEN: Final = "given"
 EXTRACTIVE: Final = "extractive"

@@ -34,8 +34,9 @@ from storage.model import (
     make_memory_id,
 )
 from storage.postgres.pool import Database, Tx
-from storage.rows import cluster_rows, memories
-from storage.rows.cluster_rows import KIND, Cluster, ClusterMember
+from storage.rows.memory import memories
+from storage.rows.search import cluster_rows
+from storage.rows.search.cluster_rows import KIND, Cluster, ClusterMember
 
 log = logging.getLogger(__name__)
 

@@ -15,7 +15,7 @@ import trio
 from storage.postgres.database_errors import NoSpace
 from storage.postgres.embedded import limit_wal
 from storage.postgres.pool import Database
-from storage.rows import node_state
+from storage.rows.local import node_state
 from storage.settings import MAX_WAL_MB
 
 MIN_FREE_BYTES: Final = 64 << 20

@@ -23,9 +23,9 @@ from node.embed.embedder import Embedder, EmbeddingFailed, Vectors, embed_each
 from storage.errors import Conflict, InvalidInput, StartRefused
 from storage.model import MemoryId, id_text
 from storage.postgres.pool import Database
-from storage.rows import memories
 from storage.rows.maintenance import reembed_rows
 from storage.rows.maintenance.reembed_rows import ReembedProgress
+from storage.rows.memory import memories
 
 log = logging.getLogger(__name__)
 

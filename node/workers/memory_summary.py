@@ -18,8 +18,8 @@ from node.memory.context import MemoryContext
 from storage.durable_files import write_file
 from storage.health import TaskKind
 from storage.model import MemoryId, id_text
-from storage.rows import memory_lists
-from storage.rows.memory_lists import MapLabel
+from storage.rows.memory import memory_lists
+from storage.rows.memory.memory_lists import MapLabel
 
 log = logging.getLogger(__name__)
 

@@ -29,9 +29,11 @@ from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database, Tx
-from storage.rows import memories, node_state, outbox, sessions
 from storage.rows.knowledge import derived_memories, tasks
+from storage.rows.local import node_state
 from storage.rows.maintenance import logged_recalls, retention
+from storage.rows.memory import memories, sessions
+from storage.rows.mesh import outbox
 from storage.rows.privacy import suppressed_texts
 
 log = logging.getLogger(__name__)

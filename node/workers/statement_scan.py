@@ -12,8 +12,9 @@ from typing import Final
 import trio
 
 from storage.postgres.pool import Database, Tx
-from storage.rows import node_state, standing
-from storage.rows.standing import Text
+from storage.rows.local import node_state
+from storage.rows.memory import standing
+from storage.rows.memory.standing import Text
 from storage.statements.finder import VERSION, weight_of
 
 KEY: Final = "statement_scan"

@@ -302,7 +302,7 @@ def residue(
         refused,
         "==",
         True,
-        "storage/rows/scopes.py",
+        "storage/rows/deletion/scopes.py",
     )
     found = ", ".join(map(str, residues)) or "nothing"
     mesh.say(

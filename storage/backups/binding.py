@@ -11,7 +11,8 @@ from typing import Final, NamedTuple
 
 from storage.backups.keyring import Keyring, KeyringRefused, position_key
 from storage.postgres.pool import Tx
-from storage.rows import deletion_log, node_state
+from storage.rows.deletion import deletion_log
+from storage.rows.local import node_state
 
 _ID: Final = "keyring"
 _TAG_KEY: Final = "keyring_tags"

@@ -32,9 +32,9 @@ from storage.backups.owners import Owner, Owners
 from storage.durable_files import sync_folder
 from storage.errors import StartRefused, Unavailable
 from storage.postgres.pool import Tx
-from storage.rows import ledger
-from storage.rows.deletion_log import DeletionLog, Step
-from storage.rows.ledger import EntryRow
+from storage.rows.deletion import ledger
+from storage.rows.deletion.deletion_log import DeletionLog, Step
+from storage.rows.deletion.ledger import EntryRow
 
 T = TypeVar("T")
 

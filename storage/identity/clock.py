@@ -107,7 +107,7 @@ class HybridClock:
     """Strictly increasing timestamps of one node; thread-safe.
 
     `start` must be at or above the persisted upper bound (the reserve) of the last run, else a
-    timestamp could be issued twice after a crash. See `storage/rows/node_state.py`.
+    timestamp could be issued twice after a crash. See `storage/rows/local/node_state.py`.
     """
 
     def __init__(self, wall_ms: Callable[[], int], start: Hlc = 0) -> None:

@@ -18,7 +18,7 @@ MAX_KEY_FILE = 16 * 1024  # bytes
 
 
 class SharedStore(Protocol):
-    """See `storage.rows.node_files.SealedFiles`."""
+    """See `storage.rows.local.node_files.SealedFiles`."""
 
     @property
     def is_active(self) -> bool: ...

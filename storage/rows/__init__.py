@@ -1,1 +1,1 @@
-"""Functions on rows, one module for each family of tables; each takes the transaction first."""
+"""Functions on rows, in one folder for each subject; each takes the transaction first."""

@@ -14,7 +14,7 @@ from storage.identity.keyring import public_bytes
 from storage.local_node import LocalNode
 from storage.model import AgentId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import registry
+from storage.rows.mesh import registry
 
 
 async def issue_missing(

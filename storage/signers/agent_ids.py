@@ -18,7 +18,8 @@ from storage.local_node import LocalNode
 from storage.model import AgentId, Scope, ScopeKind, id_text
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
-from storage.rows import erasures, node_state, scopes
+from storage.rows.deletion import erasures, scopes
+from storage.rows.local import node_state
 
 SQL = load("agent_ids")
 PENDING = "old_agent_ids"

@@ -17,7 +17,7 @@ from storage.identity.keyring import KeyStore, public_bytes
 from storage.identity.records import BadSignature, Digest32, InvalidRecord
 from storage.model import NodeId
 from storage.postgres.pool import Tx
-from storage.rows import peers
+from storage.rows.mesh import peers
 
 DOMAIN_KEYS: Final = b"mnemesh/keys/v1"
 MAX_CHANGES: Final = 16

@@ -37,10 +37,11 @@ from storage.errors import ScopeErased, Tombstoned
 from storage.filters import NO_FILTERS
 from storage.identity import records
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Scope, id_text, selection_of
-from storage.rows import cluster_rows, diffs, outbox, registry
 from storage.rows.maintenance import reembed_rows, retention
-from storage.rows.outbox import OutboxTopic
+from storage.rows.mesh import diffs, outbox, registry
+from storage.rows.mesh.outbox import OutboxTopic
 from storage.rows.privacy.holds import HoldFacts
+from storage.rows.search import cluster_rows
 from storage.user_scope import UserScope, scopes_of_user
 from tests.postgres.erasure.test_mesh import _forge
 from tests.support import erasure_nodes, evidence

@@ -28,11 +28,12 @@ from storage.identity.keyring import KeyStore, public_bytes
 from storage.local_node import LocalNode
 from storage.model import AgentProfile, Memory, MemoryKind, Resident, Scope, ScopeKind
 from storage.postgres.pool import Database, Tx
-from storage.rows import deliveries, diffs, history, memories, outbox, peers, registry
-from storage.rows.diffs import DiffRow
-from storage.rows.outbox import OutboxTopic
-from storage.rows.registry import LiveAccess
-from storage.rows.scopes import Epochs, Scopes
+from storage.rows.deletion.scopes import Epochs, Scopes
+from storage.rows.memory import history, memories
+from storage.rows.mesh import deliveries, diffs, outbox, peers, registry
+from storage.rows.mesh.diffs import DiffRow
+from storage.rows.mesh.outbox import OutboxTopic
+from storage.rows.mesh.registry import LiveAccess
 from storage.signers import agent_cards
 
 MESH = "mesh-test"

@@ -20,7 +20,7 @@ from erasure.offline.report import Report
 from erasure.offline.signed_json import Envelope
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
-from storage.rows import ledger
+from storage.rows.deletion import ledger
 from tests.support import evidence
 from tests.support.erasure_histories import Interrupted, eraser, pick
 from tests.support.memory import Opened, World

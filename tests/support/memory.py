@@ -46,8 +46,9 @@ from storage.model import AgentProfile, Memory, MemoryId, ProjectId, ReadPolicy
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import Query
-from storage.rows import node_state, peers, registry
-from storage.rows.registry import LiveAccess
+from storage.rows.local import node_state
+from storage.rows.mesh import peers, registry
+from storage.rows.mesh.registry import LiveAccess
 
 START = datetime(2026, 8, 1, 12, tzinfo=UTC)
 MESH_KEY = bytes(range(32))

@@ -24,8 +24,9 @@ from node.admin.doctor.graph_audit import audit_graph
 from node.agents.tickets import IssuedTicket
 from node.workers import retention
 from storage.model import id_text
-from storage.rows import node_state, scopes
-from storage.rows.deletion_log import FILE_NAME
+from storage.rows.deletion import scopes
+from storage.rows.deletion.deletion_log import FILE_NAME
+from storage.rows.local import node_state
 from tests.support.cluster import PostgresServer
 from tests.support.erasure_histories import Interrupted, pick
 from tests.support.memory import ADDRESS, other_identity

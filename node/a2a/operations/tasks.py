@@ -32,8 +32,8 @@ from storage.errors import Conflict, NotFound
 from storage.local_node import LocalNode
 from storage.model import AgentProfile, id_text
 from storage.postgres.pool import Tx
-from storage.rows import earlier_rows
-from storage.rows.earlier_rows import EarlierRow
+from storage.rows.deletion import earlier_rows
+from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.maintenance import a2a_tasks
 from storage.rows.maintenance.a2a_tasks import MAX_OPEN, StoredTask, TaskFilter, TaskSortKey
 

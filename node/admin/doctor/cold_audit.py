@@ -17,7 +17,7 @@ from storage.cold.entries import Entry, TextTotals, segment_of
 from storage.cold.index import ColdIndex
 from storage.cold.segment import Damaged, Segment, keys_of_ids
 from storage.model import MemoryId
-from storage.rows import cold_rows
+from storage.rows.search import cold_rows
 
 MISSING: Final = "row_without_cold_entry"
 OUTDATED: Final = "cold_entry_outdated"  # its words, labels, vector, columns or access class differ

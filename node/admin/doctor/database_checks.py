@@ -30,8 +30,9 @@ from storage.postgres.connector import Target
 from storage.postgres.data_folder import DATABASE, ROLE
 from storage.postgres.embedded import PORT, open_embedded, running_socket_dir
 from storage.postgres.pool import Database, open_database
-from storage.rows import memories, node_state
-from storage.rows.registry import LiveAccess
+from storage.rows.local import node_state
+from storage.rows.memory import memories
+from storage.rows.mesh.registry import LiveAccess
 from storage.settings import DatabaseSettings
 
 MAX_CLOCK_DIFFERENCE_S: Final = 2.0

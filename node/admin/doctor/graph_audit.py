@@ -22,9 +22,11 @@ from node.admin.doctor import cold_audit
 from node.memory.context import MemoryContext
 from storage.model import Memory, MemoryId, Resident, id_text
 from storage.postgres.pool import Tx
-from storage.rows import memories, resident_rows, tombstones
-from storage.rows.memories import StoredMemory
-from storage.rows.resident_rows import ResidentState
+from storage.rows.deletion import tombstones
+from storage.rows.memory import memories
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.search import resident_rows
+from storage.rows.search.resident_rows import ResidentState
 from storage.words.user_words import resident_of
 
 log = logging.getLogger(__name__)

@@ -42,8 +42,8 @@ from storage.errors import NotFound, ScopeErased
 from storage.local_node import LocalNode
 from storage.model import OWNERS, NodeId, Scope, ScopeKind, iso_time
 from storage.postgres.pool import Tx
-from storage.rows import issued_tokens
-from storage.rows.issued_tokens import IssuedToken
+from storage.rows.local import issued_tokens
+from storage.rows.local.issued_tokens import IssuedToken
 
 MAX_TOKENS: Final = 1_000
 """Maximum tokens listed."""

@@ -28,7 +28,7 @@ from node.telemetry.problem_list import NodeProblem
 from node.version import VERSION
 from storage.errors import InvalidInput, MnemeshError, NotActive, Unavailable
 from storage.model import iso_time
-from storage.rows import node_state
+from storage.rows.local import node_state
 
 PROBE_S: Final = 2.0
 """Seconds in which the database must answer a readiness probe."""

@@ -22,7 +22,7 @@ from node.telemetry.logs import RECENT
 from storage.model import MemoryId, id_text, iso_time
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import StoredRecall
-from storage.rows.memory_lists import MapLabel
+from storage.rows.memory.memory_lists import MapLabel
 
 
 @dataclass(slots=True, kw_only=True)

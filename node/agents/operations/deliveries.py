@@ -17,7 +17,8 @@ from node.api.results import Result
 from node.api.route import Route
 from storage.errors import NotFound
 from storage.model import Memory, NodeId, ProjectId, Visibility, id_text
-from storage.rows import deliveries, memories
+from storage.rows.memory import memories
+from storage.rows.mesh import deliveries
 
 
 @dataclass(slots=True, kw_only=True)

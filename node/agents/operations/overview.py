@@ -30,8 +30,8 @@ from node.api.results import CursorPage, Result, Time
 from node.api.route import Route
 from node.validation import expected
 from storage.model import iso_time
-from storage.rows import overview
-from storage.rows.overview import UserPlace
+from storage.rows.memory import overview
+from storage.rows.memory.overview import UserPlace
 from storage.users import EVERYONE
 
 _CURSOR: Final = re.compile("([0-9]{1,17})-([0-9a-f]{32})")

@@ -18,7 +18,7 @@ from node.api.results import JsonObject, Result
 from node.api.route import Route
 from storage.identity.access_list import ProjectAccess
 from storage.model import id_text
-from storage.rows import memories
+from storage.rows.memory import memories
 
 
 @dataclass(slots=True, kw_only=True)

@@ -25,7 +25,7 @@ from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.prompt import Answer, Task, find_quote
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
 from storage.model import Memory, Resident, iso_time, to_ms
-from storage.rows import memory_lists
+from storage.rows.memory import memory_lists
 from storage.statements.finder import is_own_words
 from storage.statements.quotes import closing_question, is_short
 from storage.words.dates import find_periods

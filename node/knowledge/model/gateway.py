@@ -23,9 +23,9 @@ from node.memory.context import MemoryContext
 from storage.errors import Conflict, InvalidInput
 from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
-from storage.rows import providers
 from storage.rows.knowledge import model_inputs
 from storage.rows.knowledge.model_inputs import Sendable
+from storage.rows.privacy import providers
 
 if TYPE_CHECKING:
     from node.knowledge.model.client import Completion, Dialect

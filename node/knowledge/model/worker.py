@@ -37,12 +37,12 @@ from storage.errors import MnemeshError, NotFound, Unavailable
 from storage.health import TaskKind
 from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
-from storage.rows import sessions
 from storage.rows.knowledge import model_inputs
 from storage.rows.knowledge.model_inputs import DueGraph
 from storage.rows.maintenance import model_jobs
 from storage.rows.maintenance.model_jobs import EXTRACT, Job
-from storage.rows.sessions import Session, SessionKey
+from storage.rows.memory import sessions
+from storage.rows.memory.sessions import Session, SessionKey
 
 log = logging.getLogger(__name__)
 

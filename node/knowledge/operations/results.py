@@ -18,7 +18,7 @@ from storage.rows.knowledge.entities import Archivable, Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink
 from storage.rows.knowledge.outlines import EntitySummary
 from storage.rows.knowledge.proposals import APPLIED, REJECTED, Proposal
-from storage.rows.sessions import Session
+from storage.rows.memory.sessions import Session
 
 S = TypeVar("S", bound=Result)
 

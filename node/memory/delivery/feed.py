@@ -17,7 +17,7 @@ import trio
 from node.memory.context import MemoryContext
 from storage.errors import InvalidInput
 from storage.model import AgentProfile, Memory
-from storage.rows import deliveries
+from storage.rows.mesh import deliveries
 
 PAGE: Final = 16
 """Deliveries that are read per batch."""

@@ -22,9 +22,9 @@ from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
 from storage.model import AgentId, Memory, MemoryKind, Resident, Viewer
 from storage.postgres.pool import Tx
-from storage.rows import deliveries
-from storage.rows.deliveries import AgentDelivery
-from storage.rows.memories import StoredMemory
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.mesh import deliveries
+from storage.rows.mesh.deliveries import AgentDelivery
 
 
 class LocalAgent(msgspec.Struct, frozen=True, eq=False):

@@ -27,8 +27,8 @@ from node.memory.writing.writer import Outcome, RememberResult
 from storage.errors import Tombstoned
 from storage.model import AgentId, Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
-from storage.rows import imported, new_memories
-from storage.rows.imported import Hidden, Imported
+from storage.rows.memory import imported, new_memories
+from storage.rows.memory.imported import Hidden, Imported
 
 KEY_LABEL: Final = b"mnemesh/import/forgotten/v1"
 _STRICTNESS: Final = (Visibility.GLOBAL, Visibility.PRIVATE, Visibility.ARCHIVED, None)

@@ -16,8 +16,8 @@ import msgspec
 from node.memory.context import MemoryContext
 from node.memory.writing.drafts import Draft, check_all, digest_parts, field_digest
 from storage.model import AgentId, Visibility, compose
-from storage.rows import imported
-from storage.rows.imported import Imported, SourceKey
+from storage.rows.memory import imported
+from storage.rows.memory.imported import Imported, SourceKey
 
 
 class Earlier(msgspec.Struct, frozen=True):

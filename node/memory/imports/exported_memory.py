@@ -27,9 +27,10 @@ from storage.model import (
     make_memory_id,
 )
 from storage.postgres.pool import Tx
-from storage.rows import earlier_rows, history, memories
-from storage.rows.earlier_rows import EarlierRow
-from storage.rows.new_memories import SourceState
+from storage.rows.deletion import earlier_rows
+from storage.rows.deletion.earlier_rows import EarlierRow
+from storage.rows.memory import history, memories
+from storage.rows.memory.new_memories import SourceState
 from storage.user_scope import UserScope, scopes_of_user
 from storage.users import UserId
 

@@ -15,10 +15,10 @@ from node.memory.settings import Quotas
 from node.memory.writing.drafts import PreparedDraft
 from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.database_errors import CommitUnknown
-from storage.rows import items
-from storage.rows.items import NewValue
-from storage.rows.new_memories import NewMemory
-from storage.rows.scopes import OpenEpochs
+from storage.rows.deletion.scopes import OpenEpochs
+from storage.rows.memory import items
+from storage.rows.memory.items import NewValue
+from storage.rows.memory.new_memories import NewMemory
 
 
 async def replace_items(

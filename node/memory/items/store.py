@@ -25,8 +25,8 @@ from storage.identity.records import MAX_LABEL_BYTES
 from storage.items.values import ITEM, MAX_NAMESPACE, item_options, namespace_text
 from storage.metadata import metadata_object
 from storage.model import AgentProfile, Memory, MemoryId, Visibility
-from storage.rows import items
-from storage.rows.items import FoundItem
+from storage.rows.memory import items
+from storage.rows.memory.items import FoundItem
 from storage.words.terms import query_words
 
 MAX_KEYS: Final = 500

@@ -19,8 +19,8 @@ from node.memory.maps.cache import MapCache, MapKey, MemoryMap
 from storage.errors import MnemeshError, Unavailable
 from storage.health import TaskKind
 from storage.model import AgentProfile, MemoryId
-from storage.rows import memory_lists
-from storage.rows.memory_lists import MapLabel
+from storage.rows.memory import memory_lists
+from storage.rows.memory.memory_lists import MapLabel
 
 log = logging.getLogger(__name__)
 

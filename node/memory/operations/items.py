@@ -41,8 +41,8 @@ from storage.items.values import (
     value_text,
 )
 from storage.model import Visibility, id_text, iso_time
-from storage.rows import items
-from storage.rows.items import FoundItem
+from storage.rows.memory import items
+from storage.rows.memory.items import FoundItem
 
 MAX_FOUND: Final = 1_000
 """Maximum items or namespaces per response."""

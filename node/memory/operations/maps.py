@@ -26,8 +26,8 @@ from node.memory.maps.maker import labels_of
 from node.search.operations.recall import OwnFilters, resolve_filters
 from storage.filters import NO_FILTERS
 from storage.model import id_text, iso_time
-from storage.rows import memory_lists
-from storage.rows.memory_lists import MapLabel
+from storage.rows.memory import memory_lists
+from storage.rows.memory.memory_lists import MapLabel
 
 
 def _read_dimensions(value: object) -> object:

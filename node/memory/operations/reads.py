@@ -46,9 +46,11 @@ from node.validation import expected
 from storage.errors import InvalidInput
 from storage.model import Memory, MemoryId, SortKey, id_text, iso_time
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, holdings, memories
-from storage.rows.deliveries import RecordedDelivery
-from storage.rows.history import Event, EventSortKey
+from storage.rows.deletion import holdings
+from storage.rows.memory import memories
+from storage.rows.memory.history import Event, EventSortKey
+from storage.rows.mesh import deliveries, diffs
+from storage.rows.mesh.deliveries import RecordedDelivery
 
 MAX_DELIVERIES: Final = 200
 _CURSOR: Final = re.compile("[A-Za-z0-9_-]{43}")

@@ -19,7 +19,7 @@ from node.search.hits import RecallHit
 from node.services import Services
 from storage.metadata import metadata_object
 from storage.model import NO_DETAILS, Memory, MemoryId, Resident, id_text, iso_time, version_text
-from storage.rows.history import Event
+from storage.rows.memory.history import Event
 
 
 class OfUser(Result, kw_only=True):

@@ -80,10 +80,10 @@ from storage.model import (
     parse_id,
     version_text,
 )
-from storage.rows import revisions
 from storage.rows.knowledge import hints
-from storage.rows.new_memories import SourceState, source_states
-from storage.rows.sessions import SessionKey
+from storage.rows.memory import revisions
+from storage.rows.memory.new_memories import SourceState, source_states
+from storage.rows.memory.sessions import SessionKey
 from storage.user_scope import scopes_of_user
 from storage.users import is_user_record
 

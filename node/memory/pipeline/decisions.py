@@ -18,10 +18,10 @@ from node.memory.superseding.replacement import release, take_over
 from storage.errors import Conflict, NotFound, StateConflict
 from storage.model import AgentId, AgentProfile, Memory, MemoryId
 from storage.postgres.pool import Tx
-from storage.rows import memories, memory_lists
 from storage.rows.knowledge import graphs
 from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import DecisionRow
+from storage.rows.memory import memories, memory_lists
 
 
 class DecisionWithMemories(msgspec.Struct, frozen=True):

@@ -34,11 +34,11 @@ from storage.filters import Filters
 from storage.health import TaskKind
 from storage.model import AgentId, AgentProfile, Memory, MemoryId, id_text
 from storage.postgres.pool import Tx
-from storage.rows import history, memories
 from storage.rows.knowledge import graphs
 from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import LeasedJob
-from storage.rows.memories import StoredMemory
+from storage.rows.memory import history, memories
+from storage.rows.memory.memories import StoredMemory
 
 log = logging.getLogger(__name__)
 

@@ -12,8 +12,8 @@ from typing import Final
 from node.memory.context import MemoryContext
 from storage.model import AgentProfile, Memory, MemoryId, id_text
 from storage.postgres.pool import Tx
-from storage.rows import memory_lists
-from storage.rows.history import Event
+from storage.rows.memory import memory_lists
+from storage.rows.memory.history import Event
 
 FIRST_NUMBER: Final = 900
 """Orders them after the stored events of the same time."""

@@ -25,8 +25,8 @@ from storage.errors import MnemeshError
 from storage.health import TaskKind
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
-from storage.rows import corrections
 from storage.rows.knowledge import derived_memories
+from storage.rows.memory import corrections
 
 log = logging.getLogger(__name__)
 

@@ -20,10 +20,11 @@ from node.memory.writing.versions import revise
 from storage.errors import NotHome, ScopeErased
 from storage.model import AgentId, Memory, MemoryId
 from storage.postgres.pool import Tx
-from storage.rows import corrections, history, memories, user_scopes
-from storage.rows.corrections import CURRENT, Mark, Verdict
+from storage.rows.deletion import user_scopes
+from storage.rows.deletion.user_scopes import UserRestricted
 from storage.rows.knowledge import derived_memories, entity_links
-from storage.rows.user_scopes import UserRestricted
+from storage.rows.memory import corrections, history, memories
+from storage.rows.memory.corrections import CURRENT, Mark, Verdict
 
 
 @dataclass(slots=True)

@@ -29,8 +29,8 @@ from storage.model import (
     to_ms,
 )
 from storage.postgres.pool import Tx
-from storage.rows import corrections, memories
-from storage.rows.corrections import Mark
+from storage.rows.memory import corrections, memories
+from storage.rows.memory.corrections import Mark
 
 MAX_INHERITED: Final = 64
 """How far back a successor names the earlier memories of its own agent."""

@@ -35,9 +35,9 @@ from storage.model import (
     make_memory_id,
     name_key,
 )
-from storage.rows.new_memories import CHUNK, SourceState
+from storage.rows.deletion.scopes import Epochs, ScopeKey
+from storage.rows.memory.new_memories import CHUNK, SourceState
 from storage.rows.privacy import suppressed_texts
-from storage.rows.scopes import Epochs, ScopeKey
 from storage.users import UserId, check_user_id
 from storage.words.terms import TextTerms, long_text_terms
 

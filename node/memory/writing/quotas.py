@@ -19,7 +19,8 @@ from storage.errors import Forbidden
 from storage.items.values import ITEM
 from storage.model import Memory, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import memories, user_scopes
+from storage.rows.deletion import user_scopes
+from storage.rows.memory import memories
 from storage.user_scope import UserScope
 
 RECOUNT_S: Final = 1.0

@@ -48,8 +48,8 @@ from storage.content import normal_label
 from storage.errors import InvalidInput, MnemeshError
 from storage.metadata import have_conflict, includes, metadata_object, metadata_text
 from storage.model import ID_BYTES, Memory, MemoryId, id_text
-from storage.rows import memories, new_memories
-from storage.rows.new_memories import CHUNK
+from storage.rows.memory import memories, new_memories
+from storage.rows.memory.new_memories import CHUNK
 from storage.words.terms import has_unspaced
 
 MAX_BATCH = 500

@@ -16,9 +16,9 @@ from node.memory.context import MemoryContext
 from storage.identity.records import DiffKind
 from storage.model import AgentId, Memory, Visibility
 from storage.postgres.pool import Tx
-from storage.rows import memories, revisions
-from storage.rows.diffs import DiffRow
 from storage.rows.knowledge import mentions
+from storage.rows.memory import memories, revisions
+from storage.rows.mesh.diffs import DiffRow
 
 
 async def revise(

@@ -35,14 +35,15 @@ from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeEra
 from storage.model import AgentId, Memory, MemoryId, ProjectId, id_text
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Tx
-from storage.rows import earlier_rows, memories, new_memories, tombstones, user_scopes
-from storage.rows.corrections import Mark
-from storage.rows.earlier_rows import EarlierRow
+from storage.rows.deletion import earlier_rows, tombstones, user_scopes
+from storage.rows.deletion.earlier_rows import EarlierRow
+from storage.rows.deletion.scopes import Epochs, ExpectedEpoch, OpenEpochs, ScopeKey
+from storage.rows.deletion.user_scopes import UserRestricted
 from storage.rows.knowledge import graphs
 from storage.rows.maintenance import memory_jobs
-from storage.rows.new_memories import NewMemory
-from storage.rows.scopes import Epochs, ExpectedEpoch, OpenEpochs, ScopeKey
-from storage.rows.user_scopes import UserRestricted
+from storage.rows.memory import memories, new_memories
+from storage.rows.memory.corrections import Mark
+from storage.rows.memory.new_memories import NewMemory
 
 MAX_CONFLICTS = 4
 """Maximum insert attempts per draft: it can conflict by source id, idempotency key and text."""

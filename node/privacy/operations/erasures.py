@@ -64,7 +64,7 @@ from storage.model import (
     iso_time,
 )
 from storage.postgres.pool import Tx
-from storage.rows import erasures, scopes
+from storage.rows.deletion import erasures, scopes
 from storage.rows.privacy import restrictions, subject_requests
 from storage.rows.privacy.subject_requests import SubjectRequest
 

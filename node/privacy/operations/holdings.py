@@ -32,8 +32,8 @@ from storage.model import (
     iso_time,
 )
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, holdings, scopes
-from storage.rows.holdings import Inventory
+from storage.rows.deletion import erasure_items, erasures, holdings, scopes
+from storage.rows.deletion.holdings import Inventory
 from storage.rows.knowledge import graphs
 
 MAX_ERASURES: Final = 50

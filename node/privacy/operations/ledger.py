@@ -26,8 +26,8 @@ from node.privacy.operations.results import SignedDocument
 from storage.errors import InvalidInput, NotFound, StartRefused
 from storage.model import iso_time
 from storage.postgres.pool import Tx
-from storage.rows import ledger
-from storage.rows.ledger import EntryRow, ForkRow
+from storage.rows.deletion import ledger
+from storage.rows.deletion.ledger import EntryRow, ForkRow
 
 PAGE: Final = 1_000
 """Maximum entries per response."""

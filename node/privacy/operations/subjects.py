@@ -51,10 +51,12 @@ from storage.errors import InvalidInput, NotFound
 from storage.identity.records import MAX_SELECTED
 from storage.model import AgentId, MemoryId, NodeId, Scope, id_text, iso_time, selection_of
 from storage.postgres.pool import Tx
-from storage.rows import data_subjects, erasures, memories, memory_lists, tombstones
-from storage.rows.data_subjects import SearchedPart
+from storage.rows.deletion import erasures, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.maintenance import logged_recalls
+from storage.rows.memory import memories, memory_lists
+from storage.rows.privacy import data_subjects
+from storage.rows.privacy.data_subjects import SearchedPart
 
 MAX_NEAR: Final = 8  # texts
 MAX_PAGE: Final = 1_000  # memories

@@ -50,7 +50,8 @@ from storage.errors import Conflict, InvalidInput, ScopeErased
 from storage.local_node import LocalNode
 from storage.model import Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
 from storage.postgres.pool import Tx
-from storage.rows import holdings, memories, tombstones, user_scopes
+from storage.rows.deletion import holdings, tombstones, user_scopes
+from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
 from storage.table_registry import TableTier
 from storage.user_scope import UserScope

@@ -14,7 +14,7 @@ from node.memory.context import MemoryContext
 from node.memory.superseding.correction_index import Role
 from node.search.hits import RecallHit
 from storage.model import Resident
-from storage.rows import corrections
+from storage.rows.memory import corrections
 
 Check = Callable[[Collection[RemoteRecord]], Awaitable[set[RemoteRecord]]]
 

@@ -17,7 +17,7 @@ from storage.kernels.scores import Query
 from storage.kernels.tables import Part
 from storage.model import Resident
 from storage.row_table import speaker_label
-from storage.rows.full_text import WORD_POOL
+from storage.rows.search.full_text import WORD_POOL
 from storage.words.bm25 import term_weights
 from storage.words.dates import Period
 from storage.words.languages import LANGUAGES

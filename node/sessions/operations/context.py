@@ -57,7 +57,7 @@ from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
 from storage.filters import Filters
 from storage.model import AgentProfile, Resident, id_text, iso_time
-from storage.rows.sessions import Session
+from storage.rows.memory.sessions import Session
 from storage.words.terms import query_words
 
 MIN_TOKENS: Final = 50

@@ -44,9 +44,9 @@ from node.sessions.summaries import Summary, summaries
 from storage.errors import InvalidInput
 from storage.model import LAST_POSITION, Memory, MemoryId, Viewer, id_text, iso_time
 from storage.postgres.pool import Tx
-from storage.rows import memory_lists, sessions
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
-from storage.rows.sessions import LoggedContext, Session
+from storage.rows.memory import memory_lists, sessions
+from storage.rows.memory.sessions import LoggedContext, Session
 
 MAX_MESSAGES: Final = 10_000
 MAX_CONTEXTS: Final = 200

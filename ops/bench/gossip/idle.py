@@ -38,7 +38,7 @@ from storage.identity.keyring import KeyStore
 from storage.model import make_memory_id
 from storage.postgres.data_folder import DATABASE, ROLE
 from storage.postgres.embedded import PORT
-from storage.rows.diffs import DiffRow
+from storage.rows.mesh.diffs import DiffRow
 
 NODES: Final = 12
 DIFFS: Final = 100_000

@@ -38,8 +38,10 @@ from storage.postgres.data_folder import SUPERUSER
 from storage.postgres.embedded import allow_login, run_embedded
 from storage.postgres.pool import Tx, bind
 from storage.postgres.vector_types import register_vectors
-from storage.rows import cold_rows, generations, new_memories
-from storage.rows.new_memories import NewMemory
+from storage.rows.local import generations
+from storage.rows.memory import new_memories
+from storage.rows.memory.new_memories import NewMemory
+from storage.rows.search import cold_rows
 from storage.settings import EmbeddedSettings
 from storage.words.terms import full_text_part
 

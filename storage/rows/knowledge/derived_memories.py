@@ -15,7 +15,7 @@ import msgspec
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import tombstones
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import mentions
 
 SQL = load("derived_memories")

@@ -10,8 +10,8 @@ from storage.model import AgentProfile, Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.entities import Entity
-from storage.rows.memories import from_row
-from storage.rows.sessions import Session
+from storage.rows.memory.memories import from_row
+from storage.rows.memory.sessions import Session
 from storage.words.terms import all_of
 
 SQL = load("graph_summaries")

@@ -15,7 +15,7 @@ import msgspec
 from storage.model import AgentId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.scopes import Epochs
+from storage.rows.deletion.scopes import Epochs
 from storage.users import UserId, UserView
 
 SQL = load("graphs")

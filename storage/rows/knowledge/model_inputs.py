@@ -11,7 +11,7 @@ import msgspec
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
-from storage.rows.memories import from_row
+from storage.rows.memory.memories import from_row
 
 SQL = load("model_inputs")
 MAX_CLAIMS: Final = 100

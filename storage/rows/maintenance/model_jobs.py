@@ -14,9 +14,9 @@ import msgspec
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import node_state
 from storage.rows.knowledge.model_inputs import Sendable
-from storage.rows.sessions import Session
+from storage.rows.local import node_state
+from storage.rows.memory.sessions import Session
 
 SQL = load("model_jobs")
 EXTRACT: Final = "extract"

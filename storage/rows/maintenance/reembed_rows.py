@@ -19,7 +19,7 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.postgres.vector_types import encode_halfvecs
-from storage.rows import node_state
+from storage.rows.local import node_state
 
 SQL = load("reembed_rows")
 SWITCHED: Final = "model switch"

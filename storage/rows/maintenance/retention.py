@@ -13,8 +13,10 @@ from storage.identity import clock
 from storage.model import AgentId, Memory, MemoryId, NodeId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories, tombstones, withdrawals
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories, mentions
+from storage.rows.memory import memories
+from storage.rows.mesh import withdrawals
 from storage.rows.privacy import holds
 
 SQL = load("retention")

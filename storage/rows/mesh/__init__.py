@@ -1,1 +1,1 @@
-"""Queries on the memories shared with the members of a project, and on agents' interests."""
+"""Projects and their members, and what this node shares with them or owes them."""

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from storage.model import AgentId, Handle, Hlc, Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories
+from storage.rows.memory import memories
 
 SQL = load("shared_rows")
 

@@ -1,1 +1,1 @@
-"""Legal holds, restrictions and the register of data subject requests (GDPR)."""
+"""Legal holds, restrictions, data subject requests (GDPR), and who has received texts."""

@@ -19,7 +19,7 @@ from storage.content import NormalContent
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.erasures import ErasureRow
+from storage.rows.deletion.erasures import ErasureRow
 
 SQL = load("suppressed_texts")
 KEY_LABEL: Final = b"mnemesh/erasure/suppress/v1"

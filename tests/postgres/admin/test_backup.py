@@ -28,7 +28,7 @@ from node.config.load import Config
 from node.config.secret_store import SecretStore
 from node.process.workspace import Workspace
 from storage.identity.clock import to_bytes
-from storage.rows import node_state
+from storage.rows.local import node_state
 from tests.support.memory import World
 from tests.support.services import Edge, edge
 

@@ -29,7 +29,7 @@ from storage.backups.sealed_file import SealedReader, SealedWriter
 from storage.errors import Unavailable
 from storage.model import id_text
 from storage.postgres.dump import DumpFailed
-from storage.rows import scopes
+from storage.rows.deletion import scopes
 from storage.table_registry import OWNED, TABLES
 from tests.support.evidence import write_files
 from tests.support.hostile_histories import stored_bytes

@@ -16,8 +16,9 @@ from node.admin.doctor.graph_audit import audit_graph
 from node.index.residency import Residency
 from storage.cold.segment import keys_of_ids
 from storage.model import Details, Memory, Visibility
-from storage.rows import cold_rows, tombstones
-from storage.rows.tombstones import Tombstone
+from storage.rows.deletion import tombstones
+from storage.rows.deletion.tombstones import Tombstone
+from storage.rows.search import cold_rows
 from tests.support.memory import World, lit
 from tests.support.services import Edge, edge
 from tests.support.spies import reached

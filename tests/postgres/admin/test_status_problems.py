@@ -24,9 +24,11 @@ from node.services import Services
 from storage.health import TaskKind
 from storage.hot.snapshot import SnapshotFailed
 from storage.identity.keyring import NodeIdentity
-from storage.rows import ledger, node_state, outbox
-from storage.rows.ledger import WitnessedRow
-from storage.rows.outbox import OutboxTopic
+from storage.rows.deletion import ledger
+from storage.rows.deletion.ledger import WitnessedRow
+from storage.rows.local import node_state
+from storage.rows.mesh import outbox
+from storage.rows.mesh.outbox import OutboxTopic
 from tests.postgres.cli.test_cli_node import run
 from tests.support.memory import other_identity
 from tests.support.services import Edge, edge, served, write_config

@@ -5,7 +5,7 @@ from __future__ import annotations
 from node.memory import reads
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.model import id_text
-from storage.rows import node_state
+from storage.rows.local import node_state
 from storage.signers import agent_ids
 from tests.support.memory import World, lit
 

@@ -28,7 +28,7 @@ from node.process.workspace import Workspace
 from node.workers.embedding_migration import DiskTooSmall, Estimate, Step, estimate, reembed
 from storage.model import AgentProfile, Memory, Visibility, id_text
 from storage.postgres.pool import Database
-from storage.rows import memories
+from storage.rows.memory import memories
 from tests.support.embedding_server import embedding_server
 from tests.support.memory import FakeEmbedder, World, lit, make_world
 

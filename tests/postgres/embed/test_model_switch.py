@@ -19,8 +19,9 @@ from node.workers.embedding_migration import discard, embed_missing
 from storage.cold.index import ColdIndex
 from storage.errors import Conflict, StartRefused
 from storage.model import parse_id
-from storage.rows import cold_rows, memories
 from storage.rows.maintenance import reembed_rows
+from storage.rows.memory import memories
+from storage.rows.search import cold_rows
 from tests.support.services import Edge, bundled, edge
 
 __all__ = ["edge"]

@@ -13,7 +13,7 @@ from erasure import requests
 from node.memory.clusters import Clusters
 from node.workers.consolidation import Consolidation
 from storage.postgres.pool import Database
-from storage.rows import cluster_rows
+from storage.rows.search import cluster_rows
 from tests.support.erasure_nodes import (
     MODEL,
     ErasureNode,

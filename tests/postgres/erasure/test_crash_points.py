@@ -25,7 +25,7 @@ from ops.mesh.nodes import ROOT
 from storage.errors import ScopeErased
 from storage.model import AgentProfile, MemoryKind, ProjectId, ReadPolicy, Scope, ScopeKind
 from storage.postgres.pool import Database
-from storage.rows import memories
+from storage.rows.memory import memories
 from tests.postgres.erasure.test_aggregates import worker
 from tests.support import erasure_nodes
 from tests.support.erasure_nodes import (

@@ -15,7 +15,8 @@ from erasure.requests import InvalidScope, parse_scope
 from storage.errors import Conflict, InvalidInput, NotFound, ScopeErased
 from storage.model import MemoryKind, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import memories, registry
+from storage.rows.memory import memories
+from storage.rows.mesh import registry
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,

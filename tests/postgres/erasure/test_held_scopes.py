@@ -10,7 +10,7 @@ import trio
 from erasure import driver, requests
 from storage.model import selection_of
 from storage.postgres.pool import Database
-from storage.rows import memories
+from storage.rows.memory import memories
 from tests.postgres.erasure.test_crash_points import populate
 from tests.support.erasure_nodes import agent, project, request
 from tests.support.memory import lit, make_world

@@ -12,7 +12,7 @@ from erasure.erasure_context import HoldInForce
 from storage.model import Memory
 from storage.postgres.pool import Tx
 from storage.postgres.queries import compile_query
-from storage.rows import erasures, ledger
+from storage.rows.deletion import erasures, ledger
 from storage.rows.privacy import holds
 from tests.postgres.erasure.test_aggregates import worker
 from tests.support.erasure_nodes import (

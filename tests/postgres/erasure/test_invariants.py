@@ -79,9 +79,10 @@ from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.embedded import EmbeddedServer
 from storage.postgres.pool import Database, open_database
 from storage.postgres.queries import Queries
-from storage.rows import earlier_rows, memories, new_memories
+from storage.rows.deletion import earlier_rows
+from storage.rows.deletion.scopes import Scopes
 from storage.rows.maintenance import reembed_rows, retention
-from storage.rows.scopes import Scopes
+from storage.rows.memory import memories, new_memories
 from tests.postgres.erasure import test_journal
 from tests.support.erasure_nodes import ErasureNode, agent, project, request
 from tests.support.guards import replace_guard

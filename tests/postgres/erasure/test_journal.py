@@ -12,7 +12,7 @@ from erasure.log_entries import LedgerKind, replay
 from erasure.offline import hashes
 from node.admin.restore import RepeatedErasure, check_restore
 from storage.errors import ScopeErased
-from storage.rows import ledger
+from storage.rows.deletion import ledger
 from tests.support.erasure_nodes import ErasureNode, add_agent, agent, remember, request
 
 LIMIT = 60

@@ -11,7 +11,7 @@ from erasure import requests
 from node.memory.pipeline import judge_jobs
 from storage.errors import ScopeErased
 from storage.model import ReadPolicy, selection_of
-from storage.rows.outbox import OutboxTopic
+from storage.rows.mesh.outbox import OutboxTopic
 from tests.postgres.knowledge.test_ontology_changes import change
 from tests.postgres.knowledge.test_remember_facts import FACTS, TEXT, mentions
 from tests.postgres.memory.test_pipeline import NEW, OLD

@@ -34,8 +34,9 @@ from node.telemetry.log_lines import describe
 from storage.errors import ScopeErased
 from storage.identity import clock, records
 from storage.model import Scope
-from storage.rows import erasures, ledger, outbox
-from storage.rows.outbox import OutboxTopic
+from storage.rows.deletion import erasures, ledger
+from storage.rows.mesh import outbox
+from storage.rows.mesh.outbox import OutboxTopic
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,

@@ -16,7 +16,7 @@ from erasure.offline.report import PendingKind
 from erasure.settings import ErasureSettings
 from storage.postgres.embedded import EmbeddedServer
 from storage.rows.maintenance import rewrite
-from storage.rows.outbox import OutboxTopic
+from storage.rows.mesh.outbox import OutboxTopic
 from tests.postgres.erasure.test_holds import hold
 from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import (

@@ -14,7 +14,7 @@ import pytest
 
 from node.runtime.deletion_replay import STEPS
 from storage.postgres.migrate import SCHEMA_FILE
-from storage.rows.deletion_log import open_deletion_log
+from storage.rows.deletion.deletion_log import open_deletion_log
 from tests.support.rollback_histories import RollbackHistory
 from tests.support.rollbacks import Site, servers, site
 from tests.support.seeds import each_seed

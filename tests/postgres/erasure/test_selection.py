@@ -25,8 +25,8 @@ from storage.identity import records
 from storage.identity.record_verification import WrongOwner
 from storage.identity.records import SelectionFence, SelectionMessage, TombstoneBody
 from storage.model import Memory, Scope, selection_of
-from storage.rows import tombstones
-from storage.rows.outbox import OutboxTopic
+from storage.rows.deletion import tombstones
+from storage.rows.mesh.outbox import OutboxTopic
 from tests.postgres.erasure.test_holds import held_records, hold, rows
 from tests.postgres.erasure.test_mesh import drive_all
 from tests.support.erasure_nodes import (

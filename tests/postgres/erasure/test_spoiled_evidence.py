@@ -20,7 +20,8 @@ from node.privacy.certificate_page import verified_page
 from storage.identity import records
 from storage.identity.keyring import KeyStore
 from storage.identity.records import InvalidRecord
-from storage.rows import erasures, peers, tombstones
+from storage.rows.deletion import erasures, tombstones
+from storage.rows.mesh import peers
 from storage.signers import peer_keys
 from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import ErasureNode, agent, carry, join, project, request

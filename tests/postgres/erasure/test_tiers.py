@@ -14,8 +14,8 @@ from storage.errors import MnemeshError
 from storage.model import MemoryKind, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
-from storage.rows import scopes
-from storage.rows.ledger import page
+from storage.rows.deletion import scopes
+from storage.rows.deletion.ledger import page
 from storage.table_registry import EXEMPT, GRAPH_TABLES
 from tests.support.erasure_nodes import (
     ErasureNode,

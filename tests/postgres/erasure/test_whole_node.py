@@ -34,7 +34,7 @@ from node.runtime.app import apply_config
 from storage.errors import NotFound, ScopeErased, Unavailable
 from storage.model import MemoryId, id_text, selection_of
 from storage.postgres.pool import Database, Tx
-from storage.rows import node_state
+from storage.rows.local import node_state
 from tests.postgres.cli.test_cli_node import done
 from tests.postgres.knowledge.test_ontology_changes import change
 from tests.support.a2a_calls import task

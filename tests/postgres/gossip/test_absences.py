@@ -16,8 +16,8 @@ from node.search.operations.results import recalled
 from node.search.query import RecallQuery
 from node.search.recall import recall
 from storage.model import MemoryId, ReadPolicy
-from storage.rows import memories
 from storage.rows.maintenance import retention
+from storage.rows.memory import memories
 from tests.support.memory import FakeEmbedder
 from tests.support.mesh import MeshNode, OtherEmbedder, Town, until
 

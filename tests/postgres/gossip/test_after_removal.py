@@ -22,8 +22,8 @@ from node.memory.modify import Changes
 from storage.identity.access_list import AccessList
 from storage.model import Memory, Visibility
 from storage.postgres.database_errors import DatabaseUnavailable
-from storage.rows import registry
 from storage.rows.maintenance import retention
+from storage.rows.mesh import registry
 from tests.support.hostile_member import HostileMember
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until

@@ -20,7 +20,7 @@ from gossip.wire.hello import BATCHES, FEATURES
 from gossip.wire.messages import Acks, AckStatus, Hop
 from storage.identity.record_verification import open_card
 from storage.model import AgentProfile, MemoryId, NodeId, ReadPolicy
-from storage.rows import registry
+from storage.rows.mesh import registry
 from tests.support.memory import lit
 from tests.support.mesh import SLOW_REPAIR, MeshNode, Town, until
 

@@ -11,7 +11,7 @@ from erasure import driver, requests
 from node.memory.forget import soft_delete
 from node.memory.modify import Changes, modify
 from storage.model import AgentProfile, Scope, ScopeKind, Visibility
-from storage.rows import holdings
+from storage.rows.deletion import holdings
 from storage.rows.maintenance import retention
 from tests.postgres.gossip.test_diff_delivery import ROSES, WORDS, pair, stored
 from tests.support.erasure_nodes import request

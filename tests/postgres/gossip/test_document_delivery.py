@@ -7,8 +7,8 @@ import trio
 
 from gossip.drivers.outbox_sync import Deletions
 from gossip.settings import MembershipSettings
-from storage.rows import outbox
-from storage.rows.outbox import OutboxTopic
+from storage.rows.mesh import outbox
+from storage.rows.mesh.outbox import OutboxTopic
 from tests.support.mesh import FAST, until
 
 pytestmark = pytest.mark.slow

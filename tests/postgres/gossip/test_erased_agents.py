@@ -12,7 +12,7 @@ from node.api.results import as_json
 from node.memory import forget as ending
 from node.privacy.operations.results import erasure_info
 from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind, selection_of
-from storage.rows import registry
+from storage.rows.mesh import registry
 from tests.support.erasure_nodes import counts
 from tests.support.mesh import MeshNode, Town, until
 

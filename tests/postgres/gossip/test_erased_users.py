@@ -15,7 +15,7 @@ from gossip.drivers import repair
 from gossip.drivers.inbound import trusted_diff
 from gossip.wire.hello import FEATURES, KNOWS_USERS
 from storage.model import Memory, Scope, ScopeKind, Visibility
-from storage.rows import diffs
+from storage.rows.mesh import diffs
 from storage.user_scope import UserScope, user_digest
 from tests.support.erasure_nodes import predicate, request
 from tests.support.evidence import verify

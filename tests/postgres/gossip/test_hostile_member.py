@@ -32,7 +32,7 @@ from storage.identity.records import (
 )
 from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind, make_memory_id
 from storage.postgres.pool import Tx
-from storage.rows import registry
+from storage.rows.mesh import registry
 from tests.support.ask_cores import digest
 from tests.support.hostile_member import ATTACKS, HostileMember
 from tests.support.memory import lit
@@ -200,7 +200,7 @@ async def test_what_a_member_vouches_for_is_bounded_and_its_memories_go_with_it(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Cards and fences of a home are limited, also after it is revoked. Its deletions stay."""
-    monkeypatch.setattr("storage.rows.registry.MAX_CARDS", 5)
+    monkeypatch.setattr("storage.rows.mesh.registry.MAX_CARDS", 5)
     monkeypatch.setattr("erasure.notices.MAX_FENCES", 5)
     a, b, guest = [await town.node(name) for name in ("a", "b", "guest")]
     project = await town.join("p", a, b, guest)
@@ -253,7 +253,7 @@ async def test_a_full_home_renews_its_cards_but_takes_no_moved_agent(
     project = await town.join("p", node)
     agents = [await node.agent(name, ROSES, project) for name in ("first", "second")]
     first, second = [node.access.current.projects[project].cards[each.id] for each in agents]
-    monkeypatch.setattr("storage.rows.registry.MAX_CARDS", 1)
+    monkeypatch.setattr("storage.rows.mesh.registry.MAX_CARDS", 1)
     stored = []
     for card in (first, second, first):
         moved = replace(card, home_node=bytes(len(node.id)), hlc=node.local.clock.now())

@@ -19,7 +19,7 @@ from node.monitoring.mesh_problems import key_warnings
 from storage.errors import Conflict, Forbidden
 from storage.identity.access_list import ProjectAccess
 from storage.model import Memory, ProjectId, Scope, ScopeKind, selection_of
-from storage.rows import registry
+from storage.rows.mesh import registry
 from tests.postgres.gossip.test_moved_agents import has_all, has_none
 from tests.support.evidence import verify
 from tests.support.memory import other_identity

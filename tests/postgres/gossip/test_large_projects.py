@@ -18,7 +18,7 @@ from storage.identity import access_list, records
 from storage.identity.access_list import AclBody, AclNode, Project
 from storage.identity.records import MAX_MEMBERS
 from storage.model import ProjectId
-from storage.rows import registry
+from storage.rows.mesh import registry
 from tests.support.mesh import MeshNode, Town, until
 from tests.unit.gossip_wire.wire_peers import certificate
 

@@ -33,10 +33,10 @@ from node.privacy.operations.subjects import (
 )
 from storage.errors import InvalidInput, NotFound
 from storage.model import Memory, ProjectId, Scope, ScopeKind, Visibility, id_text
-from storage.rows.data_subjects import SubjectMatch
-from storage.rows.holdings import Inventory
+from storage.rows.deletion.holdings import Inventory
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
+from storage.rows.privacy.data_subjects import SubjectMatch
 from storage.rows.privacy.holds import HoldFacts
 from tests.support.erasure_nodes import counts, predicate
 from tests.support.mesh import MeshNode, Town, until

@@ -16,8 +16,9 @@ from node.admin import restore
 from storage.errors import InvalidInput
 from storage.model import Visibility
 from storage.postgres.pool import Database
-from storage.rows import erasures, node_state
-from storage.rows.ledger_copies import CopiedEntry
+from storage.rows.deletion import erasures
+from storage.rows.deletion.ledger_copies import CopiedEntry
+from storage.rows.local import node_state
 from storage.user_scope import UserScope
 from tests.support import evidence
 from tests.support.erasure_nodes import ErasureNode, Wall, project, request

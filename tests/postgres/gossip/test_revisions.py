@@ -20,7 +20,7 @@ from node.memory.writing.remember import remember
 from storage.errors import NotHome
 from storage.identity import records
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility, id_text
-from storage.rows import memories
+from storage.rows.memory import memories
 from tests.support.memory import lit
 from tests.support.mesh import FAST, SLOW_REPAIR, MeshNode, Town, until
 from tests.support.seeds import seeds

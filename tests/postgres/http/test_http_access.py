@@ -13,7 +13,7 @@ from node.telemetry.log_lines import describe
 from storage.model import Memory, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import compile_query
-from storage.rows import memory_lists
+from storage.rows.memory import memory_lists
 from tests.support.postgres import SETTINGS
 from tests.support.services import Edge, edge
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from erasure import driver
-from storage.rows.sessions import LoggedContext, SessionKey
+from storage.rows.memory.sessions import LoggedContext, SessionKey
 from tests.postgres.knowledge.test_http_knowledge import apply, read
 from tests.postgres.knowledge.test_language_model import post, raw, store
 from tests.support.port import Port, port

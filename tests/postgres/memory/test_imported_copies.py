@@ -7,8 +7,8 @@ import pytest
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from storage.errors import ScopeErased, Tombstoned
 from storage.model import Scope, ScopeKind
-from storage.rows import tombstones
-from storage.rows.tombstones import Tombstone
+from storage.rows.deletion import tombstones
+from storage.rows.deletion.tombstones import Tombstone
 from tests.support.memory import START, World, lit
 
 pytestmark = pytest.mark.postgres

@@ -18,7 +18,7 @@ from node.memory.settings import Quota, Quotas
 from storage.model import ReadPolicy
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query
-from storage.rows import items
+from storage.rows.memory import items
 from tests.postgres.privacy.test_http_erasures import erased
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge

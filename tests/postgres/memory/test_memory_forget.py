@@ -31,8 +31,9 @@ from storage.model import (
     ScopeKind,
 )
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, outbox, tombstones
-from storage.rows.outbox import OutboxTopic
+from storage.rows.deletion import tombstones
+from storage.rows.mesh import deliveries, outbox
+from storage.rows.mesh.outbox import OutboxTopic
 from tests.support.memory import World, lit, lost_commit_answer, other_identity
 
 PEER = bytes([7]) * 16

@@ -39,7 +39,8 @@ from storage.model import (
     Visibility,
 )
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, memory_lists
+from storage.rows.memory import memory_lists
+from storage.rows.mesh import deliveries
 from tests.postgres.erasure.test_selected_names import erase
 from tests.support.memory import World, lit
 

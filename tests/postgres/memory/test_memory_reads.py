@@ -20,7 +20,8 @@ from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database, Tx
-from storage.rows import cold_rows, full_text, memories, memory_lists
+from storage.rows.memory import memories, memory_lists
+from storage.rows.search import cold_rows, full_text
 from storage.words.terms import bigrams
 from tests.support.memory import World, lit, statement
 

@@ -24,7 +24,8 @@ from storage.identity import records
 from storage.identity.keyring import public_bytes
 from storage.model import Scope, ScopeKind, Visibility, make_memory_id
 from storage.postgres.pool import Tx
-from storage.rows import new_memories, scopes
+from storage.rows.deletion import scopes
+from storage.rows.memory import new_memories
 from storage.words.terms import INLINE_CHARACTERS
 from tests.support.memory import START, World, lit
 

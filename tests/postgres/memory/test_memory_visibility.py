@@ -15,7 +15,7 @@ from storage.model import (
     Visibility,
 )
 from storage.postgres.pool import Tx
-from storage.rows import memories, memory_lists
+from storage.rows.memory import memories, memory_lists
 from tests.support.memory import START, World
 from tests.support.seeds import each_seed
 

@@ -17,7 +17,7 @@ from storage.errors import InvalidInput, ScopeErased
 from storage.model import AgentProfile, Scope, ScopeKind
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
 from storage.postgres.pool import Tx
-from storage.rows import scopes
+from storage.rows.deletion import scopes
 from tests.support.memory import START, World, statement
 
 pytestmark = pytest.mark.postgres

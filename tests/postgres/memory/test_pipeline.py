@@ -12,7 +12,7 @@ from storage.errors import MnemeshError
 from storage.model import id_text
 from storage.postgres import pool
 from storage.postgres.queries import Query
-from storage.rows import history
+from storage.rows.memory import history
 from tests.postgres.erasure.test_selected_names import erase
 from tests.support.memory import World
 from tests.support.services import Edge, edge

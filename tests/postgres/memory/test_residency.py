@@ -23,7 +23,7 @@ from storage.errors import NotFound
 from storage.hot.settings import HotSettings
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.pool import Database
-from storage.rows import memories
+from storage.rows.memory import memories
 from tests.support.erasure_nodes import agent as scope_of
 from tests.support.erasure_nodes import request
 from tests.support.memory import World, make_world

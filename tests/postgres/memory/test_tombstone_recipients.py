@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from storage.rows import outbox
-from storage.rows.outbox import OutboxTopic
+from storage.rows.mesh import outbox
+from storage.rows.mesh.outbox import OutboxTopic
 from tests.postgres.memory.test_memory_forget import PEER, apply, shared, signed_by, tombstone
 from tests.support.memory import World, lit
 

@@ -12,7 +12,7 @@ from node.privacy.restriction import lift, restrict
 from storage.identity import clock
 from storage.model import AgentProfile, Memory, MemoryId, id_text, parse_id
 from storage.postgres.pool import Tx
-from storage.rows import scopes, tombstones
+from storage.rows.deletion import scopes, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import restrictions
 from storage.rows.privacy.holds import HoldFacts

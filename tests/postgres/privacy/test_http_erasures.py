@@ -23,7 +23,7 @@ from node.http.application import Application
 from node.http.openapi import ALL_ROUTES
 from node.version import commit
 from storage.identity import clock
-from storage.rows import erasures
+from storage.rows.deletion import erasures
 from tests.support.services import PORT, Edge, edge
 
 __all__ = ["edge"]

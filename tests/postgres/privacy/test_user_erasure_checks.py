@@ -12,7 +12,7 @@ from storage.identity import clock, records
 from storage.identity.keyring import public_bytes
 from storage.identity.records import DOMAIN_USER_FENCE, BadSignature, UserFence
 from storage.model import Scope, ScopeKind
-from storage.rows import scopes
+from storage.rows.deletion import scopes
 from storage.user_scope import UserScope, masked
 from tests.support.erasure_nodes import request
 from tests.support.memory import World

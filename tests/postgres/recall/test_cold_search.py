@@ -15,7 +15,8 @@ from storage.kernels.vectors import nearest
 from storage.model import Memory, MemoryId, ReadPolicy, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
-from storage.rows import cold_rows, memories, memory_lists
+from storage.rows.memory import memories, memory_lists
+from storage.rows.search import cold_rows
 from tests.postgres.memory.test_memory_visibility import a_reader, a_row
 from tests.support.memory import START, World
 from tests.support.seeds import each_seed

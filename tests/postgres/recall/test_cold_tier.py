@@ -26,8 +26,8 @@ from storage.filters import Filters
 from storage.hot.settings import DAY_MS
 from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
-from storage.rows import new_memories
-from storage.rows.new_memories import NewMemory
+from storage.rows.memory import new_memories
+from storage.rows.memory.new_memories import NewMemory
 from storage.words.terms import key_of
 from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent

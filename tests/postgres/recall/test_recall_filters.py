@@ -17,7 +17,8 @@ from storage.filters import Filters, passes
 from storage.metadata import conditions_text, metadata_text
 from storage.model import Memory, MemoryKind, ReadPolicy, Resident, Viewer, Visibility
 from storage.postgres.pool import Tx
-from storage.rows import full_text, memories
+from storage.rows.memory import memories
+from storage.rows.search import full_text
 from tests.support.memory import START, World
 from tests.support.seeds import each_seed
 from tests.support.services import Edge, edge

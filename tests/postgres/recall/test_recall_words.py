@@ -13,7 +13,8 @@ from erasure import driver, requests
 from node.memory import forget
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, selection_of
-from storage.rows import full_text, node_state
+from storage.rows.local import node_state
+from storage.rows.search import full_text
 from storage.words.terms import key_of
 from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent

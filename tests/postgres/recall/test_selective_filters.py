@@ -16,7 +16,7 @@ from storage.hot.field_index import MOST_VALUES
 from storage.metadata import conditions_text, metadata_text
 from storage.model import AgentProfile
 from storage.postgres.pool import Tx
-from storage.rows import memories
+from storage.rows.memory import memories
 from tests.support.memory import World, statement
 
 pytestmark = pytest.mark.postgres

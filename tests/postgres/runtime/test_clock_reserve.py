@@ -6,8 +6,8 @@ import pytest
 
 from node.memory.forget import forget
 from storage.identity.clock import from_bytes, from_millis, wall_ms
-from storage.rows import node_state
-from storage.rows.node_state import DatabaseRestored, read_reserve
+from storage.rows.local import node_state
+from storage.rows.local.node_state import DatabaseRestored, read_reserve
 from tests.support.memory import START, World
 
 pytestmark = pytest.mark.postgres

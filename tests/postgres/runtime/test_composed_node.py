@@ -34,7 +34,7 @@ from node.services import Services
 from node.telemetry.log_lines import describe
 from storage.errors import InvalidInput, StartRefused, first_error
 from storage.postgres.database_errors import CommitUnknown
-from storage.rows.node_state import DatabaseTaken
+from storage.rows.local.node_state import DatabaseTaken
 from tests.support.erasure_nodes import agent, project, request
 from tests.support.memory import World, config
 from tests.support.promises import PRODUCT

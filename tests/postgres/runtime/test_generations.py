@@ -15,7 +15,7 @@ from node.runtime.failover import StartAgain
 from node.services import Services
 from storage.errors import Unavailable
 from storage.model import AgentProfile, ReadPolicy, Visibility
-from storage.rows import followers, generations
+from storage.rows.local import followers, generations
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import request
 from tests.support.memory import World

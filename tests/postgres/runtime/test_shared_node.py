@@ -35,8 +35,8 @@ from storage.postgres.failover_lock import FailoverLock
 from storage.postgres.migrate import run_script
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
-from storage.rows import deletion_log, erasures
-from storage.rows.node_files import ClusterKeyError
+from storage.rows.deletion import deletion_log, erasures
+from storage.rows.local.node_files import ClusterKeyError
 from storage.settings import DatabaseSettings
 from tests.support.erasure_nodes import request
 

@@ -18,7 +18,7 @@ from storage.postgres.connector import Target, connect
 from storage.postgres.embedded import EmbeddedServer
 from storage.postgres.migrate import migrate
 from storage.postgres.pool import open_database
-from storage.rows import node_state
+from storage.rows.local import node_state
 from storage.settings import DatabaseSettings
 from tests.support.cluster import PostgresServer, make_server, readable_folder
 from tests.support.pooler import Pooler

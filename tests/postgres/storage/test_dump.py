@@ -14,7 +14,7 @@ from storage.postgres import dump
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.database_errors import DatabaseError
 from storage.postgres.pool import Tx, open_database
-from storage.rows import node_state
+from storage.rows.local import node_state
 from tests.support.postgres import SETTINGS, run_sql
 
 pytestmark = pytest.mark.postgres

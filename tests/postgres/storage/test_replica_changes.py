@@ -10,7 +10,8 @@ import pytest
 from node.monitoring.server_problems import setup_problems
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.pool import Tx, open_database
-from storage.rows import cold_rows, followers, generations, server_setup
+from storage.rows.local import followers, generations, server_setup
+from storage.rows.search import cold_rows
 from tests.support.rollbacks import Site, servers, site
 
 __all__ = ["servers", "site"]

@@ -11,9 +11,9 @@ import trio
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
 from storage.model import Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import scopes, tombstones
-from storage.rows.scopes import Epochs
-from storage.rows.tombstones import Fence, Tombstone
+from storage.rows.deletion import scopes, tombstones
+from storage.rows.deletion.scopes import Epochs
+from storage.rows.deletion.tombstones import Fence, Tombstone
 from tests.support.memory import MESH_KEY, START, World, statement
 
 AGENT, PROJECT, MEMORY = bytes([1]) * 16, bytes([2]) * 16, bytes([3]) * 16

@@ -15,8 +15,8 @@ from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.migrate import migrate
 from storage.postgres.pool import open_database
 from storage.postgres.queries import SQL_DIR, compile_query, load
-from storage.rows import data_subjects
-from storage.rows.data_subjects import SearchedPart, SubjectTraces
+from storage.rows.privacy import data_subjects
+from storage.rows.privacy.data_subjects import SearchedPart, SubjectTraces
 from tests.support.cluster import PostgresServer, make_server, readable_folder
 from tests.support.memory import make_world
 from tests.support.postgres import SETTINGS

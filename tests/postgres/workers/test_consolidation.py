@@ -19,7 +19,7 @@ from node.workers.consolidation import Consolidation
 from storage.items.values import ITEM
 from storage.model import AgentProfile, Memory, MemoryId, ProjectId, Visibility
 from storage.postgres.pool import Tx
-from storage.rows import cluster_rows
+from storage.rows.search import cluster_rows
 from tests.support.memory import World, lit
 
 TOPICS = 4

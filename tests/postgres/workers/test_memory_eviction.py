@@ -15,7 +15,7 @@ from node.runtime import app
 from storage.hot.settings import HotSettings
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database
-from storage.rows import memories
+from storage.rows.memory import memories
 from tests.support.memory import World, config, lit, make_world
 
 DAY = timedelta(days=1)

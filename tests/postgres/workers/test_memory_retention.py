@@ -22,8 +22,10 @@ from storage.identity import clock
 from storage.model import AgentProfile, Memory
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
-from storage.rows import memories, node_state, peers
+from storage.rows.local import node_state
 from storage.rows.maintenance import retention as steps
+from storage.rows.memory import memories
+from storage.rows.mesh import peers
 from tests.support.memory import START, World, config, lit, other_identity, statement
 
 PEER = bytes([7]) * 16

@@ -22,8 +22,9 @@ from node.runtime.run import _save_clock_reserve
 from storage.hot.snapshot import FORMAT, NAME, REFUSED
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.database_errors import DatabaseUnavailable
-from storage.rows import memories, resident_rows
-from storage.rows.memories import with_vectors
+from storage.rows.memory import memories
+from storage.rows.memory.memories import with_vectors
+from storage.rows.search import resident_rows
 from tests.support.memory import World, lit
 
 pytestmark = pytest.mark.slow

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from storage.rows import resident_rows
+from storage.rows.search import resident_rows
 from tests.support.memory import World, lit
 
 pytestmark = pytest.mark.postgres

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from erasure.offline import hashes
 from erasure.verification import TierRecords
-from storage.rows.erasure_items import HELD, LeafBatch
+from storage.rows.deletion.erasure_items import HELD, LeafBatch
 
 # Zero bytes at either end are where strings of numpy differ from bytes.
 LEAVES = st.builds(

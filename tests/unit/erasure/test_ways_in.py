@@ -17,7 +17,7 @@ import pytest
 ROOT = Path(__file__).parents[3]
 INSERT = re.compile(r"INSERT INTO (memories|sessions|recall_log|a2a_tasks)\b")
 
-OF_PEER = "gossip.drivers.inbound:check_not_deleted storage.rows.scopes:check_not_deleted"
+OF_PEER = "gossip.drivers.inbound:check_not_deleted storage.rows.deletion.scopes:check_not_deleted"
 OF_WRITER = "node.memory.writing.writer:_admit node.memory.writing.writer:_find_imported"
 FIND_COPIES = "node.memory.imports.exported_memory:find_copies"
 CHECKED = {

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from node.memory.clusters import MANY_CLUSTERS, ClusterRoutes
 from storage.model import ProjectId
-from storage.rows.cluster_rows import Cluster
+from storage.rows.search.cluster_rows import Cluster
 
 DIM = 8
 GROUPS: tuple[ProjectId | None, ...] = (None, b"p" * 16, b"q" * 16)

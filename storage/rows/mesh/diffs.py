@@ -18,7 +18,7 @@ import msgspec
 from storage.model import AgentId, Handle, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.memories import StoredMemory, from_row
+from storage.rows.memory.memories import StoredMemory, from_row
 
 SQL = load("diffs")
 START = (0, b"")

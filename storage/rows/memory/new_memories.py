@@ -24,8 +24,8 @@ from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
 from storage.postgres.vector_types import encode_halfvecs
-from storage.rows.diffs import DiffRow
-from storage.rows.scopes import ExpectedEpoch
+from storage.rows.deletion.scopes import ExpectedEpoch
+from storage.rows.mesh.diffs import DiffRow
 from storage.statements.finder import weight_of
 from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
 

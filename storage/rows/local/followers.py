@@ -11,8 +11,8 @@ from storage.model import MemoryId
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
-from storage.rows import generations, node_state
-from storage.rows.memories import split_ids
+from storage.rows.local import generations, node_state
+from storage.rows.memory.memories import split_ids
 
 SQL = load("followers")
 CHANNEL: Final = "mnemesh_followers"

@@ -28,7 +28,7 @@ import msgspec
 from storage.errors import Unavailable
 from storage.postgres.database_errors import CommitUnknown, DatabaseError
 from storage.postgres.pool import Tx
-from storage.rows import node_state
+from storage.rows.local import node_state
 
 FILE_NAME: Final = "deletions.sqlite"
 KEY: Final = "last_deletion"

@@ -18,8 +18,9 @@ from storage.filters import NO_FILTERS, Filters, arguments
 from storage.model import MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories, node_state
-from storage.rows.memories import FoundRow, from_row, viewer_arguments
+from storage.rows.local import node_state
+from storage.rows.memory import memories
+from storage.rows.memory.memories import FoundRow, from_row, viewer_arguments
 from storage.words.terms import lexemes
 
 SQL = load("full_text")

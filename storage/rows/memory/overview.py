@@ -8,9 +8,9 @@ from typing import NamedTuple
 from storage.model import Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories
-from storage.rows.memories import viewer_arguments
-from storage.rows.user_scopes import use_indexes
+from storage.rows.deletion.user_scopes import use_indexes
+from storage.rows.memory import memories
+from storage.rows.memory.memories import viewer_arguments
 
 SQL = load("overview")
 

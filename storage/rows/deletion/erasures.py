@@ -16,8 +16,8 @@ import msgspec
 from storage.model import AgentId, Handle, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
-from storage.rows import user_scopes
-from storage.rows.scopes import Bounds
+from storage.rows.deletion import user_scopes
+from storage.rows.deletion.scopes import Bounds
 from storage.user_scope import UserScope
 
 SQL = load("erasures")

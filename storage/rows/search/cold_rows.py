@@ -26,9 +26,10 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
-from storage.rows import generations, memories
-from storage.rows.generations import Mark
-from storage.rows.memories import FoundRow, from_row, split_ids
+from storage.rows.local import generations
+from storage.rows.local.generations import Mark
+from storage.rows.memory import memories
+from storage.rows.memory.memories import FoundRow, from_row, split_ids
 
 SQL = load("cold_rows")
 

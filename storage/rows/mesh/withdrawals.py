@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass
 from storage.model import AgentId, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import tombstones
+from storage.rows.deletion import tombstones
 
 SQL = load("withdrawals")
 

@@ -22,9 +22,9 @@ from storage.items.values import MAX_LABELS, MAX_NAMESPACE, namespace_text
 from storage.model import AgentProfile, Hlc, Memory, MemoryId
 from storage.postgres.pool import Database, Record, Tx
 from storage.postgres.queries import load
-from storage.rows.memories import from_row
-from storage.rows.new_memories import NewMemory, are_short, statement_arguments
-from storage.rows.scopes import ExpectedEpoch
+from storage.rows.deletion.scopes import ExpectedEpoch
+from storage.rows.memory.memories import from_row
+from storage.rows.memory.new_memories import NewMemory, are_short, statement_arguments
 from storage.words.terms import any_of
 
 SQL = load("items")

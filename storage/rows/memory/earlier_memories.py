@@ -8,7 +8,7 @@ from datetime import datetime
 from storage.model import AgentId, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import revisions
+from storage.rows.memory import revisions
 
 SQL = load("earlier_memories")
 

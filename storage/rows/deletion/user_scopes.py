@@ -16,7 +16,7 @@ from storage.errors import Conflict, ScopeErased
 from storage.model import AgentId, Handle, Hlc, MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query, compile_query, load
-from storage.rows import issued_tokens
+from storage.rows.local import issued_tokens
 from storage.user_scope import UserScope, scopes_of_user, user_digest
 
 SQL = load("user_scopes")

@@ -15,7 +15,7 @@ import msgspec
 from storage.model import EPOCH, AgentId, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.memories import from_row
+from storage.rows.memory.memories import from_row
 
 SQL = load("sessions")
 SUMMARY: Final = "session-summary"

@@ -15,8 +15,8 @@ from storage.hot.snapshot import SnapshotStamp
 from storage.model import Hlc, Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories
-from storage.rows.memories import StoredMemory
+from storage.rows.memory import memories
+from storage.rows.memory.memories import StoredMemory
 
 SQL = load("resident_rows")
 

@@ -11,7 +11,7 @@ import msgspec
 from storage.model import AgentId, Holder, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import deliveries
+from storage.rows.mesh import deliveries
 
 SQL = load("holdings")
 MAX_HOLDS = 1_000

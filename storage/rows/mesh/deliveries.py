@@ -10,7 +10,7 @@ import msgspec
 from storage.model import AgentId, Hlc, Holder, Memory, MemoryId, NodeId, ProjectId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories
+from storage.rows.memory import memories
 
 SQL = load("deliveries")
 

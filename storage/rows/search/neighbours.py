@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from storage.model import NO_DETAILS, MemoryId, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.memories import FoundRow, from_row, viewer_arguments
+from storage.rows.memory.memories import FoundRow, from_row, viewer_arguments
 
 SQL = load("neighbours")
 

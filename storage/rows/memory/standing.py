@@ -12,7 +12,7 @@ from storage.model import Hlc, Memory, MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import graphs
-from storage.rows.memories import from_row, viewer_arguments
+from storage.rows.memory.memories import from_row, viewer_arguments
 from storage.statements.cues import Weight
 from storage.statements.finder import HALF_EXCHANGE
 

@@ -25,8 +25,8 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories
-from storage.rows.memories import from_row, viewer_arguments
+from storage.rows.memory import memories
+from storage.rows.memory.memories import from_row, viewer_arguments
 from storage.users import GENERAL, UserView
 
 SQL = load("memory_lists")

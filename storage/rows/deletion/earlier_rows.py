@@ -18,7 +18,7 @@ from storage.identity import clock
 from storage.model import AgentId, Handle, Hlc, MemoryId, ProjectId, Scope, ScopeKind, to_ms
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import tombstones
+from storage.rows.deletion import tombstones
 from storage.user_scope import scopes_of_user
 
 SQL = load("earlier_rows")

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from storage.model import AgentId, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories
+from storage.rows.memory import memories
 from storage.words.terms import any_form_of
 
 SQL = load("data_subjects")

@@ -16,7 +16,8 @@ from storage.identity.clock import from_millis
 from storage.model import Handle, Hlc, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import history, memories, node_state
+from storage.rows.local import node_state
+from storage.rows.memory import history, memories
 
 SQL = load("revisions")
 LOGGED: Final = "revisions_logged"

@@ -13,7 +13,7 @@ from storage.identity.rotation import KeyHistory
 from storage.model import AgentId, AgentProfile, ProjectId, ReadPolicy
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
-from storage.rows import node_state
+from storage.rows.local import node_state
 
 SQL = load("registry")
 KEY_HISTORIES = "project_keys:"

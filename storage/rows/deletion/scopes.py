@@ -35,8 +35,8 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query, compile_query, load
-from storage.rows import earlier_rows, user_scopes
-from storage.rows.earlier_rows import EarlierRow
+from storage.rows.deletion import earlier_rows, user_scopes
+from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.user_scope import UserScope, scopes_of_user
 
 SQL = load("scopes")

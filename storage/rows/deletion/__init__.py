@@ -1,0 +1,1 @@
+"""What deletes data and keeps it deleted: erasures, their scopes, tombstones and the ledger."""

@@ -1,0 +1,1 @@
+"""The state of the node itself: its keys, tokens and processes, and its database server."""

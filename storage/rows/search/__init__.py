@@ -1,0 +1,1 @@
+"""What the indexes read to follow the memories, and the searches that PostgreSQL runs."""

@@ -27,6 +27,7 @@ from mnemesh.generated.routes import ROUTES
 from mnemesh.versions import UNNUMBERED, is_older, restart_notice
 from node.cli.command_group import (
     ERASURE_UNREACHABLE,
+    ERROR,
     NOT_UTF8,
     UNREACHABLE,
     Failure,
@@ -131,11 +132,6 @@ class Node:
         """Send a GET and return its JSON. Query parameters that are None are left out."""
         return read_json(self.checked(self.request("GET", path, params=_sent_fields(filters))))
 
-    def get_or_none(self, path: str, **filters: Any) -> Any:
-        """As `get`; None for a 404."""
-        response = self.request("GET", path, params=_sent_fields(filters))
-        return None if response.status_code == 404 else read_json(self.checked(response))
-
     def post(
         self, path: str, body: Mapping[str, Any] | None = None, *, timeout: float = TIMEOUT_S
     ) -> Any:
@@ -178,13 +174,6 @@ class Node:
             click.echo(f"{failure.message.rstrip('.')}; retrying in {wait:.0f} s", err=True)
             time.sleep(wait)
             pause = min(2 * pause, MAX_PAUSE_S)
-
-    def stream_lines(
-        self, path: str, *, body: Mapping[str, Any] | None = None, **filters: Any
-    ) -> AbstractContextManager[Iterator[str]]:
-        """Stream the response to a GET, or to a POST with `body`."""
-        method = "GET" if body is None else "POST"
-        return self.stream_request(method, path, params=_sent_fields(filters), json=body)
 
     @contextmanager
     def stream_request(self, method: str, path: str, **content: Any) -> Iterator[Iterator[str]]:
@@ -262,6 +251,16 @@ class NoAnswer(Failure):
 
 class NodeBusy(Failure):
     """The node is starting, stopping or over a limit (429, 503); the request can be repeated."""
+
+
+@contextmanager
+def unless_refused() -> Iterator[None]:
+    """Skip the rest of the block if the node refuses a request; no answer is still an error."""
+    try:
+        yield
+    except Failure as failure:
+        if failure.code != ERROR:
+            raise
 
 
 def error_text(response: httpx.Response) -> str:

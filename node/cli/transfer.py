@@ -18,22 +18,22 @@ from typing import Any, Final
 
 import click
 
-from node.cli.command_group import ERROR, Failure, agent_option, find_workspace, node_options
+from node.cli.command_group import Failure, agent_option, find_workspace, node_options
 from node.cli.command_help import Command
-from node.cli.node_api import Api, Node, open_node, with_node
+from node.cli.importing.check import check_import
+from node.cli.importing.checkpoints import ProgressFile
+from node.cli.importing.run import SHOWN, Confirmed, ImportRun, Summary
+from node.cli.importing.sync import Sync, delete
+from node.cli.node_api import Api, Node, open_node, unless_refused, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
 from node.cli.terminal import json_text, print_json, safe
 from node.cli.user_options import user_fields
-from node.importing.check import check_import
 from node.importing.origins import Origin
 from node.importing.parsers.formats import BY_SUFFIX, FORMATS
 from node.importing.parsers.piece import is_routine
 from node.importing.parsers.times import ORDER_NAMES
-from node.importing.progress import ProgressFile
-from node.importing.run import SHOWN, Confirmed, ImportRun, Summary
 from node.importing.sources import Entry, Findings, ReadOptions, read_items
-from node.importing.sync import Sync, delete
 from node.text_files import open_text
 
 PIPE: Final = Path("-")
@@ -313,24 +313,18 @@ def _does_not_exist(missing: Sequence[Path]) -> str:
 
 def _projects(node: Node | None) -> frozenset[str]:
     """The names and ids of the node's projects, as far as the credential may list them."""
-    try:
+    projects = []
+    with unless_refused():
         projects = node.call(Api.list_projects)["projects"] if node else []
-    except Failure as failure:
-        if failure.code != ERROR:
-            raise
-        projects = []
     return frozenset(each[key].casefold() for each in projects for key in ("name", "id"))
 
 
 def _model_tokens(node: Node | None) -> int | None:
     """How much of a text the node's model reads; None if all of it, or if the node does not say."""
     body = json.dumps({"lines": [], **user_fields()})
-    try:
+    answer = {}
+    with unless_refused():
         answer = node.post_with_retry("/api/memory/import/check", body) if node else {}
-    except Failure as failure:
-        if failure.code != ERROR:
-            raise
-        answer = {}
     return answer.get("model_tokens")
 
 

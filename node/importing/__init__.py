@@ -1,1 +1,1 @@
-"""`mnemesh import`: reads files and sends the items that the node does not have yet."""
+"""Reads the files of `mnemesh import` into items; `node.cli.importing` sends them to a node."""

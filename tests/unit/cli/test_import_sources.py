@@ -14,15 +14,15 @@ from click.testing import CliRunner
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.cli.importing.check import check_import
+from node.cli.importing.checkpoints import START, ImportProgress, ProgressFile, extend_digest
+from node.cli.importing.run import batches
 from node.cli.main import cli
 from node.cli.node_api import Node
-from node.importing.check import check_import
 from node.importing.origins import MAX_LABEL, Origin
 from node.importing.parsers.formats import BY_SUFFIX
 from node.importing.parsers.piece import NOT_UTF8
 from node.importing.parsers.times import iso
-from node.importing.progress import START, ImportProgress, ProgressFile, extend_digest
-from node.importing.run import batches
 from node.importing.sources import (
     Entry,
     ImportFault,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from node.importing.read_ahead import PAGE, ReadAhead
+from node.cli.importing.read_ahead import PAGE, ReadAhead
 from node.importing.sources import Entry, ImportItem, SkippedFile
 
 
@@ -34,7 +34,7 @@ def test_an_error_comes_after_what_was_read() -> None:
 
 
 def test_the_reader_waits_while_too_much_is_held(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.importing.read_ahead.AHEAD_CHARACTERS", 1)
+    monkeypatch.setattr("node.cli.importing.read_ahead.AHEAD_CHARACTERS", 1)
     ahead = ReadAhead(lambda: entries(5 * PAGE))
     every = iter(ahead)
     next(every)

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 from unicodedata import normalize
 
-from node.cli.node_api import Node
+from node.cli.node_api import Api, Node
 from node.importing.origins import Origin, trail_of
 
 BATCH: Final = 500
@@ -28,7 +28,7 @@ class Sync:
     def __init__(
         self, sources: Sequence[Path], missing: Collection[Path], complete: Collection[str]
     ) -> None:
-        """`complete` has the trails of the files whose every item reached the node."""
+        """`complete` has the `Origin.trail` of each file whose items all reached the node."""
         self._roots = _origins(sources)
         self._missing = _origins(missing)
         self.kept = 0
@@ -52,7 +52,7 @@ class Sync:
         `owner` names the agent and user. The export has no memories of any other user.
         """
         stale, missing, elsewhere = [], [], set()
-        with node.stream_lines("/api/memory/export", **owner, all_users=False) as lines:
+        with node.stream(Api.export_memories, **owner, all_users=False) as lines:
             for memory in map(json.loads, filter(None, lines)):
                 source_id = memory.get("source_id")
                 if not source_id or memory.get("user_id") != owner.get("user_id"):

@@ -12,11 +12,11 @@ from typing import Any, Final, TypeAlias
 
 import click
 
-from node.cli.command_group import ERROR, Failure
-from node.cli.node_api import Node
+from node.cli.command_group import Failure
+from node.cli.importing.checkpoints import START, ImportProgress, ProgressFile, extend_digest
+from node.cli.importing.read_ahead import ReadAhead
+from node.cli.node_api import Api, Node, unless_refused
 from node.cli.progress import shown_progress
-from node.importing.progress import START, ImportProgress, ProgressFile, extend_digest
-from node.importing.read_ahead import ReadAhead
 from node.importing.sources import Entry, ImportFault, ImportItem, SkippedFile
 
 BATCH_ITEMS: Final = 200
@@ -105,7 +105,7 @@ class Summary:
 
 
 def _count_place(counts: dict[str, int], place: str) -> None:
-    """The first 20 places are named, and the last of them stands for all further ones."""
+    """Count an item for its place; once 20 places are named, further ones count for the last."""
     named = place if len(counts) < SHOWN else next(reversed(counts))
     counts[named] = counts.get(named, 0) + 1
 
@@ -232,17 +232,10 @@ class ImportRun:
 
     def _has(self, memory_id: str) -> bool:
         """Whether the node has a memory; False also for a token that may not read."""
-        try:
-            return (
-                self._node.get_or_none(
-                    f"/api/memory/{memory_id}", agent_id=self._target["to_agent"]
-                )
-                is not None
-            )
-        except Failure as error:
-            if error.code != ERROR:
-                raise
-            return False
+        with unless_refused():
+            self._node.call(Api.get, memory_id, agent_id=self._target["to_agent"])
+            return True
+        return False
 
     def _count(self, batch: Batch, results: Iterable[dict[str, Any]]) -> str | None:
         """Count a batch; returns one of its memory ids, or None if nothing was stored."""

@@ -1,0 +1,1 @@
+"""What `mnemesh import` does with the items that `node.importing` has read from files."""

@@ -18,6 +18,7 @@ from node.cli.command_group import (
     find_workspace,
     json_option,
     node_options,
+    read_config,
 )
 from node.cli.command_help import Command
 from node.cli.node_api import Api, Node, open_node, read_json, with_node
@@ -145,14 +146,13 @@ def _sign_offline(path: str | None, ttl_s: int | None) -> dict[str, str | None]:
     from node.access.authority import Authority
     from node.access.cluster_keys import cluster_key, read_shared
     from node.access.tokens import ALL, TokenSecret
-    from node.config.load import load_config
     from storage.identity.keyring import KeyStore
     from storage.model import iso_time
 
     if ttl_s is not None and ttl_s > OFFLINE_TTL_S:
         raise Failure("--ttl must be at most 24h with --offline")
     workspace = find_workspace(path)  # the node's data folder
-    config = load_config(workspace.root, os.environ).config
+    config = read_config(workspace)
     workspace.prepare()
     shared = None
     if KeyStore(workspace.keys).is_moved or (config.database.dsn and cluster_key(os.environ)):

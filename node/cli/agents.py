@@ -13,11 +13,11 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from node.cli.command_group import CommandGroup, Failure, json_option
+from node.cli.command_group import EXISTING_FILE, CommandGroup, Failure, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import force_option, new_file, output_option
 from node.cli.privacy.holdings import report_lines
-from node.cli.terminal import print_json, print_pairs, safe, table
+from node.cli.terminal import print_json, print_lines, print_pairs, safe, table
 from node.text_files import open_text, parse_json
 
 MAX_FIRST: Final = 1 << 16
@@ -151,8 +151,7 @@ def agent_report(node: Node, name: str, as_json: bool) -> None:
     if as_json:
         print_json(answer)
     else:
-        for line in report_lines(answer):
-            click.echo(safe(line))
+        print_lines(report_lines(answer))
 
 
 @agent.command("move")
@@ -194,7 +193,7 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
 
 
 @agent.command("adopt")
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=EXISTING_FILE)
 @click.option(
     "--name", metavar="NAME", help="The agent's name on this node; required with a key file."
 )

@@ -1,4 +1,4 @@
-"""Exit codes of the program, and the options that most commands share.
+"""What most commands share: exit codes, the workspace, confirmations and common options.
 
 Exit codes: 0 done, 1 error, 2 node not reachable. The commands about erasures need 2 for "pending"
 (not complete yet); they use 4 for wrong arguments and 7 for a node that cannot be reached.
@@ -14,7 +14,7 @@ import sys
 from collections.abc import Callable, Iterable
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 
 import click
 
@@ -25,6 +25,9 @@ from node.process.workspace import Workspace, resolve_workspace
 from storage.errors import MnemeshError
 from storage.paths import exists
 
+if TYPE_CHECKING:
+    from node.config.load import Config
+
 F = TypeVar("F", bound=Callable[..., Any])
 
 ERROR: Final = 1
@@ -33,6 +36,7 @@ ERASURE_USAGE: Final = 4
 ERASURE_UNREACHABLE: Final = 7
 ERASURE_COMMANDS: Final = frozenset({"erase", "erasure", "certificate", "verify", "ledger"})
 NOT_UTF8: Final = "an argument contains invalid UTF-8"
+EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
 class Failure(click.ClickException):
@@ -56,9 +60,10 @@ class NumberRange(click.FloatRange):
 
 
 def flush_output() -> None:
-    """Write what stdout has buffered, or drop it. Raises OSError, unless the reader has left.
+    """Flush standard output. Raises OSError if that fails; exits silently if a pipe was closed.
 
-    Python would try again at its exit, print a second error and exit with status 120.
+    After a failure the buffer is discarded. Otherwise Python would try again at its exit, print a
+    second error and exit with status 120.
     """
     if sys.stdout is None or sys.stdout.closed:
         return
@@ -146,13 +151,15 @@ def is_erasure_command(context: click.Context | None) -> bool:
     return False
 
 
-def path_option(command: F) -> F:
-    """Adds `--path` to a command that works on the workspace (data folder), without the node."""
-    return click.option(
-        "--path",
-        metavar="FOLDER",
-        help="The node's workspace [env MNEMESH_WORKSPACE; default ~/.mnemesh].",
-    )(command)
+def combined(*decorators: Callable[[Any], Any]) -> Callable[[F], F]:
+    """One decorator that applies several, as if they were written above a command in this order."""
+
+    def decorate(command: F) -> F:
+        for decorator in reversed(decorators):
+            command = decorator(command)
+        return command
+
+    return decorate
 
 
 def find_workspace(path: str | None) -> Workspace:
@@ -182,44 +189,71 @@ def no_workspace(workspace: Workspace) -> str:
     return f"no workspace at {workspace.root}; create one with `{command}`"
 
 
-def node_options(command: F) -> F:
-    """Adds `--path`, `--url` and `--token`, which select the node that a command calls."""
-    for option in (
-        click.option(
-            "--token",
-            cls=ConnectionOption,
-            help="Bearer token, if auth.mode is team or hybrid [env MNEMESH_TOKEN].",
-            metavar="TOKEN",
-        ),
-        click.option(
-            "--url",
-            cls=ConnectionOption,
-            help="The node's address, such as http://127.0.0.1:3850, or several separated by "
-            "commas [env MNEMESH_URL].",
-            metavar="URL",
-        ),
-        click.option(
-            "--path",
-            cls=ConnectionOption,
-            help="Workspace of the node to connect to [env MNEMESH_WORKSPACE].",
-            metavar="FOLDER",
-        ),
-    ):
-        command = option(command)
-    return command
+def read_config(workspace: Workspace) -> Config:
+    """The settings of agent.yaml and the environment. Raises ConfigError."""
+    from node.config.load import load_config  # imports pydantic, which most commands do without
+
+    return load_config(workspace.root, os.environ).config
 
 
-def json_option(command: F) -> F:
-    """Adds `--json`, which prints the JSON for programs."""
-    return click.option(
-        "--json", "as_json", is_flag=True, help="Print the node's response as JSON."
-    )(command)
+def require_terminal(exit_code: int = ERROR) -> None:
+    """For a command that must ask because `--yes` was not given. Raises Failure if it cannot."""
+    if not sys.stdin.isatty():
+        raise Failure("--yes is required when not running in a terminal", exit_code)
 
 
-def agent_option(command: F) -> F:
-    """Adds `--agent` and `--user`: the agent that a request acts as, and for which end user."""
-    return click.option(
+def confirm(question: str, exit_code: int = ERROR) -> None:
+    """Ask whether to go on. Raises Failure unless the answer is yes."""
+    if not click.confirm(safe(question), err=True):
+        raise Failure("nothing was done", exit_code)
+
+
+path_option: Final = click.option(
+    "--path",
+    metavar="FOLDER",
+    help="The node's workspace [env MNEMESH_WORKSPACE; default ~/.mnemesh].",
+)
+"""For a command that works on the workspace, without the node."""
+
+node_options: Final = combined(
+    click.option(
+        "--path",
+        cls=ConnectionOption,
+        help="Workspace of the node to connect to [env MNEMESH_WORKSPACE].",
+        metavar="FOLDER",
+    ),
+    click.option(
+        "--url",
+        cls=ConnectionOption,
+        help="The node's address, such as http://127.0.0.1:3850, or several separated by "
+        "commas [env MNEMESH_URL].",
+        metavar="URL",
+    ),
+    click.option(
+        "--token",
+        cls=ConnectionOption,
+        help="Bearer token, if auth.mode is team or hybrid [env MNEMESH_TOKEN].",
+        metavar="TOKEN",
+    ),
+)
+"""Select the node that a command calls."""
+
+agent_option: Final = combined(
+    click.option(
         "--agent",
         metavar="NAME",
         help="Act as this agent. Default: the node's own agent (agent.name in agent.yaml).",
-    )(user_option(command))
+    ),
+    user_option,
+)
+"""`--agent` and `--user`: the agent that a request acts as, and for which end user."""
+
+json_option: Final = click.option(
+    "--json", "as_json", is_flag=True, help="Print the node's response as JSON."
+)
+
+cursor_option: Final = click.option(
+    "--cursor",
+    metavar="CURSOR",
+    help="Fetch the next page, using the cursor printed by the previous one.",
+)

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import base64
 import json
-import sys
-from collections.abc import Callable
-from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import click
 
-from node.cli.command_group import Failure, agent_option, json_option
+from node.cli.command_group import (
+    Failure,
+    agent_option,
+    combined,
+    confirm,
+    json_option,
+    require_terminal,
+)
 from node.cli.command_help import Command
 from node.cli.filter_options import filter_options, given_filters
 from node.cli.node_api import Api, Node, with_node
@@ -20,34 +24,28 @@ from node.cli.privacy.erasures import NOT_FOUND, print_erasure
 from node.cli.terminal import MEMORY_HEADS, memory_rows, print_json, safe, table
 from node.cli.user_options import user_fields
 
-
-def _deletion_command(command: Any) -> Any:
-    """Decorator for a command with the options that `delete` and `forget` share."""
-    for option in (
-        click.argument("ids", nargs=-1, metavar="ID..."),
-        agent_option,
-        click.option(
-            "--like",
-            metavar="TEXT",
-            help="Show the memories closest to TEXT with their ids, without removing anything.",
-        ),
-        filter_options,
-        click.option(
-            "--dry-run", is_flag=True, help="Only count the memories that match the filters."
-        ),
-        click.option("--yes", is_flag=True, help="Do not ask for confirmation when using filters."),
-        click.option(
-            "--reason", metavar="TEXT", help="Stored in the history for as long as the text is."
-        ),
-        json_option,
-        with_node,
-    )[::-1]:
-        command = option(command)
-    common = ("--user", "--agent", "--like", "--dry-run", "--yes", "--json")
-    return click.command(cls=Command, common=common)(command)
+_COMMON: Final = ("--user", "--agent", "--like", "--dry-run", "--yes", "--json")
+_deletion_options: Final = combined(
+    click.argument("ids", nargs=-1, metavar="ID..."),
+    agent_option,
+    click.option(
+        "--like",
+        metavar="TEXT",
+        help="Show the memories closest to TEXT with their ids, without removing anything.",
+    ),
+    filter_options,
+    click.option("--dry-run", is_flag=True, help="Only count the memories that match the filters."),
+    click.option("--yes", is_flag=True, help="Do not ask for confirmation when using filters."),
+    click.option(
+        "--reason", metavar="TEXT", help="Stored in the history for as long as the text is."
+    ),
+    json_option,
+    with_node,
+)
 
 
-@_deletion_command
+@click.command(cls=Command, common=_COMMON)
+@_deletion_options
 @click.option(
     "--evidence",
     is_flag=True,
@@ -78,7 +76,8 @@ def forget(node: Node, evidence: bool, **given: Any) -> None:
         _remove(node, "forget", "forgotten", given)
 
 
-@_deletion_command
+@click.command(cls=Command, common=_COMMON)
+@_deletion_options
 def delete(node: Node, **given: Any) -> None:
     """Delete memories; `mnemesh recover` restores them within 30 days.
 
@@ -134,7 +133,9 @@ def _erase(
     elif dry_run:
         code, _ = _certify(node, request | {"filters": filters, "agent_id": agent}, as_json)
     else:
-        _confirm(yes, lambda: "Erase all memories that match, permanently?")
+        if not yes:
+            require_terminal()
+            confirm("Erase all memories that match, permanently?")
         request |= {"filters": filters, "agent_id": agent, "partial": True}
         code = _certify_parts(node, request, as_json)
     click.get_current_context().exit(code)
@@ -179,28 +180,16 @@ def _remove(node: Node, command: str, past_tense: str, given: dict[str, Any]) ->
         body |= {"filters": filters}
         if dry_run:
             body |= {"dry_run": True}
-        else:
-            _confirm(yes, partial(_question, node, command, body))
+        elif not yes:
+            require_terminal()
+            count = node.call(getattr(Api, command), **body, dry_run=True)["count"]
+            confirm(f"{count} memories match. {command} them?")
     elif dry_run:
         raise click.UsageError("--dry-run requires a filter")
     else:
         body |= {"query": like} if like is not None else {"ids": list(ids)}
     answer = node.call_long(getattr(Api, command), **body)
     print_json(answer) if as_json else _print_answer(answer, command, past_tense)
-
-
-def _question(node: Node, command: str, body: dict[str, Any]) -> str:
-    count = node.call(getattr(Api, command), **body | {"dry_run": True})["count"]
-    return f"{count} memories match. {command} them?"
-
-
-def _confirm(yes: bool, question: Callable[[], str]) -> None:
-    if yes:
-        return
-    if not sys.stdin.isatty():
-        raise Failure("--yes is required when not running in a terminal")
-    if not click.confirm(question(), err=True):
-        raise Failure("nothing was done")
 
 
 def _print_answer(answer: dict[str, Any], command: str, past_tense: str) -> None:

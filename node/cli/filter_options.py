@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
-from node.cli.command_group import NumberRange
+from node.cli.command_group import NumberRange, combined
 from node.cli.command_help import FilterOption
 from node.cli.times import utc_time
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 def read_metadata(
@@ -69,7 +67,7 @@ as_of_option: Final = click.option(
 )
 
 _filter: Final = partial(click.option, cls=FilterOption)
-_OPTIONS = (
+filter_options: Final = combined(
     _filter("--project", multiple=True, metavar="NAME", help="Shared in this project; repeatable."),
     _filter(
         "--type", multiple=True, metavar="TYPE", help="Of this type, such as fact; repeatable."
@@ -112,13 +110,7 @@ _OPTIONS = (
         '\'{"year": {"$gte": 2024}}\'; repeatable.',
     ),
 )
-
-
-def filter_options(command: F) -> F:
-    """Adds the filters of the HTTP API as options."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
+"""The filters of the HTTP API."""
 
 
 def given_filters(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -14,7 +14,6 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import (
-    UNREACHABLE,
     CommandGroup,
     Failure,
     find_workspace,
@@ -26,11 +25,19 @@ from node.cli.command_help import Command
 from node.cli.daemon import PORT, create_workspace, keep_invitation, start_detached
 from node.cli.members import labels
 from node.cli.model_choice import create_for_project
-from node.cli.node_api import Api, Node, NodeBusy, error_text, open_node, read_json, with_node
+from node.cli.node_api import (
+    Api,
+    Node,
+    await_ready,
+    error_text,
+    is_away,
+    open_node,
+    read_json,
+    with_node,
+)
 from node.cli.projects import read_invitation
 from node.cli.sharing import given_path, offer_sharing, share_option, sharing_lines
-from node.cli.status import await_ready
-from node.cli.terminal import print_json, print_pairs, safe, table
+from node.cli.terminal import print_json, print_lines, print_pairs, safe, table
 from node.cli.times import up_to_a_year
 from node.embed.catalog import how_to_match, label_of
 from node.process.workspace import Workspace
@@ -242,8 +249,7 @@ def _finish(
             ("http", node.url),
         ]
     )
-    for line in sharing_lines(joined["project"], sharing, given_path()):
-        click.echo(safe(line))
+    print_lines(sharing_lines(joined["project"], sharing, given_path()))
 
 
 def _default_port() -> int:
@@ -267,7 +273,7 @@ def _when_linked(
             node = open_node(str(workspace.root), None, None)
             seen = node.call(Api.members)
         except Failure as error:  # the node reloads itself to join its first mesh
-            if error.code != UNREACHABLE and not isinstance(error, NodeBusy):
+            if not is_away(error):
                 raise
         else:
             is_linked = any(

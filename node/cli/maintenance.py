@@ -21,6 +21,7 @@ from node.cli.command_group import (
     existing_workspace,
     find_workspace,
     path_option,
+    read_config,
     with_path,
 )
 from node.cli.model_choice import warn_of_members
@@ -170,12 +171,11 @@ def backup(folder: Path, path: str | None, plain: bool, rotate: bool, as_json: b
     import msgspec
 
     from node.admin.backup import is_encrypted
-    from node.config.load import load_config
     from node.runtime.app import wall
     from storage.identity.keyring import MOVED
 
     workspace, now = existing_workspace(path), wall()
-    config = load_config(workspace.root, os.environ).config
+    config = read_config(workspace)
     place = _rotation(workspace, config, folder, now) if rotate else nullcontext(folder)
     with place as folder, _progress_line() as say:
         manifest = _run(_backup, workspace, config, folder.absolute(), now, say, plain)
@@ -424,12 +424,11 @@ async def _finish_restore(
     workspace: Workspace, catch_up: bool, keep_tokens: bool, keyring: Path | None
 ) -> Restored:
     from node.admin.restore import finish_restore
-    from node.config.load import load_config
     from node.runtime.app import wall
     from storage.postgres.node_lock import hold_lock
     from storage.postgres.pool import open_database
 
-    config = load_config(workspace.root, os.environ).config
+    config = read_config(workspace)
     async with (
         _database(workspace, config) as (asyncio_thread, target, _),
         hold_lock(asyncio_thread, target),
@@ -522,9 +521,8 @@ def _lost_edits(ids: Sequence[str]) -> str:
 
 async def _check_restore(workspace: Workspace, accept: bool) -> RestoreState:
     from node.admin.restore import accept_unknown, check_restore
-    from node.config.load import load_config
 
-    config = load_config(workspace.root, os.environ).config
+    config = read_config(workspace)
     async with _any_database(workspace, config) as (db, _):
         if accept:
             await accept_unknown(db)
@@ -552,11 +550,10 @@ def migrate(path: str | None, dry_run: bool) -> None:
 
 
 async def _migrate(workspace: Workspace, dry_run: bool) -> tuple[str, ...]:
-    from node.config.load import load_config
     from storage.postgres.migrate import pending
     from storage.postgres.owner_role import migrate_as_owner
 
-    config = load_config(workspace.root, os.environ).config
+    config = read_config(workspace)
     async with _database(workspace, config) as (asyncio_thread, target, _):
         if dry_run:
             return await pending(asyncio_thread, target)
@@ -599,7 +596,6 @@ async def _reembed(
     keys: ModelKeys | None = None,
 ) -> dict[str, Any]:
     """Re-embed with the model of agent.yaml, or with that of `keys`, which are then written."""
-    from node.config.load import load_config
     from node.config.secret_store import with_secret
     from node.embed.choose import open_embedder
     from node.runtime.app import wall
@@ -609,7 +605,7 @@ async def _reembed(
     from storage.rows.maintenance import reembed_rows
     from storage.rows.mesh import registry
 
-    config = load_config(workspace.root, os.environ).config
+    config = read_config(workspace)
     section = config.embedding if keys is None else keys.applied_to(config.embedding)
     embedding = section.settings(workspace.models)
     environ = with_secret(os.environ, embedding.api_key_env, workspace.secrets)
@@ -662,13 +658,12 @@ def switch_stopped(path: str | None, keys: ModelKeys, as_json: bool) -> str:
 
 def cancel_stopped(path: str | None) -> dict[str, str | None]:
     """`model cancel` for a stopped node. Raises Failure."""
-    from node.config.load import load_config
     from node.workers.embedding_migration import discard
     from storage.rows.maintenance import reembed_rows
     from storage.rows.memory import memories
 
     async def cancel(workspace: Workspace) -> dict[str, str | None]:
-        config = load_config(workspace.root, os.environ).config
+        config = read_config(workspace)
         async with _stopped_database(workspace, config) as (db, _):
             cancelled = await db.transact(reembed_rows.abandon)
             model = await db.read(memories.stored_model)

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import click
 
-from node.cli.command_group import Failure, json_option
+from node.cli.command_group import Failure, confirm, json_option
 from node.cli.command_help import Command
 from node.cli.node_api import Api, Method, Node, error_text, read_json, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
@@ -41,7 +41,7 @@ def member_id(node: Node, text: str) -> str:
 
 
 def call_despite_outdated(node: Node, method: Method[...], *, yes: bool, **fields: Any) -> Any:
-    """Make a change; if members of an earlier version are affected, say how and ask first."""
+    """Run an operation; if it would affect members that run an earlier version, ask first."""
     response = node.send(method, **fields, allow_outdated=yes)
     if not response.is_error:
         return read_json(response)
@@ -49,8 +49,7 @@ def call_despite_outdated(node: Node, method: Method[...], *, yes: bool, **field
         raise Failure(error_text(response))
     if not sys.stdin.isatty():
         raise Failure(f"nothing was done: {error_text(response)}. Upgrade them, or pass --yes")
-    if not click.confirm(safe(f"Warning: {error_text(response)}. Continue?"), err=True):
-        raise Failure("nothing was done")
+    confirm(f"Warning: {error_text(response)}. Continue?")
     return node.call(method, **fields, allow_outdated=True)
 
 

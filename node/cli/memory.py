@@ -12,7 +12,7 @@ from typing import Any, Final, Literal
 
 import click
 
-from node.cli.command_group import Failure, NumberRange, agent_option, json_option
+from node.cli.command_group import Failure, NumberRange, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import as_of_option, filter_options, metadata_option, query_filters
 from node.cli.node_api import Api, Node, with_node
@@ -189,11 +189,7 @@ def get(
     show_default=True,
     help="Memories per page.",
 )
-@click.option(
-    "--cursor",
-    metavar="CURSOR",
-    help="Fetch the next page, using the cursor printed by the previous one.",
-)
+@cursor_option
 @click.option("--offset", type=click.IntRange(0, 100_000), help="Number of memories to skip.")
 @json_option
 @with_node
@@ -249,11 +245,7 @@ def list_memories(
     show_default=True,
     help="Events per page.",
 )
-@click.option(
-    "--cursor",
-    metavar="CURSOR",
-    help="Fetch the next page, using the cursor printed by the previous one.",
-)
+@cursor_option
 @json_option
 @with_node
 def history(

@@ -17,7 +17,7 @@ from typing import Final
 
 import click
 
-from node.cli.command_group import Failure, with_path
+from node.cli.command_group import Failure, read_config, with_path
 from node.embed.catalog import BUNDLED_ID, BUNDLED_NAME, MODELS, NamedModel, name_of
 from node.process.workspace import Workspace
 from storage.durable_files import locked_folder
@@ -100,12 +100,8 @@ def create_for_project(workspace: Workspace, model_id: str, create: Callable[[],
 
     A peer names the model, so only those of the catalog are downloaded. Raises Failure.
     """
-    from node.config.load import load_config
-
     name = name_of(model_id)
-    has_choice = has_run(workspace) or (
-        load_config(workspace.root, os.environ).config.embedding.provider != "bundled"
-    )
+    has_choice = has_run(workspace) or read_config(workspace).embedding.provider != "bundled"
     if name is None or name == BUNDLED_NAME or has_choice:
         create()
         return
@@ -134,10 +130,9 @@ def has_run(workspace: Workspace) -> bool:
 
 
 def _configure(workspace: Workspace, chosen: ChosenModel) -> None:
-    from node.config.load import load_config
     from node.config.model_keys import ModelKeys
 
-    config = load_config(workspace.root, os.environ).config
+    config = read_config(workspace)
     keys, present = ModelKeys.of(chosen.argument), config.embedding
     folder = present.model and os.path.realpath(os.path.expanduser(present.model))  # noqa: PTH111
     if keys.provider == present.provider and (

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import time
 from collections.abc import Callable
@@ -13,7 +12,6 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import (
-    UNREACHABLE,
     CommandGroup,
     Failure,
     existing_workspace,
@@ -21,6 +19,7 @@ from node.cli.command_group import (
     no_workspace,
     node_options,
     path_option,
+    read_config,
     with_path,
 )
 from node.cli.model_choice import (
@@ -30,8 +29,7 @@ from node.cli.model_choice import (
     has_run,
     warn_of_members,
 )
-from node.cli.node_api import START_S, Api, Node, NodeBusy
-from node.cli.status import await_ready
+from node.cli.node_api import START_S, Api, Node, await_ready, given_url, is_away
 from node.cli.terminal import print_json
 from node.embed.catalog import label_of
 from node.process.workspace import Workspace
@@ -91,7 +89,7 @@ def use_model(
       mnemesh model use minilm
       mnemesh model use ./e5-small --query-prefix 'query: ' --document-prefix 'passage: ' --wait
     """
-    if _is_local(path, url):
+    if not given_url(path, url):
         workspace = existing_workspace(path)
         chosen = choose_model(workspace, name)
         name = chosen.argument
@@ -119,20 +117,14 @@ def use_model(
         click.echo(f"the node uses {label_of(state['model'])}")
 
 
-def _is_local(path: str | None, url: str | None) -> bool:
-    """Whether the node is that of a workspace, as `open_node` decides."""
-    return not (url or (path is None and os.environ.get("MNEMESH_URL")))
-
-
 def _use_while_stopped(
     workspace: Workspace, chosen: ChosenModel, prefixes: tuple[str, str], as_json: bool
 ) -> None:
     from node.cli.maintenance import switch_stopped
-    from node.config.load import load_config
     from node.config.model_keys import ModelKeys
     from node.workers.embedding_migration import PRECOMPUTED
 
-    if load_config(workspace.root, os.environ).config.embedding.provider == "precomputed":
+    if read_config(workspace).embedding.provider == "precomputed":
         raise Failure(PRECOMPUTED)
     if not (workspace.root / "agent.yaml").exists() and not has_run(workspace):
         raise Failure(no_workspace(workspace))
@@ -154,7 +146,7 @@ def _follow(connect: Callable[[], Node], switch: dict[str, Any]) -> dict[str, An
             try:
                 state: dict[str, Any] = node.call(Api.get_model)
             except Failure as error:  # the node starts again to switch
-                if error.code != UNREACHABLE and not isinstance(error, NodeBusy):
+                if not is_away(error):
                     raise
                 node = connect()
                 continue
@@ -179,7 +171,7 @@ def cancel_switch(as_json: bool, path: str | None, url: str | None, token: str |
     Example:
       mnemesh model cancel
     """
-    if _is_local(path, url) and existing_workspace(path).running_pid() is None:
+    if not given_url(path, url) and existing_workspace(path).running_pid() is None:
         from node.cli.maintenance import cancel_stopped
 
         answer = cancel_stopped(path)

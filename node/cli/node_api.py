@@ -55,9 +55,10 @@ RETRY_S: Final = 600.0
 MAX_PAUSE_S: Final = 60.0
 START_S: Final = 30.0
 """Seconds to wait for a starting node to publish its address."""
+POLL_S: Final = 0.1
 MAX_DAEMON_FILE: Final = 1 << 16  # bytes
 WARNED: Final = "mnemesh.restart_notice"
-"""Key in the context of a command that has shown the notice, or shows it in its own way."""
+"""Set in the context's `meta` to suppress the warning that the node needs a restart."""
 
 P = ParamSpec("P")
 Api: TypeAlias = BlockingApi
@@ -226,13 +227,13 @@ class Node:
         raise kind(error_text(response) + self._version_hint(response))
 
     def _version_hint(self, response: httpx.Response) -> str:
-        """Names the version of an older node if it may not know the request."""
+        """Advice to upgrade, if an older node may have refused the request as unknown."""
         is_unknown = response.status_code in (404, 405) or "unknown field" in response.text
         if not is_unknown or self.restart_notice is not None:
             return ""
         try:
             health = self._client.get("/health", timeout=CONNECT_S).json()
-        except (httpx.HTTPError, NoneServed, ValueError):  # the refusal is the news
+        except (httpx.HTTPError, NoneServed, ValueError):  # then report only the refusal
             return ""
         if not isinstance(health, dict) or "uptimeSeconds" not in health:
             return ""
@@ -251,6 +252,11 @@ class NoAnswer(Failure):
 
 class NodeBusy(Failure):
     """The node is starting, stopping or over a limit (429, 503); the request can be repeated."""
+
+
+def is_away(error: Failure) -> bool:
+    """Whether the node is unreachable or busy, as it is while it restarts."""
+    return error.code == UNREACHABLE or isinstance(error, NodeBusy)
 
 
 @contextmanager
@@ -313,7 +319,7 @@ def open_node(
     """
     context = click.get_current_context(silent=True)
     unreachable = ERASURE_UNREACHABLE if is_erasure_command(context) else UNREACHABLE
-    address = url or (os.environ.get("MNEMESH_URL") if path is None else None)
+    address = given_url(path, url)
     token = token or os.environ.get("MNEMESH_TOKEN") or None
     workspace = find_workspace(path)
     published = _address_of(workspace, 0 if address else timeout_s)
@@ -334,6 +340,30 @@ def open_node(
         context.meta[WARNED] = True
         click.echo(f"warning: {node.restart_notice}", err=True)
     return node
+
+
+def await_ready(path: str | None, url: str | None, token: str | None, seconds: float) -> Node:
+    """Wait until the node is ready. Raises Failure with the last reason after `seconds`."""
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            node = open_node(path, url, token, timeout_s=max(0.0, deadline - time.monotonic()))
+            answer = node.request("GET", "/ready")
+            if answer.status_code == 200:
+                return node
+            failure = Failure(f"the node is not ready: {error_text(answer)}", UNREACHABLE)
+        except Failure as error:
+            if error.code != UNREACHABLE:
+                raise
+            failure = error
+        if time.monotonic() >= deadline:
+            raise failure
+        time.sleep(POLL_S)
+
+
+def given_url(path: str | None, url: str | None) -> str | None:
+    """The address that `--url` or MNEMESH_URL names; `--path` overrides the variable."""
+    return url or (os.environ.get("MNEMESH_URL") if path is None else None)
 
 
 def base_urls(given: str) -> str:
@@ -387,7 +417,7 @@ def _address_of(workspace: Workspace, timeout_s: float) -> str | None:
             return None
         if published is not None or time.monotonic() >= deadline:
             return published
-        time.sleep(0.1)
+        time.sleep(POLL_S)
 
 
 def _is_running(workspace: Workspace) -> bool:

@@ -9,23 +9,12 @@ import secrets
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Any, TypeVar
+from typing import IO, Final
 
 import click
 
 from mnemesh import disk
-from node.cli.command_group import Failure
-
-F = TypeVar("F", bound=Callable[..., Any])
-
-
-def output_options(command: F) -> F:
-    """Adds `-o FILE` and `--force` to a command that otherwise prints a document.
-
-    Without `--force`, an existing FILE is rejected before any request is sent.
-    """
-    text = "Write to FILE (readable only by you) instead of standard output."
-    return output_option(text, required=False)(force_option(command))
+from node.cli.command_group import F, Failure, combined
 
 
 def output_option(text: str, metavar: str = "FILE", *, required: bool = True) -> Callable[[F], F]:
@@ -41,16 +30,25 @@ def output_option(text: str, metavar: str = "FILE", *, required: bool = True) ->
     )
 
 
-def force_option(command: F) -> F:
-    """Adds `--force`, which allows overwriting existing files."""
-    text = "Overwrite existing files."
-    return click.option("--force", is_flag=True, is_eager=True, help=text)(command)
-
-
 def _checked(context: click.Context, option: click.Parameter, output: Path | None) -> Path | None:
     if output is not None:
         _refuse_existing(output, force=context.params["force"])
     return output
+
+
+force_option: Final = click.option(
+    "--force", is_flag=True, is_eager=True, help="Overwrite existing files."
+)
+output_options: Final = combined(
+    output_option(
+        "Write to FILE (readable only by you) instead of standard output.", required=False
+    ),
+    force_option,
+)
+"""For a command that otherwise prints a document.
+
+Without `--force`, an existing FILE is rejected before any request is sent.
+"""
 
 
 def _refuse_existing(path: Path, *, force: bool) -> None:

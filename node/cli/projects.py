@@ -15,7 +15,7 @@ from node.cli.members import call_despite_outdated, label, labels, member_id, ou
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.sharing import given_path, offer_sharing, project_share, share_option, sharing_lines
-from node.cli.terminal import print_json, print_pairs, safe, table
+from node.cli.terminal import print_json, print_lines, print_pairs, safe, table
 from node.text_files import decode
 
 MAX_CERTIFICATE: Final = 16_384  # bytes
@@ -81,8 +81,7 @@ def project_create(node: Node, name: str, share: bool | None, as_json: bool) -> 
         return
     click.echo(safe(f"created  {answer['name']}  {answer['id']}"))
     sharing = offer_sharing(node, answer["id"], share, may_ask=True)
-    for line in sharing_lines(answer["name"], sharing, given_path()):
-        click.echo(safe(line), err=True)
+    print_lines(sharing_lines(answer["name"], sharing, given_path()), err=True)
 
 
 @project.command("admit")

@@ -15,7 +15,7 @@ from node.cli.filter_options import as_of_option, filter_options, given_filters
 from node.cli.highlight import excerpt, highlighted, word_pattern
 from node.cli.members import labels
 from node.cli.node_api import Api, Node, with_node
-from node.cli.terminal import created, print_json, safe, table, writer
+from node.cli.terminal import created, print_json, print_lines, safe, table, writer
 from node.cli.user_options import all_users_option, no_general_option
 from node.search.degraded import warnings
 
@@ -175,8 +175,7 @@ def recall(
         table(("score", "created", "agent", "tier", "text"), [_hit(hit) for hit in hits])
     if "mesh" in answer:
         _print_mesh(node, answer["mesh"], is_empty=not hits)
-    for line in warnings(answer["meta"]["degraded"]):
-        click.echo(safe(line), err=True)
+    print_lines(warnings(answer["meta"]["degraded"]), err=True)
 
 
 def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:

@@ -8,10 +8,10 @@ from typing import Any
 
 import click
 
-from node.cli.command_group import Failure, json_option
+from node.cli.command_group import confirm, json_option
 from node.cli.command_help import Command
 from node.cli.node_api import Api, Node, with_node
-from node.cli.terminal import print_json, safe
+from node.cli.terminal import print_json, print_lines, safe
 
 share_option = click.option(
     "--share/--no-share",
@@ -90,16 +90,14 @@ def project_share(node: Node, name: str, agent: str | None, earlier: bool, as_js
     """
     if earlier and sys.stdin.isatty() and not as_json:
         count = _share(node, name, agent=agent, dry_run=True)["unshared"]
-        question = safe(f"Share {_memories(count)} with all members of {name}?")
-        if count and not click.confirm(question, err=True):
-            raise Failure("nothing was done")
+        if count:
+            confirm(f"Share {_memories(count)} with all members of {name}?")
     result = _share(node, name, agent=agent, earlier=earlier)
     if as_json:
         print_json(result)
         return
     options = ("" if agent is None else f" --agent {shlex.quote(agent)}") + given_path()
-    for line in sharing_lines(result["project"], result, options):
-        click.echo(safe(line))
+    print_lines(sharing_lines(result["project"], result, options))
 
 
 def given_path() -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import time
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -15,7 +14,6 @@ import click
 
 from mnemesh.versions import UNNUMBERED
 from node.cli.command_group import (
-    UNREACHABLE,
     CommandGroup,
     Failure,
     NumberRange,
@@ -26,7 +24,7 @@ from node.cli.command_group import (
 )
 from node.cli.command_help import Command
 from node.cli.members import call_despite_outdated, outdated_option, summary
-from node.cli.node_api import WARNED, Api, Node, error_text, open_node, with_node
+from node.cli.node_api import WARNED, Api, Node, await_ready, open_node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import age, print_json, print_pairs, safe
 from node.embed.catalog import label_of
@@ -34,7 +32,6 @@ from node.process.workspace import Workspace
 
 PROBLEMS: Final = 3  # exit code
 WAIT_S: Final = 60
-PAUSE_S: Final = 0.1
 MAX_MEMBERS: Final = 20  # listed by `status`
 
 
@@ -96,25 +93,6 @@ def _status_of(node: Node) -> dict[str, Any]:
             0, problem | dict.fromkeys(("since", "peer", "project", "erasure"))
         )
     return answer
-
-
-def await_ready(path: str | None, url: str | None, token: str | None, seconds: float) -> Node:
-    """Wait until the node is ready. Raises Failure with the last reason after `seconds`."""
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            node = open_node(path, url, token, timeout_s=max(0.0, deadline - time.monotonic()))
-            answer = node.request("GET", "/ready")
-            if answer.status_code == 200:
-                return node
-            failure = Failure(f"the node is not ready: {error_text(answer)}", UNREACHABLE)
-        except Failure as error:
-            if error.code != UNREACHABLE:
-                raise
-            failure = error
-        if time.monotonic() >= deadline:
-            raise failure
-        time.sleep(PAUSE_S)
 
 
 def _print_problems(problems: list[dict[str, Any]], names: dict[str, str | None]) -> None:

@@ -116,6 +116,12 @@ def print_pairs(pairs: Iterable[tuple[str, object]]) -> None:
         sys.stdout.write(f"{name:<{width}}  {value}\n")
 
 
+def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
+    """Print each line with its control characters replaced; with `err`, to standard error."""
+    for line in lines:
+        click.echo(safe(line), err=err)
+
+
 def safe(value: object) -> str:
     """A value as text; control characters except line ends are replaced."""
     if value is None:

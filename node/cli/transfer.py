@@ -24,7 +24,7 @@ from node.cli.importing.check import check_import
 from node.cli.importing.checkpoints import ProgressFile
 from node.cli.importing.run import SHOWN, Confirmed, ImportRun, Summary
 from node.cli.importing.sync import Sync, delete
-from node.cli.node_api import Api, Node, open_node, unless_refused, with_node
+from node.cli.node_api import Api, Node, given_url, open_node, unless_refused, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
 from node.cli.terminal import json_text, print_json, safe
@@ -242,9 +242,8 @@ def import_files(
         summary = check_import(items, target, node, confirmed)
         text = _would_import(summary, node is not None)
     else:
-        address = url or (os.environ.get("MNEMESH_URL") if path is None else None)
         places = [str(source if source in copies else source.resolve()) for source in sources]
-        place = address or str(find_workspace(path).root)
+        place = given_url(path, url) or str(find_workspace(path).root)
         progress = ProgressFile(
             [
                 place,

@@ -6,14 +6,13 @@ none of a command's requests can forget the user.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final
 
 import click
 
 from storage.users import user_id_problem
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _FIELDS: Final = "mnemesh.users"
 """The key of the request fields in the context's `meta`."""
@@ -36,26 +35,24 @@ def _keep(context: click.Context, option: click.Parameter, value: Any) -> None:
         fields["include_general"] = False
 
 
-def _option(*names: str, **more: Any) -> Callable[[F], F]:
-    return click.option(*names, callback=_keep, expose_value=False, **more)
-
-
-def user_option(command: F) -> F:
-    """Adds `--user`."""
-    about = "Act for this end user. Default: none, so only general memories are seen."
-    return _option("--user", "--user-id", "user_id", metavar="ID", help=about)(command)
-
-
-def all_users_option(command: F) -> F:
-    """Adds `--all-users`."""
-    about = "Include the memories of every end user; needs the permission all_users."
-    return _option("--all-users", is_flag=True, help=about)(command)
-
-
-def no_general_option(command: F) -> F:
-    """Adds `--no-general`."""
-    about = "With --user or --all-users: leave out memories that have no user."
-    return _option("--no-general", is_flag=True, help=about)(command)
+_option: Final = partial(click.option, callback=_keep, expose_value=False)
+user_option: Final = _option(
+    "--user",
+    "--user-id",
+    "user_id",
+    metavar="ID",
+    help="Act for this end user. Default: none, so only general memories are seen.",
+)
+all_users_option: Final = _option(
+    "--all-users",
+    is_flag=True,
+    help="Include the memories of every end user; needs the permission all_users.",
+)
+no_general_option: Final = _option(
+    "--no-general",
+    is_flag=True,
+    help="With --user or --all-users: leave out memories that have no user.",
+)
 
 
 def user_fields() -> Mapping[str, Any]:

@@ -10,9 +10,9 @@ from typing import Any
 
 import click
 
-from node.cli.command_group import UNREACHABLE, Failure, agent_option, json_option, node_options
+from node.cli.command_group import Failure, agent_option, json_option, node_options
 from node.cli.command_help import Command
-from node.cli.node_api import Node, NodeBusy, http_request, open_node
+from node.cli.node_api import Node, http_request, is_away, open_node
 from node.cli.terminal import json_text, one_line, safe, writer
 
 PAUSE_S = 1.0
@@ -78,8 +78,7 @@ def watch(
                     if left == 0:
                         return
         except Failure as error:
-            away = error.code == UNREACHABLE or isinstance(error, NodeBusy)
-            if not (connected and away):
+            if not (connected and is_away(error)):
                 raise
             if not waiting:
                 click.echo("the node is not reachable; waiting for it", err=True)

@@ -6,18 +6,16 @@ a claim; a `proposal` is the log record of a change.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
-from node.cli.command_group import agent_option, json_option
+from node.cli.command_group import agent_option, combined, json_option
 from node.cli.command_help import Command
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import print_json, print_pairs
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,16 +164,10 @@ _OPTIONS: Final[Mapping[str, tuple[str, str]]] = {
 }
 
 
-def change_options(command: F) -> F:
-    """Adds `--dry-run` and `--propose`."""
-    for option in (
-        click.option(
-            "--propose", is_flag=True, help="Save the change as a proposal to review later."
-        ),
-        click.option("--dry-run", is_flag=True, help="Validate the change without storing it."),
-    ):
-        command = option(command)
-    return command
+change_options: Final = combined(
+    click.option("--dry-run", is_flag=True, help="Validate the change without storing it."),
+    click.option("--propose", is_flag=True, help="Save the change as a proposal to review later."),
+)
 
 
 def make_command(group: str, row: ChangeCommand) -> click.Command:

@@ -6,12 +6,12 @@ A claim is addressed by its entity, aspect (topic), group (subtopic) and key. It
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final, Literal
 
 import click
 
-from node.cli.command_group import Failure, agent_option, json_option
+from node.cli.command_group import Failure, agent_option, combined, json_option
 from node.cli.command_help import Command
 from node.cli.knowledge.changes import print_change
 from node.cli.knowledge.entities import value_line
@@ -21,15 +21,18 @@ from node.cli.terminal import age, one_line, print_json, table
 HEADS: Final = ("version", "status", "since", "id", "value")
 
 
-def about_a_claim(command: Callable[..., None]) -> Callable[..., None]:
-    """Adds the arguments that identify a claim, `--agent`, `--json` and the node options."""
-    command = agent_option(json_option(with_node(command)))
-    command = click.option("--group", default="general", help="The claim's group [general].")(
-        command
-    )
-    for name in ("claim", "aspect", "entity"):
-        command = click.argument(name)(command)
-    return command
+group_option: Final = click.option(
+    "--group", default="general", help="The claim's group [general]."
+)
+about_a_claim: Final = combined(
+    click.argument("entity"),
+    click.argument("aspect"),
+    click.argument("claim"),
+    group_option,
+    agent_option,
+    json_option,
+    with_node,
+)
 
 
 @click.command("versions", cls=Command)

@@ -13,7 +13,7 @@ import click
 from node.cli.command_group import CommandGroup, agent_option, json_option
 from node.cli.filter_options import as_of_option
 from node.cli.node_api import Api, Node, with_node
-from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
+from node.cli.terminal import age, one_line, print_json, print_lines, print_pairs, safe, table
 
 
 @click.group(cls=CommandGroup)
@@ -158,8 +158,7 @@ def tree(
         print_json(answer)
         return
     click.echo(safe(f"{answer['entity']['name']}  ({answer['entity']['entityType']})"))
-    for line in tree_lines(answer["items"]):
-        click.echo(safe(line))
+    print_lines(tree_lines(answer["items"]))
 
 
 def tree_lines(aspects: Iterable[Mapping[str, Any]]) -> Iterable[str]:

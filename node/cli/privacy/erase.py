@@ -5,21 +5,30 @@ The exit codes are those of `node/cli/privacy/erasures.py`.
 
 from __future__ import annotations
 
-import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 import httpx
 
-from node.cli.command_group import ERASURE_USAGE, CommandGroup, Failure, NumberRange, json_option
+from node.cli.command_group import (
+    ERASURE_USAGE,
+    EXISTING_FILE,
+    CommandGroup,
+    Failure,
+    NumberRange,
+    combined,
+    confirm,
+    json_option,
+    require_terminal,
+)
 from node.cli.node_api import LONG_TIMEOUT_S, Api, Method, Node, http_request, read_json, with_node
 from node.cli.privacy.erasures import (
     CERTIFIED,
     PENDING,
     checked,
+    erasure_call,
     find_erasure,
     find_pending,
     print_erasure,
@@ -31,14 +40,12 @@ from node.cli.terminal import safe
 from node.cli.times import past_day
 from storage.identity.records import MAX_SELECTED
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 WAIT_S: Final = 600.0
 POLL_S: Final = 0.5
 MAX_POLL_S: Final = 5.0
 BASES: Final = (*(f"gdpr-17-1-{letter}" for letter in "abcdef"), "contract", "retention", "other")
 
-_OPTIONS: Final = (
+erase_options: Final = combined(
     click.option(
         "--basis",
         type=click.Choice(BASES),
@@ -97,13 +104,6 @@ _assert_absent_option = click.option(
 )
 
 
-def erase_options(command: F) -> F:
-    """Add the options that the erase commands share."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
-
-
 @click.group(cls=CommandGroup)
 def erase() -> None:
     """Erase a user, agent, project or list of memories on every node, with a signed certificate.
@@ -143,7 +143,7 @@ def _erase_command(kind: str) -> click.Command:
         **request: Any,
     ) -> None:
         if not dry_run:
-            _confirm(f"{kind} {scope}", scope, yes)
+            _confirm_by_typing(f"{kind} {scope}", scope, yes)
         request |= {"scope": {"kind": kind, "id": scope}, "dry_run": dry_run}
         answer = request_erasure(node, Api.erase, request, wait, timeout, quiet=as_json)
         click.get_current_context().exit(print_erasure(node, answer, as_json))
@@ -202,11 +202,11 @@ def erase_user(
     elif request["project"]:
         whose = f"the agents of project {request['project']}"
     if not request["dry_run"]:
-        _confirm(f"user {request['user_id']} for {whose}", request["user_id"], yes)
+        _confirm_by_typing(f"user {request['user_id']} for {whose}", request["user_id"], yes)
     answer = request_erasure(node, Api.erase_user, request, wait, timeout, quiet=as_json)
     code = print_erasure(node, answer, as_json)
     for erasure_id in answer.get("related", ()):
-        related = read_json(checked(node.send(Api.get_erasure, erasure_id)))
+        related = erasure_call(node, Api.get_erasure, erasure_id)
         related = _follow(node, related, wait, timeout, quiet=as_json)
         if as_json:  # the first answer has its id
             code = max(code, PENDING if find_pending(node, related) else 0)
@@ -226,7 +226,7 @@ def erase_user(
 
 
 @erase.command("selection", common=("--dry-run", "--yes", "--basis", "--by", "--json"))
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=EXISTING_FILE)
 @erase_options
 @with_node
 def erase_selection(
@@ -255,7 +255,7 @@ def erase_selection(
     """
     listed = list_at(node, file)
     if not dry_run:
-        _confirm(f"{len(listed.found)} memories", str(len(listed.found)), yes)
+        _confirm_by_typing(f"{len(listed.found)} memories", str(len(listed.found)), yes)
     code = 0
     # `memories` are ids on the called node, `elsewhere` the ids on other nodes, by node.
     for memories, elsewhere in listed.parts(MAX_SELECTED):
@@ -294,13 +294,10 @@ def erase_physical(node: Node, erasure_id: str, yes: bool, as_json: bool) -> Non
       mnemesh erase physical bob
     """
     found = find_erasure(node, erasure_id)
-    is_certified = read_json(checked(node.send(Api.get_erasure, found)))["state"] in CERTIFIED
-    if not yes and not sys.stdin.isatty():
-        raise Failure("--yes is required when not running in a terminal", ERASURE_USAGE)
-    if not yes and not click.confirm(
-        "Requests are blocked while tables are rewritten. Continue?", err=True
-    ):
-        raise Failure("nothing was done", ERASURE_USAGE)
+    is_certified = erasure_call(node, Api.get_erasure, found)["state"] in CERTIFIED
+    if not yes:
+        require_terminal(ERASURE_USAGE)
+        confirm("Requests are blocked while tables are rewritten. Continue?", ERASURE_USAGE)
     if is_certified and not as_json:
         click.echo("rewriting the database files ...", err=True)
     answer = read_json(
@@ -309,11 +306,10 @@ def erase_physical(node: Node, erasure_id: str, yes: bool, as_json: bool) -> Non
     click.get_current_context().exit(print_erasure(node, answer, as_json))
 
 
-def _confirm(what: str, word: str, yes: bool) -> None:
+def _confirm_by_typing(what: str, word: str, yes: bool) -> None:
     if yes:
         return
-    if not sys.stdin.isatty():
-        raise Failure("--yes is required when not running in a terminal", ERASURE_USAGE)
+    require_terminal(ERASURE_USAGE)
     typed = click.prompt(f"This permanently erases {what}. Type {word} to continue", err=True)
     if typed != word:
         raise Failure("the confirmation does not match; nothing was done", ERASURE_USAGE)
@@ -357,7 +353,7 @@ def _follow(
             click.echo(f"{safe(shown)} ...", err=True)
         time.sleep(min(pause, max(deadline - time.monotonic(), 0)))
         pause = min(pause * 1.5, MAX_POLL_S)
-        answer = read_json(checked(node.send(Api.get_erasure, answer["erasure_id"])))
+        answer = erasure_call(node, Api.get_erasure, answer["erasure_id"])
     return answer
 
 

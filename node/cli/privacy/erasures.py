@@ -1,7 +1,8 @@
 """`mnemesh erasure`, `certificate` and `verify`: erasures and their documents.
 
 Exit codes: 0 complete, 2 pending, 3 refused, 4 wrong arguments, 6 not found, 7 node not reachable.
-`verify` uses those of `erasure/offline/`, 0 to 5. All commands use its check of pending steps.
+`verify` has the exit codes of the offline verifier in `erasure/offline/`, 0 to 5. The other
+commands ask that verifier what is pending, so that they agree with `verify`.
 """
 
 from __future__ import annotations
@@ -17,12 +18,19 @@ import httpx
 
 from erasure.offline.glossary import count_lines, tier_lines
 from mnemesh.types import ScopeInput
-from node.cli.command_group import ERASURE_USAGE, ERROR, CommandGroup, Failure, json_option
+from node.cli.command_group import (
+    ERASURE_USAGE,
+    ERROR,
+    CommandGroup,
+    Failure,
+    cursor_option,
+    json_option,
+)
 from node.cli.command_help import Command
 from node.cli.members import labels
-from node.cli.node_api import Api, Node, error_text, read_json, with_node
+from node.cli.node_api import Api, Method, Node, P, error_text, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
-from node.cli.terminal import next_page, print_json, print_pairs, safe, table
+from node.cli.terminal import next_page, print_json, print_lines, print_pairs, safe, table
 from storage.model import name_key
 
 if TYPE_CHECKING:
@@ -65,6 +73,11 @@ def checked(response: httpx.Response) -> httpx.Response:
     if response.status_code < 400:
         return response
     raise Failure(error_text(response), _EXITS.get(response.status_code, ERROR))
+
+
+def erasure_call(node: Node, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
+    """As `Node.call`, but a refusal gets the exit code of its status."""
+    return read_json(checked(node.send(method, *args, **fields)))
 
 
 def state_of(answer: dict[str, Any]) -> str:
@@ -139,7 +152,7 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
     if plan:
         held = f"; a legal hold keeps {plan['held']}" if plan["held"] else ""
         head = f"nothing was deleted; records that would be removed from the database{held}:"
-        _print_lines(head, count_lines(plan["tiers"]))
+        _print_section(head, count_lines(plan["tiers"]))
         for node_id, number in plan["elsewhere"].items():
             click.echo(f"and {number} memories held by node {safe(named(node_id))}")
         return
@@ -164,13 +177,13 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
 
 
 def _print_summary(summary: Summary | None) -> None:
-    for line in summary.lines() if summary else ():
-        click.echo(safe(line))
+    if summary:
+        print_lines(summary.lines())
 
 
-def _print_lines(head: str, lines: list[str]) -> None:
-    for line in (head, *lines) if lines else ():
-        click.echo(safe(line))
+def _print_section(head: str, lines: list[str]) -> None:
+    if lines:
+        print_lines([head, *lines])
 
 
 def stated_tiers(envelope: dict[str, Any]) -> dict[str, Any]:
@@ -218,7 +231,7 @@ def erasure_status(node: Node, erasure_id: str, as_json: bool) -> None:
       mnemesh erasure status bob
     """
     found = find_erasure(node, erasure_id)
-    answer = read_json(checked(node.send(Api.get_erasure, found)))
+    answer = erasure_call(node, Api.get_erasure, found)
     click.get_current_context().exit(print_erasure(node, answer, as_json))
 
 
@@ -226,11 +239,7 @@ def erasure_status(node: Node, erasure_id: str, as_json: bool) -> None:
 @click.option(
     "--state", metavar="STATE", help="Only erasures in this state, such as certified or closed."
 )
-@click.option(
-    "--cursor",
-    metavar="CURSOR",
-    help="Fetch the next page, using the cursor printed by the previous one.",
-)
+@cursor_option
 @json_option
 @with_node
 def erasure_list(
@@ -245,9 +254,7 @@ def erasure_list(
     Example:
       mnemesh erasure list --state certified
     """
-    answer = read_json(
-        checked(node.send(Api.list_erasures, state=cast("Any", state), cursor=cursor))
-    )
+    answer = erasure_call(node, Api.list_erasures, state=cast("Any", state), cursor=cursor)
     if as_json:
         print_json(answer)
         return
@@ -285,8 +292,7 @@ def erasure_opening(node: Node, erasure_id: str, memory_id: str, output: Path, f
 
     found = find_erasure(node, erasure_id)
     with new_file(output, force=force) as opened:
-        answer = checked(node.send(Api.open_memory, found, memory_id=memory_id))
-        opened.write(encode(read_json(answer)))
+        opened.write(encode(erasure_call(node, Api.open_memory, found, memory_id=memory_id)))
     click.echo(f"wrote  {output}")
 
 
@@ -376,7 +382,7 @@ def certificate(
 
         _print_summary(verify_folder(folder, folder / "trust.json").summary)
     elif not html:
-        _print_lines(RECORDS, tier_lines(stated_tiers(json.loads(envelope))))
+        _print_section(RECORDS, tier_lines(stated_tiers(json.loads(envelope))))
 
 
 def _page(documents: dict[str, bytes]) -> bytes:
@@ -445,7 +451,7 @@ def find_erasure(node: Node, text: str) -> str:
         return text
     page: dict[str, Any] = {"nextCursor": None}
     while "nextCursor" in page:
-        page = read_json(checked(node.send(Api.list_erasures, cursor=page["nextCursor"] or None)))
+        page = erasure_call(node, Api.list_erasures, cursor=page["nextCursor"] or None)
         for one in page["erasures"]:
             if one["name"] is not None and name_key(one["name"]) == name_key(text):
                 return str(one["erasure_id"])

@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import click
 
 from mnemesh.types import ScopeInput
-from node.cli.command_group import CommandGroup, json_option
+from node.cli.command_group import EXISTING_FILE, CommandGroup, combined, cursor_option, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.subject_list import memories_here
 from node.cli.privacy.user_options import user_options
 from node.cli.terminal import next_page, print_json, print_pairs, table
 from node.cli.times import day
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 MAX_HELD: Final = 10_000
 """Maximum memories per hold."""
 GROUNDS: Final = (*(f"gdpr-17-3-{letter}" for letter in "abcde"), "law", "other")
-_OPTIONS: Final = (
+hold_options: Final = combined(
     click.option(
         "--ground",
         type=click.Choice(GROUNDS),
@@ -44,13 +41,7 @@ _OPTIONS: Final = (
     ),
     json_option,
 )
-
-
-def hold_options(command: F) -> F:
-    """Add the options shared by the commands that place a hold."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
+"""The options of the commands that place a hold."""
 
 
 # A forget deletes single memories; an erasure deletes at every node and signs a certificate.
@@ -114,7 +105,7 @@ def hold_user(node: Node, as_json: bool, **given: Any) -> None:
 
 # Logged questions are the stored search queries of agents.
 @hold.command("selection")
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=EXISTING_FILE)
 @hold_options
 @with_node
 def hold_selection(node: Node, file: Path, as_json: bool, **given: Any) -> None:
@@ -150,11 +141,7 @@ def hold_memory(node: Node, ids: tuple[str, ...], as_json: bool, **given: Any) -
 
 @hold.command("list")
 @click.option("--released", is_flag=True, help="Include released holds.")
-@click.option(
-    "--cursor",
-    metavar="CURSOR",
-    help="Fetch the next page, using the cursor printed by the previous one.",
-)
+@cursor_option
 @json_option
 @with_node
 def hold_list(node: Node, released: bool, cursor: str | None, as_json: bool) -> None:

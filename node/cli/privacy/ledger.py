@@ -9,14 +9,13 @@ from typing import Any, Final
 
 import click
 
-from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import Api, Node, read_json, with_node
+from node.cli.command_group import EXISTING_FILE, CommandGroup, json_option
+from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import force_option, new_file, output_option
-from node.cli.privacy.erasures import INCONSISTENT, checked
+from node.cli.privacy.erasures import INCONSISTENT, checked, erasure_call
 from node.cli.terminal import print_json, print_pairs, safe
 
 PAGE: Final = 1_000  # entries per request
-_FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
 @click.group(cls=CommandGroup)
@@ -49,7 +48,7 @@ def ledger_head(node: Node, as_json: bool) -> None:
     Example:
       mnemesh ledger head
     """
-    signed = read_json(checked(node.send(Api.ledger_head)))
+    signed = erasure_call(node, Api.ledger_head)
     if as_json:
         print_json(signed)
         return
@@ -96,7 +95,7 @@ def ledger_consistency(node: Node, old: int, new: int | None) -> None:
     Example:
       mnemesh ledger consistency 5 8
     """
-    print_json(read_json(checked(node.send(Api.ledger_growth, old=old, new=new))))
+    print_json(erasure_call(node, Api.ledger_growth, old=old, new=new))
 
 
 @ledger.command("check")
@@ -114,7 +113,7 @@ def ledger_check(node: Node, as_json: bool) -> None:
     Example:
       mnemesh ledger check
     """
-    found = read_json(checked(node.send(Api.check_ledger)))
+    found = erasure_call(node, Api.check_ledger)
     waiting = [one for one in found["forks"] if one["settled_at"] is None]
     if as_json:
         print_json(found)
@@ -159,12 +158,12 @@ def ledger_settle(node: Node, log_id: str) -> None:
     Example:
       mnemesh ledger settle 24f6ed6acbfe1009c030d7ca567c33ca4830911498236b5561a6c82abec5de28
     """
-    done = read_json(checked(node.send(Api.settle_fork, log_id=log_id)))
+    done = erasure_call(node, Api.settle_fork, log_id=log_id)
     click.echo(f"settled  {done['settled']}")
 
 
 @ledger.command("witness")
-@click.argument("head", type=_FILE)
+@click.argument("head", type=EXISTING_FILE)
 @click.option(
     "--keys",
     required=True,
@@ -175,13 +174,13 @@ def ledger_settle(node: Node, log_id: str) -> None:
 @click.option(
     "--trust",
     required=True,
-    type=_FILE,
+    type=EXISTING_FILE,
     metavar="FILE",
     help="Trusted keys, including the ledger's. The witness's public key is added to this file.",
 )
 @click.option(
     "--log",
-    type=_FILE,
+    type=EXISTING_FILE,
     metavar="FILE",
     help="Output of `mnemesh ledger export`; required for every head after the first.",
 )

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import click
 
-from node.cli.command_group import CommandGroup, json_option
+from node.cli.command_group import CommandGroup, cursor_option, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.erase import BASES
 from node.cli.terminal import next_page, print_json, print_pairs, safe, table
@@ -70,11 +70,7 @@ def request_add(node: Node, as_json: bool, **given: Any) -> None:
 
 @request.command("list")
 @click.option("--answered", is_flag=True, help="Include answered requests.")
-@click.option(
-    "--cursor",
-    metavar="CURSOR",
-    help="Fetch the next page, using the cursor printed by the previous one.",
-)
+@cursor_option
 @json_option
 @with_node
 def request_list(node: Node, answered: bool, cursor: str | None, as_json: bool) -> None:

@@ -11,14 +11,14 @@ from typing import Final
 
 import click
 
-from node.cli.command_group import CommandGroup, json_option
+from node.cli.command_group import EXISTING_FILE, CommandGroup, cursor_option, json_option
 from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.privacy.subject_list import memories_here
 from node.cli.terminal import next_page, print_json, safe, table
 
 BATCH_SIZE: Final = 500
 """Maximum memories per request."""
-_FILE: Final = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+_FILE: Final = click.argument("file", type=EXISTING_FILE)
 
 
 @click.group(cls=CommandGroup)
@@ -72,11 +72,7 @@ def restriction_lift(node: Node, file: Path, as_json: bool) -> None:
 
 
 @restriction.command("list")
-@click.option(
-    "--cursor",
-    metavar="CURSOR",
-    help="Fetch the next page, using the cursor printed by the previous one.",
-)
+@cursor_option
 @json_option
 @with_node
 def restriction_list(node: Node, cursor: str | None, as_json: bool) -> None:

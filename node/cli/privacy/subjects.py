@@ -6,30 +6,28 @@ All requests go to one node, which searches its own rows and forwards the search
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Generator, Iterator
 from itertools import count, islice
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
-from node.cli.command_group import CommandGroup, Failure, json_option
+from node.cli.command_group import EXISTING_FILE, CommandGroup, Failure, combined, json_option
 from node.cli.filter_options import read_metadata
 from node.cli.node_api import Api, Node, NodeBusy, with_node
 from node.cli.output_file import new_file, output_options, resumed_file
 from node.cli.privacy.holdings import subject_lines
 from node.cli.privacy.subject_list import SubjectList, read_list
 from node.cli.progress import shown_progress
-from node.cli.terminal import one_line, print_json, safe, table
+from node.cli.terminal import one_line, print_json, print_lines, table
 from node.text_files import decode
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 PAGE: Final = 1_000  # memories per request when writing a file
 MAX_PAGES: Final = 200  # per member and run, since a malicious one could page forever
 SHOWN: Final = 50  # memories printed without an output file
 
-_CONDITIONS: Final = (
+condition_options: Final = combined(
     click.argument("words", nargs=-1, metavar="[NAME]..."),
     click.option("--who", multiple=True, metavar="WHO", help="Memories said by this person."),
     click.option(
@@ -46,13 +44,7 @@ _CONDITIONS: Final = (
         help="With all of this metadata, such as user=4711.",
     ),
 )
-
-
-def condition_options(command: F) -> F:
-    """Add the search conditions as options, named like the fields of the request."""
-    for option in reversed(_CONDITIONS):
-        command = option(command)
-    return command
+"""The conditions of a search, named like the fields of the request."""
 
 
 @click.group(cls=CommandGroup)
@@ -77,7 +69,7 @@ def subject() -> None:
 )
 @click.option(
     "--add",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    type=EXISTING_FILE,
     metavar="FILE",
     help="Search the nodes that did not respond when FILE was written, and add their results.",
 )
@@ -113,8 +105,7 @@ def subject_search(
         listed = _write_list(node, _given(conditions), output, force=force)
     else:
         listed = _show(node, _given(conditions), as_json)
-    for line in _left_out(listed):
-        click.echo(safe(line), err=True)
+    print_lines(_left_out(listed), err=True)
 
 
 @subject.command("report")
@@ -145,11 +136,11 @@ def subject_report(node: Node, as_json: bool, **conditions: Any) -> None:
         print_json({"nodes": reports, "not_searched": listed.not_searched})
         return
     for number, report in enumerate(reports):
-        for line in ("", *subject_lines(report)) if number else subject_lines(report):
-            click.echo(safe(line))
+        if number:
+            click.echo("")
+        print_lines(subject_lines(report))
     click.echo("")
-    for line in _left_out(listed) or ["All nodes were searched."]:
-        click.echo(safe(line))
+    print_lines(_left_out(listed) or ["All nodes were searched."])
 
 
 def _given(conditions: dict[str, Any]) -> dict[str, Any]:

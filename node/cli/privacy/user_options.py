@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Final
 
 import click
 
-F = TypeVar("F", bound=Callable[..., Any])
+from node.cli.command_group import combined
 
-_PARAMETERS: Final = (
+user_options: Final = combined(
     click.argument("user_id", metavar="ID"),
     click.option(
         "--agent",
@@ -21,10 +20,4 @@ _PARAMETERS: Final = (
         "--project", metavar="NAME_OR_ID", help="All agents of this project, instead of one agent."
     ),
 )
-
-
-def user_options(command: F) -> F:
-    """Add the user's id, and the agent or project whose user it is."""
-    for parameter in reversed(_PARAMETERS):
-        command = parameter(command)
-    return command
+"""The user's id, and the agent or project whose user it is."""

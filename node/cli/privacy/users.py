@@ -8,12 +8,12 @@ from typing import Any
 
 import click
 
-from node.cli.command_group import CommandGroup, agent_option, json_option
+from node.cli.command_group import CommandGroup, agent_option, cursor_option, json_option
 from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.output_file import new_file
 from node.cli.privacy.holdings import user_lines
 from node.cli.privacy.user_options import user_options
-from node.cli.terminal import age, json_text, next_page, print_json, safe, table
+from node.cli.terminal import age, json_text, next_page, print_json, print_lines, safe, table
 
 
 @click.group(cls=CommandGroup)
@@ -34,11 +34,7 @@ def user() -> None:
 @click.option(
     "--limit", type=click.IntRange(1, 200), default=50, show_default=True, help="Users per page."
 )
-@click.option(
-    "--cursor",
-    metavar="CURSOR",
-    help="Fetch the next page, using the cursor printed by the previous one.",
-)
+@cursor_option
 @json_option
 @with_node
 def user_list(
@@ -86,8 +82,7 @@ def report(node: Node, as_json: bool, **whose: Any) -> None:
     if as_json:
         print_json(found)
         return
-    for line in "\n".join(user_lines(found)).split("\n"):
-        click.echo(safe(line))
+    print_lines(user_lines(found))
     if others := found.get("other_agents"):
         click.echo(safe(f"\nOther agents with data for this user: {', '.join(others)}"))
 

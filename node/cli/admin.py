@@ -11,6 +11,7 @@ from typing import Any, Final, Literal
 
 import click
 
+from node.cli.calls import Answer, argument, calls, calls_long
 from node.cli.command_group import (
     ERROR,
     CommandGroup,
@@ -166,19 +167,14 @@ def _sign_offline(path: str | None, ttl_s: int | None) -> dict[str, str | None]:
 
 
 @token.command("list")
-@json_option
-@with_node
-def token_list(node: Node, as_json: bool) -> None:
+@calls(Api.list_tokens)
+def token_list(answer: Answer) -> None:
     """List the tokens this node has issued, newest first, including expired and revoked ones.
 
     \b
     Example:
       mnemesh token list
     """
-    answer = node.call(Api.list_tokens)
-    if as_json:
-        print_json(answer)
-        return
     table(
         ("id", "role", "scope", "expires", "revoked", "label"),
         [
@@ -197,10 +193,8 @@ def token_list(node: Node, as_json: bool) -> None:
 
 
 @token.command("revoke")
-@click.argument("token_id", metavar="ID")
-@json_option
-@with_node
-def token_revoke(node: Node, token_id: str, as_json: bool) -> None:
+@calls_long(Api.revoke_token, id=argument("token_id", metavar="ID"))
+def token_revoke(answer: Answer) -> None:
     """Revoke a token by its id. Connections that use it are closed within 5 seconds.
 
     To revoke all tokens at once, delete `.daemon/auth-secret` in the workspace.
@@ -209,8 +203,7 @@ def token_revoke(node: Node, token_id: str, as_json: bool) -> None:
     Example:
       mnemesh token revoke tok_5f1c0a9be2d34876
     """
-    answer = node.call_long(Api.revoke_token, token_id)
-    print_json(answer) if as_json else click.echo(f"revoked  {answer['revoked']}")
+    click.echo(f"revoked  {answer['revoked']}")
 
 
 def _scope_text(scope: str | dict[str, str | None]) -> str:

@@ -13,6 +13,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from node.cli.calls import Answer, argument, calls
 from node.cli.command_group import EXISTING_FILE, CommandGroup, Failure, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import force_option, new_file, output_option
@@ -37,19 +38,14 @@ def agent() -> None:
 
 
 @agent.command("list")
-@json_option
-@with_node
-def agent_list(node: Node, as_json: bool) -> None:
+@calls(Api.list_agents)
+def agent_list(answer: Answer) -> None:
     """List this node's agents.
 
     \b
     Example:
       mnemesh agent list
     """
-    answer = node.call(Api.list_agents)
-    if as_json:
-        print_json(answer)
-        return
     table(
         ("name", "reads", "group", "project", "id", "description"),
         [
@@ -119,25 +115,20 @@ def agent_add(
 
 
 @agent.command("info")
-@click.argument("name")
-@json_option
-@with_node
-def agent_info(node: Node, name: str, as_json: bool) -> None:
+@calls(Api.get_agent, name=argument("name"))
+def agent_info(answer: Answer) -> None:
     """Show one agent, by name or UUID.
 
     \b
     Example:
       mnemesh agent info bob
     """
-    answer = node.call(Api.get_agent, name)
-    print_json(answer) if as_json else print_pairs(answer.items())
+    print_pairs(answer.items())
 
 
 @agent.command("report")
-@click.argument("name")
-@json_option
-@with_node
-def agent_report(node: Node, name: str, as_json: bool) -> None:
+@calls(Api.report_agent, name=argument("name"))
+def agent_report(answer: Answer) -> None:
     """Report what this node holds about an agent (name or UUID), for an access request.
 
     Shows counts, dates, readers, copies on other nodes, legal holds, erasures and retention
@@ -147,11 +138,7 @@ def agent_report(node: Node, name: str, as_json: bool) -> None:
     Example:
       mnemesh agent report bob
     """
-    answer = node.call(Api.report_agent, name)
-    if as_json:
-        print_json(answer)
-    else:
-        print_lines(report_lines(answer))
+    print_lines(report_lines(answer))
 
 
 @agent.command("move")

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import click
 
+from node.cli.calls import AGENT, Answer, argument, calls
 from node.cli.command_group import (
     Failure,
     agent_option,
@@ -93,27 +94,15 @@ def delete(node: Node, **given: Any) -> None:
 
 
 @click.command(cls=Command)
-@click.argument("memory_id", metavar="ID")
-@agent_option
-@json_option
-@with_node
-def recover(
-    node: Node,
-    memory_id: str,
-    agent: str | None,
-    as_json: bool,
-) -> None:
+@calls(Api.recover, id=argument("memory_id", metavar="ID"), agent_id=AGENT)
+def recover(row: Answer) -> None:
     """Restore a memory removed by `mnemesh delete` within the last 30 days.
 
     \b
     Example:
       mnemesh recover 1b4e28ba-2fa1-11d2-883f-0016d3cca427
     """
-    row = node.call(Api.recover, id=memory_id, agent_id=agent)
-    if as_json:
-        print_json(row)
-    else:
-        click.echo(safe(f"recovered  {row['id']}"))
+    click.echo(safe(f"recovered  {row['id']}"))
 
 
 def _erase(

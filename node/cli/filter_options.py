@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import click
 
+from node.cli.calls import value_of
 from node.cli.command_group import NumberRange, combined
 from node.cli.command_help import FilterOption
 from node.cli.times import utc_time
@@ -65,6 +66,7 @@ as_of_option: Final = click.option(
     metavar="TIME",
     help="Show what was true at TIME: 7d (ago), 2026-08-01 or 2026-08-01T12:00:00Z.",
 )
+AS_OF: Final[str | None] = value_of("as_of", as_of_option)
 
 _filter: Final = partial(click.option, cls=FilterOption)
 filter_options: Final = combined(

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import click
 
+from node.cli.calls import Answer, calls
 from node.cli.command_group import Failure, confirm, json_option
 from node.cli.command_help import Command
 from node.cli.node_api import Api, Method, Node, error_text, read_json, with_node
@@ -99,9 +100,8 @@ def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], mod
 
 
 @click.command(cls=Command)
-@json_option
-@with_node
-def members(node: Node, as_json: bool) -> None:
+@calls(Api.members)
+def members(answer: Answer) -> None:
     """List the other nodes in the mesh and their status as seen from this node.
 
     Commands accept a member's name, its id or the first 8 digits of the id. `route` is direct,
@@ -117,10 +117,6 @@ def members(node: Node, as_json: bool) -> None:
     Example:
       mnemesh members
     """
-    answer = node.call(Api.members)
-    if as_json:
-        print_json(answer)
-        return
     rows = [
         {
             "name": one.get("name"),

@@ -6,9 +6,10 @@ from typing import Any
 
 import click
 
-from node.cli.command_group import CommandGroup, agent_option, json_option
-from node.cli.node_api import Api, Node, with_node
-from node.cli.terminal import age, one_line, print_json, print_pairs, table
+from node.cli.calls import AGENT, Answer, argument, calls, flag, option
+from node.cli.command_group import CommandGroup
+from node.cli.node_api import Api
+from node.cli.terminal import age, one_line, print_pairs, table
 
 
 @click.group(cls=CommandGroup)
@@ -27,19 +28,14 @@ def pipeline() -> None:
 
 
 @pipeline.command("status")
-@json_option
-@with_node
-def status(node: Node, as_json: bool) -> None:
+@calls(Api.pipeline_state)
+def status(answer: Answer) -> None:
     """Show the state of the pipeline and of the language model.
 
     \b
     Example:
       mnemesh pipeline status
     """
-    answer = node.call(Api.pipeline_state)
-    if as_json:
-        print_json(answer)
-        return
     print_pairs(
         [
             ("compares new memories", answer["enabled"]),
@@ -57,28 +53,25 @@ def status(node: Node, as_json: bool) -> None:
 
 
 @pipeline.command("list")
-@click.option("--review", is_flag=True, help="Only those awaiting your review.")
-@click.option(
-    "--limit",
-    type=click.IntRange(1, 200),
-    default=50,
-    show_default=True,
-    help="Maximum number of results.",
+@calls(
+    Api.list_decisions,
+    review=flag("--review", help="Only those awaiting your review."),
+    limit=option(
+        "--limit",
+        type=click.IntRange(1, 200),
+        default=50,
+        show_default=True,
+        help="Maximum number of results.",
+    ),
+    agent_id=AGENT,
 )
-@agent_option
-@json_option
-@with_node
-def decisions(node: Node, review: bool, limit: int, agent: str | None, as_json: bool) -> None:
+def decisions(answer: Answer) -> None:
     """List new memories with the earlier ones they repeat, replace or contradict.
 
     \b
     Example:
       mnemesh pipeline list --review
     """
-    answer = node.call(Api.list_decisions, review=review or None, limit=limit, agent_id=agent)
-    if as_json:
-        print_json(answer)
-        return
     table(
         ("id", "age", "action", "state", "new", "earlier"),
         [
@@ -96,59 +89,43 @@ def decisions(node: Node, review: bool, limit: int, agent: str | None, as_json: 
 
 
 @pipeline.command("replace")
-@click.argument("memory_id", metavar="ID")
-@agent_option
-@json_option
-@with_node
-def replace(node: Node, memory_id: str, agent: str | None, as_json: bool) -> None:
+@calls(Api.settle_decision, id=argument("memory_id", metavar="ID"), replace=True, agent_id=AGENT)
+def replace(answer: Answer) -> None:
     """Replace the earlier memory with memory ID, so that recalls return only the new one.
 
     \b
     Example:
       mnemesh pipeline replace ID
     """
-    _settle(node, memory_id, agent, as_json, replace=True)
+    _print_settled(answer)
 
 
 @pipeline.command("keep")
-@click.argument("memory_id", metavar="ID")
-@agent_option
-@json_option
-@with_node
-def keep(node: Node, memory_id: str, agent: str | None, as_json: bool) -> None:
+@calls(Api.settle_decision, id=argument("memory_id", metavar="ID"), replace=False, agent_id=AGENT)
+def keep(answer: Answer) -> None:
     """Keep both memories, undoing any replacement.
 
     \b
     Example:
       mnemesh pipeline keep ID
     """
-    _settle(node, memory_id, agent, as_json, replace=False)
+    _print_settled(answer)
 
 
 @pipeline.command("retry")
-@json_option
-@with_node
-def retry(node: Node, as_json: bool) -> None:
+@calls(Api.retry_jobs)
+def retry(answer: Answer) -> None:
     """Retry the memories that failed.
 
     \b
     Example:
       mnemesh pipeline retry
     """
-    answer = node.call(Api.retry_jobs)
-    if as_json:
-        print_json(answer)
-    else:
-        click.echo(f"retried  {answer['retried']}")
+    click.echo(f"retried  {answer['retried']}")
 
 
-def _settle(node: Node, memory_id: str, agent: str | None, as_json: bool, *, replace: bool) -> None:
-    """Send the user's answer to a decision: replace the earlier memory, or keep both."""
-    answer = node.call(Api.settle_decision, memory_id, replace=replace, agent_id=agent)
-    if as_json:
-        print_json(answer)
-    else:
-        click.echo(f"{answer['settled']}  {one_line(answer['earlier']['content'])}")
+def _print_settled(decision: Answer) -> None:
+    click.echo(f"{decision['settled']}  {one_line(decision['earlier']['content'])}")
 
 
 def _state(decision: dict[str, Any]) -> str:

@@ -8,9 +8,10 @@ from typing import IO, Any, Literal
 
 import click
 
+from node.cli.calls import AGENT, Answer, argument, calls, calls_long, option
 from node.cli.command_group import CommandGroup, Failure, agent_option, json_option
 from node.cli.command_help import Command
-from node.cli.filter_options import as_of_option
+from node.cli.filter_options import AS_OF
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
 
@@ -69,11 +70,8 @@ def context(
 
 
 @click.command(cls=Command)
-@as_of_option
-@agent_option
-@json_option
-@with_node
-def profile(node: Node, as_of: str | None, agent: str | None, as_json: bool) -> None:
+@calls(Api.profile, max_tokens=32_000, as_of=AS_OF, agent_id=AGENT)
+def profile(answer: Answer) -> None:
     """Show what a user has said about themselves, and what is pinned or known about them.
 
     Each line begins with the id of a memory. To correct the profile, pass that id to `mnemesh
@@ -84,10 +82,6 @@ def profile(node: Node, as_of: str | None, agent: str | None, as_json: bool) -> 
       mnemesh profile --user ann
       mnemesh profile --user ann --as-of 2026-03-01
     """
-    answer = node.call(Api.profile, agent_id=agent, as_of=as_of, max_tokens=32_000)
-    if as_json:
-        print_json(answer)
-        return
     for each in answer["entries"]:
         day = datetime.fromisoformat(each["created_at"]).astimezone().date()
         text = " ".join(each["content"].split())
@@ -110,22 +104,15 @@ def session() -> None:
 
 
 @session.command()
-@click.argument("key")
-@agent_option
-@json_option
-@with_node
-def start(node: Node, key: str, agent: str | None, as_json: bool) -> None:
+@calls(Api.start_session, session=argument("key"), agent_id=AGENT)
+def start(answer: Answer) -> None:
     """Start a session, or reopen it.
 
     \b
     Examples:
       mnemesh session start chat-7 --user ann
     """
-    answer = node.call(Api.start_session, session=key, agent_id=agent)
-    if as_json:
-        print_json(answer)
-    else:
-        _describe(answer)
+    _describe(answer)
 
 
 @session.command()
@@ -174,23 +161,20 @@ def append(
 
 
 @session.command()
-@click.argument("key")
-@click.option("--summary", help="The summary. Default: quotations from the turns.")
-@agent_option
-@json_option
-@with_node
-def end(node: Node, key: str, summary: str | None, agent: str | None, as_json: bool) -> None:
+@calls(
+    Api.end_session,
+    session=argument("key"),
+    summary=option("--summary", help="The summary. Default: quotations from the turns."),
+    agent_id=AGENT,
+)
+def end(answer: Answer) -> None:
     """End a session and give it a summary.
 
     \b
     Examples:
       mnemesh session end chat-7 --summary "Ann returned order 1182"
     """
-    answer = node.call(Api.end_session, session=key, summary=summary, agent_id=agent)
-    if as_json:
-        print_json(answer)
-    else:
-        _describe(answer)
+    _describe(answer)
 
 
 @session.command("list")
@@ -269,22 +253,15 @@ def show(
 
 
 @session.command()
-@click.argument("key")
-@agent_option
-@json_option
-@with_node
-def forget(node: Node, key: str, agent: str | None, as_json: bool) -> None:
+@calls_long(Api.forget_session, session=argument("key"), agent_id=AGENT)
+def forget(answer: Answer) -> None:
     """Permanently delete a session with its turns and summary, on every node.
 
     \b
     Examples:
       mnemesh session forget chat-7
     """
-    answer = node.call_long(Api.forget_session, session=key, agent_id=agent)
-    if as_json:
-        print_json(answer)
-    else:
-        click.echo(f"forgot the session and {answer['count']} memories")
+    click.echo(f"forgot the session and {answer['count']} memories")
 
 
 def _describe(found: dict[str, Any]) -> None:

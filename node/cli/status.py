@@ -13,6 +13,7 @@ from urllib.parse import quote
 import click
 
 from mnemesh.versions import UNNUMBERED
+from node.cli.calls import Answer, calls
 from node.cli.command_group import (
     CommandGroup,
     Failure,
@@ -282,20 +283,15 @@ def node_certificate(path: str | None, output: Path | None, force: bool) -> None
 
 
 @node_group.command("show")
-@json_option
-@with_node
-def node_show(node: Node, as_json: bool) -> None:
+@calls(Api.node_identity)
+def node_show(answer: Answer) -> None:
     """Show the running node's id, mesh and addresses.
 
     \b
     Example:
       mnemesh node show
     """
-    answer = node.call(Api.node_identity)
-    if as_json:
-        print_json(answer)
-    else:
-        print_pairs((name, value) for name, value in answer.items() if name != "certificate_pem")
+    print_pairs((name, value) for name, value in answer.items() if name != "certificate_pem")
 
 
 @node_group.command("rotate-key")

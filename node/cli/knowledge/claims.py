@@ -7,72 +7,54 @@ A claim is addressed by its entity, aspect (topic), group (subtopic) and key. It
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 import click
 
-from node.cli.command_group import Failure, agent_option, combined, json_option
+from node.cli.calls import AGENT, Answer, argument, calls, option, value_of
+from node.cli.command_group import Failure, agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.knowledge.changes import print_change
-from node.cli.knowledge.entities import value_line
+from node.cli.knowledge.entities import VALUE_HEADS, value_line
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, table
-
-HEADS: Final = ("version", "status", "since", "id", "value")
-
 
 group_option: Final = click.option(
     "--group", default="general", help="The claim's group [general]."
 )
-about_a_claim: Final = combined(
-    click.argument("entity"),
-    click.argument("aspect"),
-    click.argument("claim"),
-    group_option,
-    agent_option,
-    json_option,
-    with_node,
-)
+GROUP: Final[str] = value_of("group", group_option)
 
 
 @click.command("versions", cls=Command)
-@click.option(
-    "--kind", type=click.Choice(["attribute", "constraint"]), help="The kind [attribute]."
+@calls(
+    Api.claim_versions,
+    entity=argument("entity"),
+    aspect=argument("aspect"),
+    claim=argument("claim"),
+    kind=option(
+        "--kind", type=click.Choice(["attribute", "constraint"]), help="The kind [attribute]."
+    ),
+    group=GROUP,
+    agent_id=AGENT,
 )
-@about_a_claim
-def versions(
-    node: Node,
-    entity: str,
-    aspect: str,
-    claim: str,
-    group: str,
-    kind: Literal["attribute", "constraint"] | None,
-    agent: str | None,
-    as_json: bool,
-) -> None:
+def versions(answer: Answer) -> None:
     """List all values of a claim, newest first.
 
     \b
     Example:
       mnemesh ontology claim versions Mnemesh runtime db
     """
-    answer = node.call(
-        Api.claim_versions,
-        entity=entity,
-        aspect=aspect,
-        group=group,
-        claim=claim,
-        kind=kind,
-        agent_id=agent,
-    )
-    if as_json:
-        print_json(answer)
-    else:
-        table(HEADS, [value_line(one) for one in answer["items"]])
+    table(VALUE_HEADS, [value_line(one) for one in answer["items"]])
 
 
 @click.command("undo", cls=Command)
-@about_a_claim
+@click.argument("entity")
+@click.argument("aspect")
+@click.argument("claim")
+@group_option
+@agent_option
+@json_option
+@with_node
 def undo(
     node: Node, entity: str, aspect: str, claim: str, group: str, agent: str | None, as_json: bool
 ) -> None:
@@ -100,27 +82,26 @@ def undo(
 
 
 @click.command("explain", cls=Command)
-@about_a_claim
-def explain(
-    node: Node, entity: str, aspect: str, claim: str, group: str, agent: str | None, as_json: bool
-) -> None:
+@calls(
+    Api.explain_claim,
+    entity=argument("entity"),
+    aspect=argument("aspect"),
+    claim=argument("claim"),
+    group=GROUP,
+    agent_id=AGENT,
+)
+def explain(found: Answer) -> None:
     """Show a claim's values with their evidence and any statements that dispute them.
 
     \b
     Example:
       mnemesh ontology claim explain Mnemesh runtime db
     """
-    found = node.call(
-        Api.explain_claim, entity=entity, aspect=aspect, group=group, claim=claim, agent_id=agent
-    )
-    if as_json:
-        print_json(found)
-        return
     rows = [(*value_line(one)[1:], one_line(_reasons(one))) for one in found["versions"]]
     for one in found["assertions"]:  # who said what about the claim
         said = f"{one['speaker'] or 'somebody'} {one['predicate']}: {one['content'] or '-'}"
         rows.append(("said", age(one["assertedAt"]), one["id"], one_line(said), "-"))
-    table((*HEADS[1:], "evidence"), rows)
+    table((*VALUE_HEADS[1:], "evidence"), rows)
 
 
 def _reasons(claim: Mapping[str, Any]) -> str:

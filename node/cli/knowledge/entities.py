@@ -6,14 +6,18 @@ An entity has aspects (topics), which hold groups of claims (facts); links conne
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Literal
+from typing import Any, Final, cast
 
 import click
 
+from node.cli.calls import AGENT, Answer, argument, calls, option
 from node.cli.command_group import CommandGroup, agent_option, json_option
-from node.cli.filter_options import as_of_option
+from node.cli.filter_options import AS_OF
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_lines, print_pairs, safe, table
+
+VALUE_HEADS: Final = ("version", "status", "since", "id", "value")
+"""The columns of `value_line`."""
 
 
 @click.group(cls=CommandGroup)
@@ -32,34 +36,23 @@ def knowledge() -> None:
 
 
 @knowledge.command("entities")
-@click.option("-q", "part", metavar="TEXT", help="Only names containing this text.")
-@click.option("--type", "kind", metavar="TYPE", help="Only entities of this type, such as person.")
-@click.option("-l", "--limit", type=int, help="Entities per page, 1 to 200 [50].")
-@click.option("--offset", type=int, help="Number of entities to skip.")
-@agent_option
-@json_option
-@with_node
-def entities(
-    node: Node,
-    part: str | None,
-    kind: Any | None,
-    limit: int | None,
-    offset: int | None,
-    agent: str | None,
-    as_json: bool,
-) -> None:
+@calls(
+    Api.browse_entities,
+    q=option("-q", metavar="TEXT", help="Only names containing this text."),
+    type=cast(
+        "Any", option("--type", metavar="TYPE", help="Only entities of this type, such as person.")
+    ),
+    limit=option("-l", "--limit", type=click.INT, help="Entities per page, 1 to 200 [50]."),
+    offset=option("--offset", type=click.INT, help="Number of entities to skip."),
+    agent_id=AGENT,
+)
+def entities(answer: Answer) -> None:
     """List entities: pinned ones first, then by how many memories mention them.
 
     \b
     Example:
       mnemesh knowledge entities --type person -q ann
     """
-    answer = node.call(
-        Api.browse_entities, q=part, type=kind, limit=limit, offset=offset, agent_id=agent
-    )
-    if as_json:
-        print_json(answer)
-        return
     table(
         ("entity", "type", "claims", "links", "texts", "changed", "id"),
         [
@@ -124,39 +117,28 @@ def link_line(link: Mapping[str, Any]) -> tuple[object, ...]:
 
 
 @knowledge.command("tree")
-@click.argument("entity")
-@click.option(
-    "--depth",
-    type=click.IntRange(1, 3),
-    default=3,
-    help="1: aspects; 2: aspects and groups; 3: everything [3].",
+@calls(
+    Api.outline_entity,
+    entity=argument("entity"),
+    depth=option(
+        "--depth",
+        type=click.IntRange(1, 3),
+        default=3,
+        help="1: aspects; 2: aspects and groups; 3: everything [3].",
+    ),
+    max_aspects=100,
+    max_groups=100,
+    max_claims=200,
+    as_of=AS_OF,
+    agent_id=AGENT,
 )
-@as_of_option
-@agent_option
-@json_option
-@with_node
-def tree(
-    node: Node, entity: str, depth: int, as_of: str | None, agent: str | None, as_json: bool
-) -> None:
+def tree(answer: Answer) -> None:
     """Show all claims of an entity by aspect and group.
 
     \b
     Example:
       mnemesh knowledge tree Mnemesh
     """
-    answer = node.call(
-        Api.outline_entity,
-        entity=entity,
-        depth=depth,
-        max_aspects=100,
-        max_groups=100,
-        max_claims=200,
-        as_of=as_of,
-        agent_id=agent,
-    )
-    if as_json:
-        print_json(answer)
-        return
     click.echo(safe(f"{answer['entity']['name']}  ({answer['entity']['entityType']})"))
     print_lines(tree_lines(answer["items"]))
 
@@ -181,20 +163,15 @@ def _hidden(level: Mapping[str, Any], below: str) -> str:
 
 
 @knowledge.command("aspects")
-@click.argument("entity")
-@as_of_option
-@agent_option
-@json_option
-@with_node
-def aspects(node: Node, entity: str, as_of: str | None, agent: str | None, as_json: bool) -> None:
+@calls(Api.browse_aspects, entity=argument("entity"), as_of=AS_OF, agent_id=AGENT)
+def aspects(answer: Answer) -> None:
     """List the aspects of an entity.
 
     \b
     Example:
       mnemesh knowledge aspects Mnemesh
     """
-    answer = node.call(Api.browse_aspects, entity=entity, as_of=as_of, agent_id=agent)
-    _show(answer, as_json, ("aspect", "claims", "constraints", "id"), _aspect_line)
+    table(("aspect", "claims", "constraints", "id"), map(_aspect_line, answer["items"]))
 
 
 def _aspect_line(item: Mapping[str, Any]) -> Sequence[object]:
@@ -203,111 +180,82 @@ def _aspect_line(item: Mapping[str, Any]) -> Sequence[object]:
 
 
 @knowledge.command("groups")
-@click.argument("entity")
-@click.argument("aspect")
-@as_of_option
-@agent_option
-@json_option
-@with_node
-def groups(
-    node: Node, entity: str, aspect: str, as_of: str | None, agent: str | None, as_json: bool
-) -> None:
+@calls(
+    Api.browse_groups,
+    entity=argument("entity"),
+    aspect=argument("aspect"),
+    as_of=AS_OF,
+    agent_id=AGENT,
+)
+def groups(answer: Answer) -> None:
     """List the groups of claims in an aspect.
 
     \b
     Example:
       mnemesh knowledge groups Mnemesh runtime
     """
-    answer = node.call(Api.browse_groups, entity=entity, aspect=aspect, as_of=as_of, agent_id=agent)
-    _show(
-        answer,
-        as_json,
+    table(
         ("group", "claims", "changed"),
-        lambda each: (each["groupKey"], each["claimCount"], age(each["latestUpdatedAt"])),
+        [
+            (each["groupKey"], each["claimCount"], age(each["latestUpdatedAt"]))
+            for each in answer["items"]
+        ],
     )
 
 
 @knowledge.command("claims")
-@click.argument("entity")
-@click.argument("aspect")
-@click.argument("group")
-@as_of_option
-@agent_option
-@json_option
-@with_node
-def claims(
-    node: Node,
-    entity: str,
-    aspect: str,
-    group: str,
-    as_of: str | None,
-    agent: str | None,
-    as_json: bool,
-) -> None:
+@calls(
+    Api.browse_claims,
+    entity=argument("entity"),
+    aspect=argument("aspect"),
+    group=argument("group"),
+    as_of=AS_OF,
+    agent_id=AGENT,
+)
+def claims(answer: Answer) -> None:
     """List the claims of a group with their current values.
 
     \b
     Example:
       mnemesh knowledge claims Mnemesh runtime general
     """
-    answer = node.call(
-        Api.browse_claims, entity=entity, aspect=aspect, group=group, as_of=as_of, agent_id=agent
-    )
-    _show(
-        answer,
-        as_json,
+    table(
         ("claim", "values", "changed", "value"),
-        lambda each: (
-            each["claimKey"],
-            each["activeCount"],
-            age(each["latestUpdatedAt"]),
-            one_line(each["preview"] or "-"),
-        ),
+        [
+            (
+                each["claimKey"],
+                each["activeCount"],
+                age(each["latestUpdatedAt"]),
+                one_line(each["preview"] or "-"),
+            )
+            for each in answer["items"]
+        ],
     )
 
 
 @knowledge.command("attributes")
-@click.argument("entity")
-@click.argument("aspect")
-@click.argument("group")
-@click.argument("claim")
-@click.option(
-    "--status",
-    type=click.Choice(["active", "superseded", "deleted", "all"]),
-    help="Filter values by status [active].",
+@calls(
+    Api.browse_values,
+    entity=argument("entity"),
+    aspect=argument("aspect"),
+    group=argument("group"),
+    claim=argument("claim"),
+    status=option(
+        "--status",
+        type=click.Choice(["active", "superseded", "deleted", "all"]),
+        help="Filter values by status [active].",
+    ),
+    as_of=AS_OF,
+    agent_id=AGENT,
 )
-@as_of_option
-@agent_option
-@json_option
-@with_node
-def attributes(
-    node: Node,
-    entity: str,
-    aspect: str,
-    group: str,
-    claim: str,
-    status: Literal["active", "superseded", "deleted", "all"] | None,
-    as_of: str | None,
-    agent: str | None,
-    as_json: bool,
-) -> None:
+def attributes(answer: Answer) -> None:
     """List a claim's values, newest first.
 
     \b
     Example:
       mnemesh knowledge attributes Mnemesh runtime general db --status all
     """
-    answer = node.call(
-        Api.browse_values,
-        entity=entity,
-        aspect=aspect,
-        group=group,
-        claim=claim,
-        status=status,
-        as_of=as_of,
-        agent_id=agent,
-    )
-    _show(answer, as_json, ("version", "status", "since", "id", "value"), value_line)
+    table(VALUE_HEADS, map(value_line, answer["items"]))
 
 
 def value_line(claim: Mapping[str, Any]) -> Sequence[object]:
@@ -318,21 +266,20 @@ def value_line(claim: Mapping[str, Any]) -> Sequence[object]:
 
 
 @knowledge.command("hygiene")
-@click.option("-l", "--limit", type=int, help="Maximum findings of each kind, 1 to 200 [50].")
-@agent_option
-@json_option
-@with_node
-def hygiene(node: Node, limit: int | None, agent: str | None, as_json: bool) -> None:
+@calls(
+    Api.check_graph,
+    limit=option(
+        "-l", "--limit", type=click.INT, help="Maximum findings of each kind, 1 to 200 [50]."
+    ),
+    agent_id=AGENT,
+)
+def hygiene(answer: Answer) -> None:
     """List entities with suspicious names or no known facts, and ambiguous names.
 
     \b
     Example:
       mnemesh knowledge hygiene
     """
-    answer = node.call(Api.check_graph, limit=limit, agent_id=agent)
-    if as_json:
-        print_json(answer)
-        return
     found = [(one["name"], one["reason"], one["id"]) for one in answer["suspiciousEntities"]]
     for one in answer["duplicateEntities"]:
         found += [(one["canonicalName"], "same_name", each) for each in one["ids"]]
@@ -340,31 +287,26 @@ def hygiene(node: Node, limit: int | None, agent: str | None, as_json: bool) -> 
 
 
 @knowledge.command("communities")
-@click.option("-l", "--limit", type=int, help="Maximum number of communities, 1 to 200 [50].")
-@agent_option
-@json_option
-@with_node
-def communities(node: Node, limit: int | None, agent: str | None, as_json: bool) -> None:
+@calls(
+    Api.list_communities,
+    limit=option(
+        "-l", "--limit", type=click.INT, help="Maximum number of communities, 1 to 200 [50]."
+    ),
+    agent_id=AGENT,
+)
+def communities(answer: Answer) -> None:
     """List clusters of closely linked entities.
 
     \b
     Example:
       mnemesh knowledge communities
     """
-    answer = node.call(Api.list_communities, limit=limit, agent_id=agent)
-    _show(answer, as_json, ("entities", "cohesion", "community"), _community_line)
+    table(("entities", "cohesion", "community"), map(_community_line, answer["items"]))
 
 
 def _community_line(found: Mapping[str, Any]) -> Sequence[object]:
     """A community as a row; `cohesion` is the share of its link strength that stays inside it."""
     return found["member_count"], found["cohesion"], one_line(found["summary"])
-
-
-def _show(answer: Any, as_json: bool, heads: Sequence[str], line: Any) -> None:
-    if as_json:
-        print_json(answer)
-    else:
-        table(heads, [line(each) for each in answer["items"]])
 
 
 COMMANDS = (knowledge,)

@@ -6,11 +6,12 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final, Literal, cast
+from typing import Any, Final, cast
 
 import click
 
 from mnemesh.types import ChangeItem
+from node.cli.calls import AGENT, Answer, argument, calls, option
 from node.cli.command_group import ERROR, CommandGroup, Failure, agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.knowledge.changes import (
@@ -64,24 +65,19 @@ for each_command in CLAIM_COMMANDS:
 
 
 @click.command("list", cls=Command)
-@click.argument("entity", required=False)
-@click.option("--speaker", help="Only assertions by this speaker.")
-@agent_option
-@json_option
-@with_node
-def assertions(
-    node: Node, entity: str | None, speaker: str | None, agent: str | None, as_json: bool
-) -> None:
+@calls(
+    Api.list_assertions,
+    entity=argument("entity", required=False),
+    speaker=option("--speaker", help="Only assertions by this speaker."),
+    agent_id=AGENT,
+)
+def assertions(answer: Answer) -> None:
     """List assertions about one entity or all of them.
 
     \b
     Example:
       mnemesh ontology assertion list Mnemesh --speaker Ann
     """
-    answer = node.call(Api.list_assertions, entity=entity, speaker=speaker, agent_id=agent)
-    if as_json:
-        print_json(answer)
-        return
     table(
         ("age", "entity", "speaker", "how", "id", "what"),
         [
@@ -204,43 +200,25 @@ def proposals() -> None:
 
 
 @proposals.command("list")
-@click.option(
-    "--status",
-    type=click.Choice(["pending", "applied", "rejected", "failed"]),
-    help="Only operations with this status.",
+@calls(
+    Api.list_proposals,
+    status=option(
+        "--status",
+        type=click.Choice(["pending", "applied", "rejected", "failed"]),
+        help="Only operations with this status.",
+    ),
+    operation=option("--operation", metavar="NAME", help="Only this kind of operation."),
+    limit=option("-l", "--limit", type=click.INT, help="Operations per page, 1 to 200 [50]."),
+    offset=option("--offset", type=click.INT, help="Number of operations to skip."),
+    agent_id=AGENT,
 )
-@click.option("--operation", metavar="NAME", help="Only this kind of operation.")
-@click.option("-l", "--limit", type=int, help="Operations per page, 1 to 200 [50].")
-@click.option("--offset", type=int, help="Number of operations to skip.")
-@agent_option
-@json_option
-@with_node
-def proposals_list(
-    node: Node,
-    status: Literal["pending", "applied", "rejected", "failed"] | None,
-    operation: str | None,
-    limit: int | None,
-    offset: int | None,
-    agent: str | None,
-    as_json: bool,
-) -> None:
+def proposals_list(answer: Answer) -> None:
     """List operations, most recently changed first.
 
     \b
     Example:
       mnemesh ontology proposals list --status pending
     """
-    answer = node.call(
-        Api.list_proposals,
-        status=status,
-        operation=operation,
-        limit=limit,
-        offset=offset,
-        agent_id=agent,
-    )
-    if as_json:
-        print_json(answer)
-        return
     table(
         ("id", "age", "status", "by", "operation", "why"),
         [
@@ -258,26 +236,19 @@ def proposals_list(
 
 
 @proposals.command("show")
-@click.argument("proposal", metavar="ID")
-@agent_option
-@json_option
-@with_node
-def proposals_show(node: Node, proposal: str, agent: str | None, as_json: bool) -> None:
+@calls(Api.get_proposal, proposal=argument("proposal", metavar="ID"), agent_id=AGENT)
+def proposals_show(found: Answer) -> None:
     """Show an operation with its payload, evidence and result.
 
     \b
     Example:
       mnemesh ontology proposals show 5f1c0a9b-e2d3-4876-9f1c-0a9be2d34876
     """
-    found = node.call(Api.get_proposal, proposal, agent_id=agent)
-    if as_json:
-        print_json(found)
-    else:
-        print_pairs(
-            (name, json.dumps(value, ensure_ascii=False) if isinstance(value, dict) else value)
-            for name, value in found.items()
-            if value not in (None, "", [])
-        )
+    print_pairs(
+        (name, json.dumps(value, ensure_ascii=False) if isinstance(value, dict) else value)
+        for name, value in found.items()
+        if value not in (None, "", [])
+    )
 
 
 @proposals.command("apply")
@@ -329,22 +300,20 @@ def _pending_ids(node: Node, agent: str | None) -> Iterator[str]:
 
 
 @proposals.command("reject")
-@click.argument("proposal", metavar="ID")
-@click.option("--reason", metavar="TEXT", help="The reason, recorded in the log.")
-@agent_option
-@json_option
-@with_node
-def proposals_reject(
-    node: Node, proposal: str, reason: str | None, agent: str | None, as_json: bool
-) -> None:
+@calls(
+    Api.refuse_proposal,
+    proposal=argument("proposal", metavar="ID"),
+    reason=option("--reason", metavar="TEXT", help="The reason, recorded in the log."),
+    agent_id=AGENT,
+)
+def proposals_reject(made: Answer) -> None:
     """Reject a proposed operation.
 
     \b
     Example:
       mnemesh ontology proposals reject 5f1c0a9b-e2d3-4876-9f1c-0a9be2d34876 --reason "incorrect"
     """
-    made = node.call(Api.refuse_proposal, proposal, reason=reason, agent_id=agent)
-    print_json(made) if as_json else print_change(made)
+    print_change(made)
 
 
 @ontology.command("extract")
@@ -451,28 +420,22 @@ def consolidate(
 
 
 @ontology.command("contradictions")
-@click.option(
-    "--status", type=click.Choice(["active", "resolved", "all"]), help="Filter by status [active]."
+@calls(
+    Api.list_contradictions,
+    status=option(
+        "--status",
+        type=click.Choice(["active", "resolved", "all"]),
+        help="Filter by status [active].",
+    ),
+    agent_id=AGENT,
 )
-@agent_option
-@json_option
-@with_node
-def contradictions(
-    node: Node,
-    status: Literal["active", "resolved", "all"] | None,
-    agent: str | None,
-    as_json: bool,
-) -> None:
+def contradictions(answer: Answer) -> None:
     """List contradictory values of the same claim.
 
     \b
     Example:
       mnemesh ontology contradictions
     """
-    answer = node.call(Api.list_contradictions, status=status, agent_id=agent)
-    if as_json:
-        print_json(answer)
-        return
     table(
         ("since", "why", "one", "other"),
         [

@@ -8,7 +8,8 @@ from typing import Any, Final, cast
 import click
 
 from mnemesh.types import ScopeInput
-from node.cli.command_group import EXISTING_FILE, CommandGroup, combined, cursor_option, json_option
+from node.cli.calls import CURSOR, Answer, calls, flag
+from node.cli.command_group import EXISTING_FILE, CommandGroup, combined, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.subject_list import memories_here
 from node.cli.privacy.user_options import user_options
@@ -140,21 +141,14 @@ def hold_memory(node: Node, ids: tuple[str, ...], as_json: bool, **given: Any) -
 
 
 @hold.command("list")
-@click.option("--released", is_flag=True, help="Include released holds.")
-@cursor_option
-@json_option
-@with_node
-def hold_list(node: Node, released: bool, cursor: str | None, as_json: bool) -> None:
+@calls(Api.list_holds, released=flag("--released", help="Include released holds."), cursor=CURSOR)
+def hold_list(page: Answer) -> None:
     """List this node's holds, newest first.
 
     \b
     Example:
       mnemesh hold list
     """
-    page = node.call(Api.list_holds, released=released or None, cursor=cursor)
-    if as_json:
-        print_json(page)
-        return
     table(
         ("hold", "covers", "ground", "by", "placed", "review", "released"),
         [

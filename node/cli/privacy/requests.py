@@ -6,18 +6,21 @@ from typing import Any, Final
 
 import click
 
-from node.cli.command_group import CommandGroup, cursor_option, json_option
+from node.cli.calls import CURSOR, Answer, argument, calls, flag, option, value_of
+from node.cli.command_group import CommandGroup
 from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.erase import BASES
-from node.cli.terminal import next_page, print_json, print_pairs, safe, table
+from node.cli.terminal import next_page, print_pairs, safe, table
 from node.cli.times import day, past_day
 
-REQUEST_BASES: Final = ("gdpr-15", "gdpr-16", *BASES, "gdpr-18", "gdpr-20", "gdpr-21")
-REFUSALS: Final = (
+# Typed as Any, because mypy cannot match computed choices with the literals of the client.
+REQUEST_BASES: Final[Any] = ("gdpr-15", "gdpr-16", *BASES, "gdpr-18", "gdpr-20", "gdpr-21")
+REFUSALS: Final[Any] = (
     *(f"gdpr-17-3-{letter}" for letter in "abcde"),
     *("no-data", "identity", "unfounded", "others-rights", "law", "other"),
 )
-_NUMBER: Final = click.argument("number", type=click.IntRange(min=1), metavar="NUMBER")
+number_argument: Final = click.argument("number", type=click.IntRange(min=1), metavar="NUMBER")
+NUMBER: Final[int] = value_of("number", number_argument)
 
 
 @click.group(cls=CommandGroup)
@@ -39,51 +42,45 @@ def request() -> None:
 
 
 @request.command("add")
-@click.argument("reference")
-@click.option(
-    "--basis",
-    type=click.Choice(REQUEST_BASES),
-    required=True,
-    help="GDPR article: 15 access, 16 rectification, 17 erasure, 18 restriction, 20 portability, "
-    "21 objection; or another basis.",
+@calls(
+    Api.add_request,
+    reference=argument("reference"),
+    basis=option(
+        "--basis",
+        type=click.Choice(REQUEST_BASES),
+        required=True,
+        help="GDPR article: 15 access, 16 rectification, 17 erasure, 18 restriction, "
+        "20 portability, 21 objection; or another basis.",
+    ),
+    received=option(
+        "--received",
+        callback=past_day,
+        metavar="DATE",
+        help="Date received, such as 2026-11-30; default: now.",
+    ),
+    identity_checked=flag("--identity-checked", help="The requester's identity has been verified."),
 )
-@click.option(
-    "--received",
-    callback=past_day,
-    metavar="DATE",
-    help="Date received, such as 2026-11-30; default: now.",
-)
-@click.option(
-    "--identity-checked", is_flag=True, help="The requester's identity has been verified."
-)
-@json_option
-@with_node
-def request_add(node: Node, as_json: bool, **given: Any) -> None:
+def request_add(answer: Answer) -> None:
     """Record a request by its REFERENCE: the ticket or letter that names the person.
 
     \b
     Example:
       mnemesh request add "ticket 4711" --basis gdpr-17-1-b --received 2026-11-30
     """
-    _print_request(node.call(Api.add_request, **given), as_json)
+    _print_request(answer)
 
 
 @request.command("list")
-@click.option("--answered", is_flag=True, help="Include answered requests.")
-@cursor_option
-@json_option
-@with_node
-def request_list(node: Node, answered: bool, cursor: str | None, as_json: bool) -> None:
+@calls(
+    Api.list_requests, answered=flag("--answered", help="Include answered requests."), cursor=CURSOR
+)
+def request_list(page: Answer) -> None:
     """List open requests, newest first.
 
     \b
     Example:
       mnemesh request list --answered
     """
-    page = node.call(Api.list_requests, answered=answered or None, cursor=cursor)
-    if as_json:
-        print_json(page)
-        return
     table(
         ("request", "reference", "basis", "received", "due", "answer"),
         [
@@ -102,53 +99,48 @@ def request_list(node: Node, answered: bool, cursor: str | None, as_json: bool) 
 
 
 @request.command("show")
-@_NUMBER
-@json_option
-@with_node
-def request_show(node: Node, number: int, as_json: bool) -> None:
+@calls(Api.get_request, id=NUMBER)
+def request_show(answer: Answer) -> None:
     """Show a request and its erasures.
 
     \b
     Example:
       mnemesh request show 7
     """
-    _print_request(node.call(Api.get_request, number), as_json)
+    _print_request(answer)
 
 
 @request.command("identity")
-@_NUMBER
-@json_option
-@with_node
-def request_identity(node: Node, number: int, as_json: bool) -> None:
+@calls(Api.change_request, id=NUMBER, identity_checked=True)
+def request_identity(answer: Answer) -> None:
     """Record that you verified the requester's identity; required before erasing for a request.
 
     \b
     Example:
       mnemesh request identity 7
     """
-    _change(node, number, as_json, identity_checked=True)
+    _print_request(answer)
 
 
 @request.command("extend")
-@_NUMBER
-@click.option(
-    "--until",
-    "due_date",
-    callback=day,
-    required=True,
-    metavar="DATE",
-    help="The new due date, at most three months after the request was received.",
+@calls(
+    Api.change_request,
+    id=NUMBER,
+    due_date=option(
+        "--until",
+        callback=day,
+        required=True,
+        metavar="DATE",
+        help="The new due date, at most three months after the request was received.",
+    ),
+    extension_reason=option(
+        "--reason",
+        required=True,
+        metavar="TEXT",
+        help="The reason, which is included in the letter to the person.",
+    ),
 )
-@click.option(
-    "--reason",
-    "extension_reason",
-    required=True,
-    metavar="TEXT",
-    help="The reason, which is included in the letter to the person.",
-)
-@json_option
-@with_node
-def request_extend(node: Node, number: int, as_json: bool, **given: Any) -> None:
+def request_extend(answer: Answer) -> None:
     """Extend a request's deadline. Allowed once, before the deadline passes.
 
     The person must be informed within the first month; `mnemesh request letter` drafts that letter.
@@ -157,21 +149,21 @@ def request_extend(node: Node, number: int, as_json: bool, **given: Any) -> None
     Example:
       mnemesh request extend 7 --until 2027-02-28 --reason "Twelve archives have to be searched."
     """
-    _change(node, number, as_json, **given)
+    _print_request(answer)
 
 
 @request.command("answer")
-@_NUMBER
-@click.argument("decision", type=click.Choice(["granted", "partly", "refused"]))
-@click.option(
-    "--ground",
-    "refusal_ground",
-    type=click.Choice(REFUSALS),
-    help="The ground for refusing all or part of the request.",
+@calls(
+    Api.change_request,
+    id=NUMBER,
+    decision=argument("decision", type=click.Choice(["granted", "partly", "refused"])),
+    refusal_ground=option(
+        "--ground",
+        type=click.Choice(REFUSALS),
+        help="The ground for refusing all or part of the request.",
+    ),
 )
-@json_option
-@with_node
-def request_answer(node: Node, number: int, as_json: bool, **given: Any) -> None:
+def request_answer(answer: Answer) -> None:
     """Record the final decision on a request, which stops its deadline.
 
     \b
@@ -179,11 +171,11 @@ def request_answer(node: Node, number: int, as_json: bool, **given: Any) -> None
       mnemesh request answer 7 granted
       mnemesh request answer 8 refused --ground identity
     """
-    _change(node, number, as_json, **given)
+    _print_request(answer)
 
 
 @request.command("letter")
-@_NUMBER
+@number_argument
 @with_node
 def request_letter(node: Node, number: int) -> None:
     """Print the letter to the person: an acknowledgement, an extension or the answer.
@@ -197,14 +189,7 @@ def request_letter(node: Node, number: int) -> None:
     click.echo(safe(node.checked(node.send(Api.request_letter, number)).text), nl=False)
 
 
-def _change(node: Node, number: int, as_json: bool, **changes: Any) -> None:
-    _print_request(node.call(Api.change_request, number, **changes), as_json)
-
-
-def _print_request(answer: dict[str, Any], as_json: bool) -> None:
-    if as_json:
-        print_json(answer)
-        return
+def _print_request(answer: Answer) -> None:
     days = {
         "received": answer["received_at"],
         "due": answer["due_at"],

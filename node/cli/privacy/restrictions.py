@@ -11,7 +11,8 @@ from typing import Final
 
 import click
 
-from node.cli.command_group import EXISTING_FILE, CommandGroup, cursor_option, json_option
+from node.cli.calls import CURSOR, Answer, calls
+from node.cli.command_group import EXISTING_FILE, CommandGroup, json_option
 from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.privacy.subject_list import memories_here
 from node.cli.terminal import next_page, print_json, safe, table
@@ -72,20 +73,14 @@ def restriction_lift(node: Node, file: Path, as_json: bool) -> None:
 
 
 @restriction.command("list")
-@cursor_option
-@json_option
-@with_node
-def restriction_list(node: Node, cursor: str | None, as_json: bool) -> None:
+@calls(Api.list_restricted, cursor=CURSOR)
+def restriction_list(page: Answer) -> None:
     """List this node's restricted memories, without their text.
 
     \b
     Example:
       mnemesh restriction list
     """
-    page = node.call(Api.list_restricted, cursor=cursor)
-    if as_json:
-        print_json(page)
-        return
     rows = page["memories"]
     names = ("id", "agent", "project", "restricted_at")
     table(names, [[each[name] or "-" for name in names] for each in rows])

@@ -8,7 +8,8 @@ from typing import Any
 
 import click
 
-from node.cli.command_group import CommandGroup, agent_option, cursor_option, json_option
+from node.cli.calls import AGENT, CURSOR, Answer, argument, calls, option
+from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.output_file import new_file
 from node.cli.privacy.holdings import user_lines
@@ -29,17 +30,20 @@ def user() -> None:
 
 
 @user.command("list")
-@click.argument("text", default="")
-@agent_option
-@click.option(
-    "--limit", type=click.IntRange(1, 200), default=50, show_default=True, help="Users per page."
+@calls(
+    Api.list_users,
+    contains=argument("text", default=""),
+    agent_id=AGENT,
+    limit=option(
+        "--limit",
+        type=click.IntRange(1, 200),
+        default=50,
+        show_default=True,
+        help="Users per page.",
+    ),
+    cursor=CURSOR,
 )
-@cursor_option
-@json_option
-@with_node
-def user_list(
-    node: Node, text: str, agent: str | None, limit: int, cursor: str | None, as_json: bool
-) -> None:
+def user_list(page: Answer) -> None:
     """List an agent's users, the most recently active first.
 
     With TEXT, only users whose id contains that text are listed. Each turn of a session counts as a
@@ -50,10 +54,6 @@ def user_list(
       mnemesh user list
       mnemesh user list example.org --agent support
     """
-    page = node.call(Api.list_users, agent_id=agent, contains=text, limit=limit, cursor=cursor)
-    if as_json:
-        print_json(page)
-        return
     rows = [
         (one["user_id"], one["memories"], one["sessions"], f"{age(one['active_at'])} ago")
         for one in page["users"]

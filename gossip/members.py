@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import random
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
+from dataclasses import dataclass, field
+from datetime import datetime
 from functools import partial
-from typing import Final
+from typing import Final, Literal
 
 import trio
 
@@ -17,10 +19,9 @@ from gossip.cores.redial import Redials
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.links import Links
 from gossip.drivers.send_queue import MAX_WAITING, SendQueue
-from gossip.peer import Peer
 from gossip.settings import MembershipSettings
 from gossip.wire.hello import KNOWS_USERS, OVERLAY
-from gossip.wire.messages import Message
+from gossip.wire.messages import LinkState, Message
 from storage.identity import records
 from storage.local_node import LocalNode, Notifier
 from storage.model import NodeId, ProjectId
@@ -33,6 +34,27 @@ CONNECT_MS: Final = 10_000
 def mono_ms() -> int:
     """The monotonic clock in milliseconds."""
     return time.monotonic_ns() // 1_000_000
+
+
+@dataclass(slots=True)
+class Peer:
+    """What this node knows about another member. The record outlives the member's links."""
+
+    features: tuple[str, ...] | None = None  # of its last hello; None without one since the start
+    last_contact: datetime | None = None  # time of the last frame
+    clock_ahead_s: int | None = None  # relative to this node; negative: behind
+    quarantined: bool = False  # as it last said on the open link
+
+    # The open link
+    queue: SendQueue | None = None  # set once its session runs
+    told: LinkState | None = None  # the last state that this node sent on it
+    has_records: bool = True  # it is sent the records and cards of all members, not only our own
+    has_gossip: bool = False  # it was sent the presences and profile versions of all members
+
+    # While no link is open
+    held: deque[tuple[Message, int]] = field(default_factory=deque)  # each until a monotonic ms
+    failed_routes: set[Literal["direct", "relayed"]] = field(default_factory=set)
+    is_unreachable: bool = False  # both routes have failed
 
 
 class Members:
@@ -116,7 +138,7 @@ class Members:
             self.dial_due.notify()
 
     def probe(self, peer: NodeId, *, is_news: bool) -> None:
-        """Find out soon whether a member can be reached; `is_news` voids earlier failures."""
+        """Find out soon whether a member can be reached; with `is_news`, ignore failed dials."""
         self.overlay.probe(peer, mono_ms())
         if is_news:
             self.peers[peer].failed_routes.clear()

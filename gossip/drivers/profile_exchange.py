@@ -24,10 +24,10 @@ from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_repair import DiffRepair
 from gossip.drivers.links import Links
 from gossip.members import Members, speaks_overlay
-from gossip.own_profiles import OwnProfiles, PublishedProfile
 from gossip.replica import Replica
 from gossip.settings import PPM
-from gossip.wire.messages import ForwardedProfile, ProfileMsg, ProfilePull, ProfileVersions
+from gossip.wire.hello import LARGE_PROFILES
+from gossip.wire.messages import ForwardedProfile, Hello, ProfileMsg, ProfilePull, ProfileVersions
 from storage.errors import InvalidInput
 from storage.identity import clock
 from storage.identity.clock import ObserveResult
@@ -46,10 +46,41 @@ SOURCES: Final = (
 )
 """The tables from which this node's profiles are built."""
 RECHECKS_MS: Final = (profile.MIN_PERIOD_MS, profile.REFRESH_MS)
-"""When a change that was too small to send becomes due. Summaries come of age, too: hourly."""
+"""Delays after a change at which profiles are built again, as a small change is sent only later.
+
+They are also built every hour, because summaries age without any change in the tables.
+"""
 HOUR_MS: Final = 3_600_000
 TAU_NOISE_PPM: Final = 5_000
 """A measured threshold varies by this much with its sample."""
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedProfile:
+    """The newest profile of this node, as peers receive it."""
+
+    profile: Profile
+    message: ProfileMsg
+    small_message: ProfileMsg  # with the entries that fit in 16 KiB
+    sent_ms: int  # monotonic; also when it was last found to be unchanged
+
+    def message_for(self, peer: Hello) -> ProfileMsg:
+        """The largest form that the peer accepts."""
+        return self.message if LARGE_PROFILES in peer.features else self.small_message
+
+
+class OwnProfiles(dict[ProjectId, PublishedProfile]):
+    """The published profiles by project."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        # projects with no published profile, where a peer still has one from before the restart
+        self.outdated: set[ProjectId] = set()
+
+    def make_due(self) -> None:
+        """Build all profiles again at the next check."""
+        for project, sent in self.items():
+            self[project] = replace(sent, sent_ms=sent.sent_ms - profile.REFRESH_MS)
 
 
 @dataclass(eq=False)
@@ -192,7 +223,7 @@ class ProfileExchange:
                 self.profile_spread.tell(channel.peer_id, [(node, project) for node in named])
 
     def spread(self) -> None:
-        """Name the profiles that are news, and pull those that peers have named. Once a second."""
+        """Announce new profiles, and pull those that peers have announced. Once a second."""
         for peer, versions in self.profile_spread.announcements(
             self.replica.quarantines.may_send_content
         ):
@@ -323,7 +354,7 @@ class ProfileChecks:
     _drop_until_ms: int = 0
 
     async def run(self) -> None:
-        """Every 5 s."""
+        """Publish and drop what is due; called every 5 s."""
         replica = self.replica
         mono = replica.mono_ms()
         replica.profiles.confirm(self.exchange.confirmed())

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import get_args
 
 import msgspec
 
@@ -59,7 +58,6 @@ ITEM_BYTES = 8  # highest msgpack overhead per record
 _decoder = msgspec.msgpack.Decoder(Message)
 _encoder = msgspec.msgpack.Encoder()
 _PLACE = re.compile(r" - at `\$((?:\[\d*(?:\.\.\.)?\])*)`\Z")
-MESSAGE_TYPES: tuple[type[Message], ...] = get_args(Message)
 
 
 def decode(frame: bytes) -> Message:

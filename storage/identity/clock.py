@@ -16,7 +16,6 @@ from enum import Enum
 from storage.model import Hlc
 
 COUNTER_BITS = 16
-COUNTER_MASK = (1 << COUNTER_BITS) - 1
 MAX_MILLIS = 1 << 47  # since 1970, in the year 6429
 DRIFT_MS = 5_000
 """Milliseconds that a timestamp may be ahead of the wall clock and still be accepted."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from dataclasses import asdict
 from pathlib import Path
+from typing import get_args
 
 import pytest
 from msgspec import inspect
 
 from gossip.drivers.channel import ChannelLimits
-from gossip.wire.codec import MESSAGE_TYPES
-from gossip.wire.messages import AclMember, Branch, Hop, Presence, WalkCopy, WireHit
+from gossip.wire.messages import AclMember, Branch, Hop, Message, Presence, WalkCopy, WireHit
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "protocol.md"
 
@@ -60,7 +60,7 @@ def rows(heading: str) -> list[list[str]]:
 def test_the_page_has_every_message_with_its_tag_and_fields() -> None:
     written = [(tag, name, given) for tag, name, given, *_ in rows("Messages")]
     assert written == [
-        (str(kind.__struct_config__.tag), kind.__name__, fields(kind)) for kind in MESSAGE_TYPES
+        (str(kind.__struct_config__.tag), kind.__name__, fields(kind)) for kind in get_args(Message)
     ]
 
 

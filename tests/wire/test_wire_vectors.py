@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import os
 from pathlib import Path
+from typing import get_args
 
 import pytest
 
-from gossip.wire.codec import MESSAGE_TYPES, decode, encode
+from gossip.wire.codec import decode, encode
+from gossip.wire.messages import Message
 from tests.wire.wire_examples import EXAMPLES
 
 VECTORS = Path(__file__).parent / "vectors" / "messages.json"
@@ -24,7 +26,7 @@ def vectors() -> dict[str, str]:
 
 def test_every_vector_has_an_example_and_every_type_a_vector(vectors):
     assert set(vectors) == set(EXAMPLES)
-    assert {type(message) for message in EXAMPLES.values()} == set(MESSAGE_TYPES)
+    assert {type(message) for message in EXAMPLES.values()} == set(get_args(Message))
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
@@ -38,7 +40,7 @@ def test_published_bytes_decode_to_the_message(name, vectors):
 
 
 def test_tags_are_unique_and_published():
-    tags = {kind.__name__: kind.__struct_config__.tag for kind in MESSAGE_TYPES}
+    tags = {kind.__name__: kind.__struct_config__.tag for kind in get_args(Message)}
     assert tags == {
         "Hello": 1,
         "Accepted": 2,

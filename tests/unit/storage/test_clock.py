@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from storage.identity.clock import (
-    COUNTER_MASK,
+    COUNTER_BITS,
     DRIFT_MS,
     MAX_MILLIS,
     PARK_MS,
@@ -23,6 +23,7 @@ from storage.identity.clock import (
 
 NOW = 1_785_000_000_000
 DAY = 86_400_000
+MAX_COUNTER = (1 << COUNTER_BITS) - 1
 
 steps = st.lists(
     st.tuples(st.just("wall"), st.integers(-10_000, 10_000))
@@ -94,7 +95,7 @@ def test_a_new_life_starts_above_every_durable_stamp() -> None:
 
 
 def test_an_overflowing_counter_advances_the_milliseconds() -> None:
-    clock = HybridClock(lambda: NOW, start=from_millis(NOW, COUNTER_MASK))
+    clock = HybridClock(lambda: NOW, start=from_millis(NOW, MAX_COUNTER))
     assert clock.now() == from_millis(NOW + 1)
 
 
@@ -114,7 +115,7 @@ def test_threads_never_get_the_same_stamp() -> None:
     assert len(set(stamps)) == 2_000
 
 
-@given(st.integers(0, MAX_MILLIS - 1), st.integers(0, COUNTER_MASK))
+@given(st.integers(0, MAX_MILLIS - 1), st.integers(0, MAX_COUNTER))
 def test_eight_bytes_keep_value_and_order(ms: int, counter: int) -> None:
     stamp = from_millis(ms, counter)
     assert from_bytes(to_bytes(stamp)) == stamp

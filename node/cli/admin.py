@@ -152,7 +152,7 @@ def _sign_offline(path: str | None, ttl_s: int | None) -> dict[str, str | None]:
 
     if ttl_s is not None and ttl_s > OFFLINE_TTL_S:
         raise Failure("--ttl must be at most 24h with --offline")
-    workspace = find_workspace(path)  # the node's data folder
+    workspace = find_workspace(path)
     config = read_config(workspace)
     workspace.prepare()
     shared = None

@@ -43,7 +43,8 @@ NOT_FOR_HOOKS: Final = (
     *("NOTIFY_SOCKET", "MNEMESH_DSN", "MNEMESH_REPLICA_DSN", "MNEMESH_AGENT_ID"),
     *("MNEMESH_SECRETS_KEY", "MNEMESH_SECRETS_KEY_FILE", "MNEMESH_CLUSTER_KEY_FILE"),
 )
-"""Variables that show a service manager, or settings that a hook's environment would lack."""
+"""With one of these variables set, a hook must not restart the node: a service manager runs it, or
+it needs a setting that the hook's environment would lack."""
 CONFIG: Final = """\
 # All keys are optional. `mnemesh reload` applies changes.
 version: 1
@@ -331,7 +332,7 @@ def up(
 
 
 def _options_for_hooks() -> list[str] | None:
-    """The options with which a hook can repeat this start; None if it is not a hook's to repeat."""
+    """The options with which a hook can start this node again; None if it must not."""
     if not os.environ.keys().isdisjoint(NOT_FOR_HOOKS):
         return None
     given = {

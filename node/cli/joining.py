@@ -46,7 +46,7 @@ from storage.model import id_text
 LISTEN: Final = "0.0.0.0:3851"
 LINK_S: Final = 30.0
 DIALLED_S: Final = 90.0
-"""Members dial a silent node at least once a minute."""
+"""Seconds to wait for a member to dial a new node; members try at least once a minute."""
 PAUSE_S: Final = 0.1
 
 listen_option = click.option(
@@ -278,7 +278,7 @@ def _when_linked(
         else:
             is_linked = any(
                 (one["node_id"] == inviter_id if inviter_id else one["linked"])
-                and one["status"] == "alive"  # in a large project, it may have no link
+                and one["status"] == "alive"  # in a large project, the inviter may have no link
                 and project in one["projects"]
                 for one in seen["members"]
             )

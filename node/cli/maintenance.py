@@ -1,5 +1,6 @@
-"""Commands for the database and the workspace (the node's folder): backups and restores,
-migrations, new vectors. The ledger that they mention is the append-only log of erasures.
+"""`mnemesh backup`, `restore`, `restore-check`, `migrate` and `reembed`.
+
+They open the database themselves instead of calling a node, so they also work while it is stopped.
 """
 
 from __future__ import annotations
@@ -205,7 +206,10 @@ def backup(folder: Path, path: str | None, plain: bool, rotate: bool, as_json: b
 
 @contextmanager
 def _rotation(workspace: Workspace, config: Config, parent: Path, now: datetime) -> Iterator[Path]:
-    """The folder for a new backup. Old ones expire even if that fails, as certificates promise."""
+    """Yield the folder for a new backup, and then delete the expired ones.
+
+    They are deleted even if the new backup fails, because certificates state when backups end.
+    """
     from node.admin.backup_expiry import NAME, expire
     from storage.identity.keyring import KeyStore
 
@@ -234,7 +238,9 @@ async def _backup(
     from node.admin.backup import write_backup
     from storage.rows.local import node_state
 
-    reserve = node_state.reserve_in_file(workspace.ledger)  # first, as the node writes it last
+    # A running node raises its clock's reserve in the database and then in the file. Reading in the
+    # opposite order keeps an up-to-date database from looking older.
+    reserve = node_state.reserve_in_file(workspace.ledger)
     async with _any_database(workspace, config) as (db, target):
         if config.database.dsn is None and await db.read(node_state.stored_reserve) < reserve:
             raise Failure(f"the embedded database is older than the workspace. {NAME_DATABASE}")
@@ -643,9 +649,10 @@ async def _reembed(
             for file in (*workspace.hot.iterdir(), *workspace.cold.iterdir()):
                 file.unlink()  # the indexes of the old vectors
         if keys is not None:
-            await db.transact(reembed_rows.abandon)  # a switch to yet another model
+            await db.transact(reembed_rows.abandon)  # an unfinished switch to a third model
             keys.write(workspace.root / "agent.yaml", config.embedding)
-            if not KeyStore(workspace.keys).is_moved:  # else the standbys have yet to follow
+            # With keys in the database there may be standbys, which still need the record.
+            if not KeyStore(workspace.keys).is_moved:
                 await db.transact(reembed_rows.forget_switch)
         return result
 

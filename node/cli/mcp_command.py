@@ -29,14 +29,17 @@ TIMEOUT_S: Final = 10.0
 REPEATABLE_TOOLS: Final = [
     tool.name for tool in TOOLS if tool.idempotent and tool.name != "save_conversation"
 ]
-"""Those that may be sent to a second address. Another turn could come between two saves."""
+"""Tools whose call may be repeated at another address after a failure.
+
+`save_conversation` is idempotent only if no other turn is stored between the two attempts.
+"""
 
 
 class NodeLink:
     """Sends requests to `/mcp` of the selected node, also after it was restarted.
 
-    They are for the repository of `folder`, unless `everywhere`. Desktop applications start their
-    servers in the root or the home folder, so those two limit nothing.
+    Requests are limited to the memories of the repository of `folder`, unless `everywhere` is set.
+    The root and the home folder set no limit, because desktop applications start servers there.
     """
 
     def __init__(

@@ -259,14 +259,14 @@ def is_away(error: Failure) -> bool:
     return error.code == UNREACHABLE or isinstance(error, NodeBusy)
 
 
-@contextmanager
-def unless_refused() -> Iterator[None]:
-    """Skip the rest of the block if the node refuses a request; no answer is still an error."""
+def unless_refused(request: Callable[[], Any]) -> Any:
+    """The answer to a request, or None if the node refuses it. An unreachable node still raises."""
     try:
-        yield
+        return request()
     except Failure as failure:
         if failure.code != ERROR:
             raise
+        return None
 
 
 def error_text(response: httpx.Response) -> str:

@@ -40,11 +40,13 @@ def offer_sharing(
     return _share(node, project) if share else None
 
 
-def sharing_lines(project: str, result: dict[str, Any] | None, path: str = "") -> list[str]:
-    """What is shared with a project and what is not; `path` is the option for the workspace."""
+def sharing_lines(project: str, result: dict[str, Any] | None, options: str) -> list[str]:
+    """What is shared with a project and what is not; `options` are added to suggested commands."""
     command = f"mnemesh project share {shlex.quote(project)}"
     if result is None:
-        return [f"This node's own agent shares nothing with {project}. To share: {command}{path}"]
+        return [
+            f"This node's own agent shares nothing with {project}. To share: {command}{options}"
+        ]
     lines = [
         f"The agent {result['agent']} shares what it stores from now on with {project}, and reads "
         "what the members share. Private memories and turns captured by hooks stay on this node."
@@ -55,7 +57,7 @@ def sharing_lines(project: str, result: dict[str, Any] | None, path: str = "") -
         lines.append(f"Shared {_memories(result['shared'])}.")
     if result["unshared"]:
         lines.append(
-            f"Not shared: {_memories(result['unshared'])}. To share: {command} --earlier{path}"
+            f"Not shared: {_memories(result['unshared'])}. To share: {command} --earlier{options}"
         )
     return lines
 

@@ -43,7 +43,7 @@ _DECISIONS: Final = {
     "hidden": "not shared: it resembles a memory that was made private or archived",
     "withheld": "left out: it resembles a restricted or forgotten memory; see --restore",
 }
-"""The note for each count of places in a `Summary`."""
+"""The note that the report shows for the places in each of these fields of `Summary`."""
 
 
 def _keep_input(pipe: Path) -> Path:
@@ -312,19 +312,16 @@ def _does_not_exist(missing: Sequence[Path]) -> str:
 
 def _projects(node: Node | None) -> frozenset[str]:
     """The names and ids of the node's projects, as far as the credential may list them."""
-    projects = []
-    with unless_refused():
-        projects = node.call(Api.list_projects)["projects"] if node else []
+    answer = node and unless_refused(lambda: node.call(Api.list_projects))
+    projects = answer["projects"] if answer else []
     return frozenset(each[key].casefold() for each in projects for key in ("name", "id"))
 
 
 def _model_tokens(node: Node | None) -> int | None:
     """How much of a text the node's model reads; None if all of it, or if the node does not say."""
     body = json.dumps({"lines": [], **user_fields()})
-    answer = {}
-    with unless_refused():
-        answer = node.post_with_retry("/api/memory/import/check", body) if node else {}
-    return answer.get("model_tokens")
+    answer = node and unless_refused(lambda: node.post_with_retry("/api/memory/import/check", body))
+    return answer.get("model_tokens") if answer else None
 
 
 def _may_delete(stale: Sequence[dict[str, Any]], *, dry_run: bool, yes: bool) -> bool:

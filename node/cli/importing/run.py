@@ -61,8 +61,8 @@ class Summary:
     deduped: int = 0  # items that were already stored
     refused: int = 0  # items that were erased or forgotten on the node
     failed: int = 0  # items that cannot be stored
-    hidden: dict[str, int] = field(default_factory=dict)  # items that inherited a visibility
-    withheld: dict[str, int] = field(default_factory=dict)  # forgotten or restricted texts
+    hidden: dict[str, int] = field(default_factory=dict)  # by place: stored as private or archived
+    withheld: dict[str, int] = field(default_factory=dict)  # by place: forgotten or restricted
     resumed: int = 0  # items that an interrupted run had sent before
     skipped: int = 0  # files without memories
     failures: list[dict[str, Any]] = field(default_factory=list)  # `place` and `error`, up to 20
@@ -232,10 +232,9 @@ class ImportRun:
 
     def _has(self, memory_id: str) -> bool:
         """Whether the node has a memory; False also for a token that may not read."""
-        with unless_refused():
-            self._node.call(Api.get, memory_id, agent_id=self._target["to_agent"])
-            return True
-        return False
+        agent = self._target["to_agent"]
+        found = unless_refused(lambda: self._node.call(Api.get, memory_id, agent_id=agent))
+        return found is not None
 
     def _count(self, batch: Batch, results: Iterable[dict[str, Any]]) -> str | None:
         """Count a batch; returns one of its memory ids, or None if nothing was stored."""

@@ -88,7 +88,10 @@ def _is_from(memory: Mapping[str, Any], origins: Sequence[Origin]) -> bool:
 
 
 def _earlier_path(memory: Mapping[str, Any]) -> str | None:
-    """Release 0.2 used the path as the sequence, followed by `#:LINE` for JSON Lines."""
+    """The file of a memory that release 0.2 imported; None for other memories.
+
+    That release used the path as the sequence, followed by `#:LINE` for JSON Lines.
+    """
     sequence = memory.get("sequence") or ""
     path = sequence.partition("#:")[0]
     is_shortened = "…" in path  # so it cannot be compared with the files
@@ -97,7 +100,7 @@ def _earlier_path(memory: Mapping[str, Any]) -> str | None:
 
 
 def _text_hash(memory: Mapping[str, Any]) -> int:
-    """Without the headings, which may begin with the name of the file."""
+    """Hashes the text without its headings, which may begin with the name of the file."""
     section = (memory.get("metadata") or {}).get("section")
     return hash(memory["content"].removeprefix(f"{section}\n\n"))
 

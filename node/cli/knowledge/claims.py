@@ -1,4 +1,4 @@
-"""Commands for one claim (fact) in the knowledge graph: inspect values, restore earlier ones.
+"""`mnemesh ontology claim versions`, `undo` and `explain`: the values that a claim has had.
 
 A claim is addressed by its entity, aspect (topic), group (subtopic) and key. Its kind is
 `attribute`, or `constraint` for a rule to follow.

@@ -287,7 +287,10 @@ def proposals_apply(
 
 
 def _pending_ids(node: Node, agent: str | None) -> Iterator[str]:
-    """Ids of all pending proposals, newest first; one that arrives meanwhile repeats another."""
+    """Ids of all pending proposals, newest first.
+
+    An id is repeated if a new proposal shifts the pages meanwhile.
+    """
     offset = 0
     while True:
         page = node.call(

@@ -208,7 +208,7 @@ def erase_user(
     for erasure_id in answer.get("related", ()):
         related = erasure_call(node, Api.get_erasure, erasure_id)
         related = _follow(node, related, wait, timeout, quiet=as_json)
-        if as_json:  # the first answer has its id
+        if as_json:  # only the first answer is printed, and it lists this erasure's id
             code = max(code, PENDING if find_pending(node, related) else 0)
         else:
             click.echo()
@@ -333,7 +333,7 @@ def request_erasure(
 
 
 def _begin(node: Node, method: Method[...], given: dict[str, Any]) -> httpx.Response:
-    """Ask for an early answer, since the command shows the progress and has its own timeout."""
+    """Start an erasure. The node should not wait for its end, since `_follow` does that."""
     if method is Api.erase_user:
         response = node.send(method, **given, wait=False)
         if response.is_success or "unknown field" not in response.text:  # 0.3 has no `wait`

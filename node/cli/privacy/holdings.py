@@ -27,7 +27,7 @@ WORDS: Final = {
     "expired": "expired; the next retention run deletes them",
     "superseded": "replaced by newer ones",
 }
-"""Labels for memories, by visibility or state; a memory's "end" is its expiry time."""
+"""Labels for memories, by visibility or state."""
 ENTRIES: Final = {
     "agent": "the mean of its vectors, which represents its interests",
     "l1": "summaries of similar memories",

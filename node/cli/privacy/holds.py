@@ -45,7 +45,6 @@ hold_options: Final = combined(
 """The options of the commands that place a hold."""
 
 
-# A forget deletes single memories; an erasure deletes at every node and signs a certificate.
 @click.group(cls=CommandGroup)
 def hold() -> None:
     """Place legal holds, which protect records from deletion until released.
@@ -104,7 +103,6 @@ def hold_user(node: Node, as_json: bool, **given: Any) -> None:
     _print_hold(node.call(Api.hold_user, **given), as_json)
 
 
-# Logged questions are the stored search queries of agents.
 @hold.command("selection")
 @click.argument("file", type=EXISTING_FILE)
 @hold_options

@@ -1,4 +1,4 @@
-"""`mnemesh user`: end users and their data. `erase user` and `hold user` are elsewhere."""
+"""`mnemesh user`: end users and their data. See also `erase.py` and `holds.py`."""
 
 from __future__ import annotations
 

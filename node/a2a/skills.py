@@ -15,21 +15,21 @@ import msgspec
 
 from erasure.erasure_context import State, reached
 from erasure.requests import ErasureStatus
-from node.a2a.operations.tasks import GET_TASK, TaskInput, check_control, keep_task
+from node.a2a.operations.tasks import TaskInput, check_control, get_task, keep_task
 from node.access.authority import Authority, Credential
 from node.api import problems
 from node.api.inputs import Input, parse
 from node.api.operation import Call, Operation
 from node.api.results import JsonObject, as_json
 from node.memory.delivery.feed import Feed
-from node.memory.operations.deletion import FORGET
-from node.memory.operations.reads import GET_MANY, GetManyInput
-from node.memory.operations.transfer import WATCH
-from node.memory.operations.writes import REMEMBER
+from node.memory.operations.deletion import forget
+from node.memory.operations.reads import GetManyInput, get_many
+from node.memory.operations.transfer import watch
+from node.memory.operations.writes import remember
 from node.memory.reads import MAX_PAGE
-from node.privacy.operations.erasures import ERASE, GET_ERASURE, ErasureId
+from node.privacy.operations.erasures import ErasureId, erase, get_erasure
 from node.privacy.operations.results import erasure_info
-from node.search.operations.recall import RECALL, session_agent
+from node.search.operations.recall import recall, session_agent
 from node.services import Services
 from storage.errors import InvalidInput, NotFound
 from storage.model import id_text, parse_id
@@ -118,14 +118,14 @@ async def read(sender: Sender, task_id: str) -> ShownTask:
     """A task, with its answer rebuilt from the current rows. Raises NotFound."""
     given = named(task_id)
     if task_id.startswith(ERASURE):
-        return _of_erasure(sender, await sender.call(GET_ERASURE).run(ErasureId(id=task_id)))
-    return await read_again(sender, await sender.call(GET_TASK).run(given))
+        return _of_erasure(sender, await sender.call(get_erasure).run(ErasureId(id=task_id)))
+    return await read_again(sender, await sender.call(get_task).run(given))
 
 
 async def read_to_follow(sender: Sender, task_id: str) -> ShownTask:
     """A task that the sender may subscribe to. Raises NotFound, AccessDenied."""
     if not task_id.startswith(ERASURE):
-        call = sender.call(GET_TASK)
+        call = sender.call(get_task)
         check_control(call, await call.run(named(task_id)))
     return await read(sender, task_id)
 
@@ -141,7 +141,7 @@ async def read_again(sender: Sender, task: StoredTask) -> ShownTask:
     for first in range(0, len(ids), MAX_PAGE):
         wanted = [parse_id(each, "id") for each in ids[first : first + MAX_PAGE]]
         given = GetManyInput(ids=wanted, agent_id=id_text(task.agent_id))
-        view = await _answer(sender.call(GET_MANY), given)
+        view = await _answer(sender.call(get_many), given)
         memories += view["memories"]
         gone += view["missing"]
     answer = {"memories": memories, "gone": gone}
@@ -181,7 +181,7 @@ def _answering(
         call = call.for_user(parsed.user_id)
         # The `session_key` field of a recall may name the agent: `agent:NAME:...`.
         named = parsed.agent_id or session_agent(getattr(parsed, "session_key", None))
-        agent = call.agent(named)  # a read for an erased agent would only find nothing
+        agent = call.agent(named)  # raises for an erased agent, instead of an empty result
         answer = await _answer(call, parsed)
         task = await keep_task(call, agent, "completed", keep(answer) | {"context": context})
         return task_view(task, answer)
@@ -215,8 +215,8 @@ def _deleted(answer: Mapping[str, Any]) -> dict[str, Any]:
 
 
 async def _erase(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
-    call = sender.call(ERASE)
-    return _of_erasure(sender, await call.run(parse(ERASE.input_type, given)), context)
+    call = sender.call(erase)
+    return _of_erasure(sender, await call.run(parse(erase.input_type, given)), context)
 
 
 def _of_erasure(sender: Sender, erasure: ErasureStatus, context: str = "") -> ShownTask:
@@ -233,8 +233,8 @@ def _of_erasure(sender: Sender, erasure: ErasureStatus, context: str = "") -> Sh
 
 
 async def _watch(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
-    call = sender.call(WATCH)
-    parsed = parse(WATCH.input_type, given)
+    call = sender.call(watch)
+    parsed = parse(watch.input_type, given)
     call = call.for_user(parsed.user_id)
     agent = call.agent(parsed.agent_id)
     feed: Feed = await call.run(parsed)
@@ -245,32 +245,32 @@ async def _watch(sender: Sender, given: Mapping[str, Any], context: str) -> Show
 
 SKILLS: Final[Mapping[str, Skill]] = {
     "remember": Skill(
-        REMEMBER,
+        remember,
         "Store a memory. Duplicates are not stored twice. replaces: ids of memories it supersedes.",
         '{"skill": "remember", "content": "The deploy is on Friday", "tags": ["deploy"]}',
-        _answering(REMEMBER, _stored),
+        _answering(remember, _stored),
     ),
     "recall": Skill(
-        RECALL,
+        recall,
         "Search memories by meaning and keyword; reach mesh includes other nodes. as_of: what was "
         "true at that time. now: reference time and zone for words like 'yesterday'.",
         '{"skill": "recall", "query": "when do we deploy?", "reach": "mesh"}',
-        _answering(RECALL, _found),
+        _answering(recall, _found),
     ),
     "forget": Skill(
-        FORGET,
+        forget,
         "Permanently delete memories on every node.",
         '{"skill": "forget", "ids": ["..."], "reason": "it was wrong"}',
-        _answering(FORGET, _deleted),
+        _answering(forget, _deleted),
     ),
     "erase": Skill(
-        ERASE,
+        erase,
         "Erase an agent or a project on every node. The task ends with a signed certificate.",
         '{"skill": "erase", "scope": {"kind": "agent", "id": "ann"}}',
         _erase,
     ),
     "watch": Skill(
-        WATCH,
+        watch,
         "Receive other agents' new memories as they arrive, until you cancel the task.",
         '{"skill": "watch"}',
         _watch,

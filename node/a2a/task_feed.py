@@ -6,12 +6,12 @@ from typing import Any, Final
 
 import trio
 
-from node.a2a.operations.tasks import GET_TASK, TaskInput, note_delivery
+from node.a2a.operations.tasks import TaskInput, get_task, note_delivery
 from node.a2a.skills import Sender
 from node.api.operation import Call
 from node.api.results import as_json
 from node.memory.delivery.feed import PAGE, Feed
-from node.memory.operations.transfer import WATCH, WatchInput, delivery_info
+from node.memory.operations.transfer import WatchInput, delivery_info, watch
 from storage.model import id_text
 
 SIGN_OF_LIFE_S: Final = 86_400.0
@@ -51,8 +51,8 @@ class TaskFeed:
 
 async def subscribe(sender: Sender, task_id: str, after: int) -> TaskFeed:
     """Follow the task of a subscription. Raises what the operation `watch` raises."""
-    task = await sender.call(GET_TASK).run(TaskInput(id=task_id))
-    call = sender.call(WATCH)
+    task = await sender.call(get_task).run(TaskInput(id=task_id))
+    call = sender.call(watch)
     given = WatchInput(
         agent_id=id_text(task.agent_id),
         after=after,

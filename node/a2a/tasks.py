@@ -41,7 +41,7 @@ from a2a.utils.proto_utils import Event, validate_proto_required_fields
 from a2a.utils.task import validate_history_length, validate_page_size
 
 from node.a2a import skills
-from node.a2a.operations.tasks import CANCEL_TASK, LIST_TASKS, TaskListInput, write_task_cursor
+from node.a2a.operations.tasks import TaskListInput, cancel_task, list_tasks, write_task_cursor
 from node.a2a.skills import Sender, ShownTask
 from node.a2a.task_feed import TaskFeed, subscribe
 from node.api import problems
@@ -176,7 +176,7 @@ class NodeTasks(RequestHandler):
         context_id = message.context_id or str(uuid.uuid4())
         task = await self._run(context, skills.start, name, given, context_id)
         if task.is_open and name == "watch" and given.get("user_id") is not None:
-            # The stream goes on to read this task, which only a call for its user can.
+            # The stream will read this task, and only a call for the task's user may do that.
             sender = context.state["sender"]
             context.state["sender"] = msgspec.structs.replace(sender, user_id=given["user_id"])
         return task
@@ -237,7 +237,7 @@ class NodeTasks(RequestHandler):
         if task_id.startswith(skills.ERASURE):
             await skills.read(sender, task_id)
             raise Conflict("an erasure cannot be cancelled")
-        task = await sender.call(CANCEL_TASK).run(skills.named(task_id))
+        task = await sender.call(cancel_task).run(skills.named(task_id))
         for each in [*self._followed]:
             if each.task_id == task_id:
                 each.end()
@@ -273,7 +273,7 @@ async def _page(
         given["state"] = words.get(params.status, "")
     if params.HasField("status_timestamp_after"):
         given["since"] = params.status_timestamp_after.ToJsonString()
-    page = await sender.call(LIST_TASKS).run(parse(TaskListInput, given))
+    page = await sender.call(list_tasks).run(parse(TaskListInput, given))
     tasks: list[types.Task] = []
     size, cursor = 0, page.cursor
     for row in page.rows:

@@ -13,7 +13,7 @@ from node.api.operation import Call, Operation
 from node.api.results import encode
 from node.api.route import NDJSON
 from node.api.table import OPERATIONS
-from node.memory.operations.transfer import MAX_LINES, WATCH
+from node.memory.operations.transfer import MAX_LINES, watch
 from node.validation import printable_name
 from storage.errors import InvalidInput
 
@@ -24,7 +24,7 @@ PART_BYTES: Final = 256 * 1024
 def operation_named(name: str) -> Operation[Any, Any]:
     """The operation that an `Invoke` names. Raises InvalidInput."""
     operation = OPERATIONS.get(name)
-    if operation is WATCH:
+    if operation is watch:
         raise InvalidInput("watch needs flow control: send a Watch message")
     if operation is None or operation.route is None:
         raise InvalidInput(f"unknown operation: {printable_name(name)}")

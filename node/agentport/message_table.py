@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from pydantic_core import PydanticCustomError
 
 from mnemesh.client.wire import messages, values
-from node.admin.operations.status import HEALTH
+from node.admin.operations.status import health
 from node.agentport import views
 from node.api.inputs import (
     MAX_ELEMENTS,
@@ -27,13 +27,9 @@ from node.api.inputs import (
     read_now,
 )
 from node.api.operation import Operation
-from node.memory.operations.deletion import DELETE, FORGET, RECOVER, DeletionInput
+from node.memory.operations import deletion, items, reads, writes
+from node.memory.operations.deletion import DeletionInput
 from node.memory.operations.items import (
-    DELETE_ITEMS,
-    GET_ITEMS,
-    LIST_NAMESPACES,
-    PUT_ITEMS,
-    SEARCH_ITEMS,
     DeleteItemsInput,
     GetItemsInput,
     ItemInput,
@@ -43,21 +39,14 @@ from node.memory.operations.items import (
     SearchItemsInput,
 )
 from node.memory.operations.reads import (
-    GET,
-    GET_MANY,
-    HISTORY,
-    LIST,
     GetInput,
     GetManyInput,
     HistoryInput,
     ListInput,
     read_cursor,
 )
-from node.memory.operations.transfer import WATCH, WatchInput
+from node.memory.operations.transfer import WatchInput, watch
 from node.memory.operations.writes import (
-    MODIFY,
-    REMEMBER,
-    REMEMBER_BATCH,
     BatchInput,
     FactsInput,
     Hints,
@@ -65,7 +54,7 @@ from node.memory.operations.writes import (
     ModifyInput,
     RememberInput,
 )
-from node.search.operations.recall import RECALL, HitFilters, RecallInput
+from node.search.operations.recall import HitFilters, RecallInput, recall
 from node.services import Services
 from node.validation import not_allowed, one_of
 from storage.errors import InvalidInput
@@ -304,38 +293,42 @@ def _namespaces(services: Services, request: messages.ListNamespaces) -> Namespa
 
 
 MESSAGES: Final[Mapping[type[messages.Message], MessageRow[Any, Any, Any]]] = {
-    messages.Remember: MessageRow(REMEMBER, _remember, views.remembered),
-    messages.RememberBatch: MessageRow(REMEMBER_BATCH, _batch, views.outcomes),
-    messages.RememberMessages: MessageRow(REMEMBER, _conversation, views.conversation),
-    messages.Recall: MessageRow(RECALL, _recall, views.answer),
-    messages.Get: MessageRow(GET, lambda _, m: GetInput(id=m.memory), views.found),
+    messages.Remember: MessageRow(writes.remember, _remember, views.remembered),
+    messages.RememberBatch: MessageRow(writes.remember_batch, _batch, views.outcomes),
+    messages.RememberMessages: MessageRow(writes.remember, _conversation, views.conversation),
+    messages.Recall: MessageRow(recall, _recall, views.answer),
+    messages.Get: MessageRow(reads.get, lambda _, m: GetInput(id=m.memory), views.found),
     messages.GetMany: MessageRow(
-        GET_MANY, lambda _, m: GetManyInput(ids=[*m.memories]), views.found_many
+        reads.get_many, lambda _, m: GetManyInput(ids=[*m.memories]), views.found_many
     ),
-    messages.Modify: MessageRow(MODIFY, _modify, views.found),
-    messages.List: MessageRow(LIST, _list, views.listed),
+    messages.Modify: MessageRow(writes.modify, _modify, views.found),
+    messages.List: MessageRow(reads.list_, _list, views.listed),
     messages.Delete: MessageRow(
-        DELETE, lambda _, m: DeletionInput(ids=[*m.memories], reason=m.reason), views.deleted
+        deletion.delete,
+        lambda _, m: DeletionInput(ids=[*m.memories], reason=m.reason),
+        views.deleted,
     ),
-    messages.Recover: MessageRow(RECOVER, lambda _, m: GetInput(id=m.memory), views.found),
+    messages.Recover: MessageRow(deletion.recover, lambda _, m: GetInput(id=m.memory), views.found),
     messages.Forget: MessageRow(  # permanent, unlike Delete
-        FORGET, lambda _, m: DeletionInput(ids=[*m.memories], reason=m.reason), views.forgotten
+        deletion.forget,
+        lambda _, m: DeletionInput(ids=[*m.memories], reason=m.reason),
+        views.forgotten,
     ),
     messages.History: MessageRow(
-        HISTORY, lambda _, m: HistoryInput(id=m.memory, limit=MAX_EVENTS), views.events
+        reads.history, lambda _, m: HistoryInput(id=m.memory, limit=MAX_EVENTS), views.events
     ),
-    messages.PutItems: MessageRow(PUT_ITEMS, _put_items, views.items_done),
+    messages.PutItems: MessageRow(items.put_items, _put_items, views.items_done),
     messages.GetItems: MessageRow(
-        GET_ITEMS,
+        items.get_items,
         lambda _, m: GetItemsInput(keys=_keys(m.keys), refresh_ttl=m.refresh_ttl),
         views.items,
     ),
     messages.DeleteItems: MessageRow(
-        DELETE_ITEMS, lambda _, m: DeleteItemsInput(keys=_keys(m.keys)), views.items_done
+        items.delete_items, lambda _, m: DeleteItemsInput(keys=_keys(m.keys)), views.items_done
     ),
-    messages.SearchItems: MessageRow(SEARCH_ITEMS, _search_items, views.items),
-    messages.ListNamespaces: MessageRow(LIST_NAMESPACES, _namespaces, views.namespaces),
-    messages.Ping: MessageRow(HEALTH, lambda _, m: Nothing(), views.pong),
-    messages.Watch: MessageRow(WATCH, lambda _, m: WatchInput(after=m.after), views.watching),
+    messages.SearchItems: MessageRow(items.search_items, _search_items, views.items),
+    messages.ListNamespaces: MessageRow(items.list_namespaces, _namespaces, views.namespaces),
+    messages.Ping: MessageRow(health, lambda _, m: Nothing(), views.pong),
+    messages.Watch: MessageRow(watch, lambda _, m: WatchInput(after=m.after), views.watching),
 }
 """`AgentSession` handles Hello, Cancel, Credit (flow control) and Invoke itself."""

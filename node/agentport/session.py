@@ -30,12 +30,12 @@ from node.agentport.message_table import MESSAGES
 from node.agentport.remember_group import GroupedRemember, GroupReply, RememberGroup
 from node.agentport.settings import PortSettings
 from node.agentport.subscription import DeliveryWindow, deliver, send_detached
-from node.agents.operations.agents import CONNECT, ConnectInput
+from node.agents.operations.agents import ConnectInput, connect
 from node.api.operation import Call, Operation
 from node.api.table import OPERATIONS
 from node.memory.delivery.feed import Feed
-from node.memory.operations.writes import REMEMBER
-from node.search.operations.recall import RECALL
+from node.memory.operations.writes import remember
+from node.search.operations.recall import recall
 from node.search.query import now_ms
 from node.services import Services
 from storage.errors import MnemeshError
@@ -141,7 +141,7 @@ class AgentSession:
             self.credential = self._identify(hello.token)
             if not self._may_connect(self.credential):
                 raise TooManyConnections
-            call = Call(self._services, self._authority, self.credential, CONNECT)
+            call = Call(self._services, self._authority, self.credential, connect)
             agent: AgentProfile = await call.run(ConnectInput(agent_id=hello.agent))
             self._agent_id = agent.id
             self._buffer.limit = messages.MAX_FRAME
@@ -169,7 +169,7 @@ class AgentSession:
 
     def _agent(self) -> AgentProfile:
         """The agent's current profile. Raises when it was removed or the credential is invalid."""
-        return self._call(CONNECT, None).current(self._agent_id)
+        return self._call(connect, None).current(self._agent_id)
 
     def _call(self, operation: Operation[Any, Any], agent: AgentProfile | None) -> Call:
         chosen = GENERAL if agent is None else agent.users
@@ -187,7 +187,7 @@ class AgentSession:
         ):
             raise ProtocolError("this message cannot be sent for a user")
         try:
-            call = self._call(RECALL, agent).for_user(
+            call = self._call(recall, agent).for_user(
                 users.user_id, general=users.include_general, all_users=users.all_users
             )
         except MnemeshError as error:
@@ -319,7 +319,7 @@ class AgentSession:
             group = None
             await self._free_slots.acquire()
         if group is None:
-            group = RememberGroup(self._call(REMEMBER, agent))
+            group = RememberGroup(self._call(remember, agent))
         self._running[request.id] = group.add(request, size)
         return group
 

@@ -1,4 +1,4 @@
-"""The definition of an API operation and the context of one call, for HTTP and the agent port."""
+"""How an API operation is declared, and the context of one call over any transport."""
 
 from __future__ import annotations
 
@@ -9,8 +9,21 @@ from contextlib import contextmanager
 from dataclasses import replace
 from difflib import get_close_matches
 from itertools import islice
-from types import MappingProxyType
-from typing import Any, Final, Generic, Literal, TypeVar, get_args, get_origin, get_type_hints
+from types import FunctionType, MappingProxyType
+from typing import (
+    Any,
+    Final,
+    Generic,
+    Literal,
+    TypeAlias,
+    TypedDict,
+    TypeVar,
+    Unpack,
+    get_args,
+    get_origin,
+    get_type_hints,
+    overload,
+)
 
 import msgspec
 import trio
@@ -28,6 +41,7 @@ from node.access.authority import (
 )
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
+from node.api.inputs import Input
 from node.api.route import Reply, Route
 from node.process.barrier import Barrier
 from node.process.roles import Role
@@ -62,10 +76,12 @@ NO_HEADERS: Final[Mapping[str, str]] = MappingProxyType({})
 Placement = Literal["reader", "active", "by_reach", "by_refresh"]
 """Who answers a request that arrives at a reader. With `by_reach` the reader does unless other
 nodes are asked, and with `by_refresh` unless the call restarts the lifetimes of items."""
+Handler: TypeAlias = Callable[["Call", I], Awaitable[R]]
+View: TypeAlias = Callable[["Call", I, R], object]
 
 
 class Operation(msgspec.Struct, Generic[I, R], frozen=True):
-    """Everything that transports and clients need to know about an operation.
+    """Everything that transports and clients need to know about an operation; see `operation`.
 
     The summary is the first line of the handler's docstring. The result type is the return
     annotation of `view`, or without one that of the handler.
@@ -77,13 +93,13 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     """The access that a caller must have: none, any credential, or a permission."""
     input_type: type[I]
     """The class of its input; `inputs.adapter` validates and describes it."""
-    handler: Callable[[Call, I], Awaitable[R]]
-    """Runs in trio, after `Call.admit`."""
+    handler: Handler[I, R]
+    """Runs in trio, after `Call.admit`. Calling it directly skips the checks of `admit`."""
     route: Route | None = None
     """None for an operation that is part of one transport's own protocol."""
-    view: Callable[[Call, I, R], object] | None = None
-    """Builds the result, if the handler returns domain objects because MCP, A2A or a fast message
-    of the agent port encode them in their own way."""
+    view: View[I, R] | None = None
+    """Turns what the handler returns into the public result. Operations have one if MCP, A2A or
+    a fast message of the agent port encodes the handler's objects in its own way."""
     rate: str | None = None
     """The key of `auth.rate_limits` that every call counts against."""
     counted: bool = False
@@ -94,11 +110,12 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     immediate: bool = False
     """Whether the handler never awaits anything, so that it may also run on the asyncio loop."""
     about: str | None = None
-    """The summary, if it is not the handler's."""
+    """The summary of an alias."""
     same_for_all_users: bool = False
     """Whether it touches no user's data, and a token that is bound to a user may call it."""
     reads_only: bool = False
-    """Whether it changes nothing, so that clients may send it again; every GET counts as such."""
+    """Whether it changes nothing. Clients may then send it again, as they may any GET, and the
+    agent port runs a lone request without starting a task."""
     idempotent: bool = False
     """Whether a second run succeeds and leaves the same data, so that clients may send it again."""
     idempotent_with: str | None = None
@@ -153,6 +170,74 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
         """A Result class or a union of them; `bytes` for a result that is not JSON."""
         kind = get_type_hints(self.view or self.handler)["return"]
         return get_args(kind)[0] if get_origin(kind) is Reply else kind
+
+
+class Options(TypedDict, total=False):
+    """The keywords of `operation`. Each is described at the field of `Operation` that it sets."""
+
+    rate: str
+    counted: bool
+    reach: Reach
+    immediate: bool
+    same_for_all_users: bool
+    reads_only: bool
+    idempotent: bool
+    idempotent_with: str
+    idempotent_without: str
+    removes_nothing: bool
+    about_process: bool
+    place: Placement
+    reads_spool: bool
+
+
+# The overloads check a view against its handler: no view, one for any input, one for its input.
+@overload
+def operation(
+    need: Need, route: Route | None = None, **options: Unpack[Options]
+) -> Callable[[Handler[I, R]], Operation[I, R]]: ...
+@overload
+def operation(
+    need: Need, route: Route, *, view: View[Input, R], **options: Unpack[Options]
+) -> Callable[[Handler[I, R]], Operation[I, R]]: ...
+@overload
+def operation(
+    need: Need, route: Route, *, view: View[I, R], **options: Unpack[Options]
+) -> Callable[[Handler[I, R]], Operation[I, R]]: ...
+def operation(
+    need: Need,
+    route: Route | None = None,
+    *,
+    view: View[Any, Any] | None = None,
+    **options: Unpack[Options],
+) -> Callable[[Handler[Any, Any]], Operation[Any, Any]]:
+    """Replace a handler by the `Operation` with its name and the input type of its annotation.
+
+    A trailing underscore, as in `list_`, is not part of the name. Raises TypeError.
+    """
+
+    def declare(handler: Any) -> Operation[Any, Any]:
+        name = handler.__name__
+        if name in handler.__globals__:
+            raise TypeError(f"operation {name}: {handler.__module__} already has that name")
+        return Operation(
+            name.removesuffix("_"), need, _input_type(handler), handler, route, view, **options
+        )
+
+    return declare
+
+
+def _input_type(handler: FunctionType) -> type[Input]:
+    """The class in the annotation of a handler's second parameter. Raises TypeError."""
+    parameters = handler.__code__.co_varnames[: handler.__code__.co_argcount]
+    found = handler.__annotations__.get(parameters[1]) if len(parameters) == 2 else None
+    if isinstance(found, str):  # `get_type_hints` would evaluate all annotations at each start
+        found = handler.__globals__.get(found)
+    if not (isinstance(found, type) and issubclass(found, Input)):
+        raise TypeError(
+            f"operation {handler.__name__}: the parameters must be `call: Call, given: X`, "
+            "where X is the name of a subclass of Input that is defined or imported above"
+        )
+    return found
 
 
 _ON_READER: Final = (OPEN, AUTHENTICATED, Permission.RECALL, Permission.DIAGNOSTICS)
@@ -233,9 +318,8 @@ class Call(msgspec.Struct, frozen=True):
         `size` is the size of the requests in bytes, if known. Raises Unavailable while the node is
         not ready, AccessDenied, TooManyRequests.
         """
-        if self.operation.need != OPEN:  # a probe of its health lets the node rest
+        if self.operation.need != OPEN:  # a health probe must not keep an idle node awake
             self.services.db.activity.stir()
-        # An OPEN operation needs no credential.
         if self.operation.need != OPEN and self.services.lifecycle.not_ready is not None:
             if self.services.lifecycle.role is not Role.STANDBY:
                 raise Unavailable(self.services.lifecycle.not_ready)
@@ -266,7 +350,7 @@ class Call(msgspec.Struct, frozen=True):
         if barrier is not None and self.operation.may_remove:
             return await self._handle_removal(barrier, given)
         result = await self.operation.handler(self._for_input(given), given)
-        if self.operation.need == Permission.RECALL:  # the process may have been paused meanwhile
+        if self.operation.need == Permission.RECALL:  # the lock may have been lost meanwhile
             self.check_lease()
         return result
 

@@ -48,4 +48,4 @@ class _Operations(Mapping[str, Operation[Any, Any]]):
 
 
 OPERATIONS: Final[Mapping[str, Operation[Any, Any]]] = _Operations()
-"""Every `Operation` constant in the `operations` of SUBJECTS."""
+"""Every operation that is declared in the `operations` of SUBJECTS, by name."""

@@ -20,7 +20,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from node.access.authority import NO_CREDENTIAL, OPEN, SCRAPER, Authority, Credential
 from node.access.refusals import TooManyConnections, Unauthenticated
-from node.admin.operations.status import METRICS
+from node.admin.operations.status import metrics
 from node.api import inputs, problems
 from node.api.inputs import Nothing, parse, parse_json, parse_query
 from node.api.operation import Call
@@ -122,7 +122,7 @@ def endpoint(
         try:
             credential = _credential(route, authority, request)
             call = Call(services, authority, credential, route.operation, None, request.headers)
-            if route.operation.need != OPEN and route.operation is not METRICS:
+            if route.operation.need != OPEN and route.operation is not metrics:
                 in_flight.enter(request, call.credential)
             call.admit()  # checks access and rate limit
             size = announced_size(request, route.max_body) if route.has_body else 0
@@ -182,7 +182,7 @@ def _credential(route: ServedRoute, authority: Authority, request: Request) -> C
     try:
         return identify(authority, request)
     except Unauthenticated:
-        if route.operation is METRICS and authority.open_metrics:
+        if route.operation is metrics and authority.open_metrics:
             return SCRAPER  # a reader of metrics without a token
         if route.operation.need != OPEN:
             raise

@@ -11,7 +11,7 @@ from pydantic import TypeAdapter
 
 from node.access.authority import AUTHENTICATED, OPEN, Need
 from node.api.inputs import VECTOR, Nothing, adapter
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.problems import ErrorBody
 from node.api.results import JsonObject, Result
 from node.api.route import HTML, JSON, NDJSON, Reply, Route
@@ -178,7 +178,7 @@ def _completed(part: Any, dimension: int) -> Any:
         (kept,) = [each for each in options if each != {"type": "null"}]
         part = {name: value for name, value in part.items() if name != "anyOf"} | kept
     if "anyOf" in part and "properties" in part:
-        # The same meaning; but code generators read a bare `anyOf` as alternatives to `properties`.
+        # Code generators misread a bare `anyOf` as alternatives to `properties`, so it is wrapped.
         rules = [*part.get("allOf", ()), {"anyOf": part["anyOf"]}]
         part = {name: value for name, value in part.items() if name != "anyOf"} | {"allOf": rules}
     made = {name: _completed(each, dimension) for name, each in part.items()}
@@ -197,18 +197,18 @@ def page(schema: dict[str, Any]) -> str:
     """All operations by subject, as one HTML page without scripts or external files."""
     rows: dict[str, list[str]] = {tag["name"]: [] for tag in schema["tags"]}
     for path, operations in schema["paths"].items():
-        for method, operation in operations.items():
-            rows[operation["tags"][0]].append(
+        for method, described in operations.items():
+            rows[described["tags"][0]].append(
                 f"<tr><td><code>{html.escape(method.upper())}</code></td>"
                 f"<td><code>{html.escape(path)}</code></td>"
-                f"<td>{html.escape(operation['summary'])}</td>"
-                f"<td>{html.escape(operation['x-need'])}</td></tr>"
+                f"<td>{html.escape(described['summary'])}</td>"
+                f"<td>{html.escape(described['x-need'])}</td></tr>"
             )
-    links, sections = [], []
+    anchors, sections = [], []
     for tag in schema["tags"]:
         name = html.escape(tag["name"])
         anchor = name.lower().replace(" ", "-")
-        links.append(f'<a href="#{anchor}">{name}</a>')
+        anchors.append(f'<a href="#{anchor}">{name}</a>')
         sections.append(
             f'<h2 id="{anchor}">{name}</h2><p>{html.escape(tag["description"])}</p>'
             "<table><tr><th>Method<th>Path<th>What it does<th>Needs</tr>"
@@ -221,7 +221,7 @@ def page(schema: dict[str, Any]) -> str:
         "th:last-child{width:8rem}tr:nth-child(even){background:#f4f4f4}</style>"
         "<h1>mnemesh API</h1><p>The machine-readable form is "
         '<a href="/openapi.json">/openapi.json</a>.</p>'
-        f"<nav>{' · '.join(links)}</nav>{''.join(sections)}</html>"
+        f"<nav>{' · '.join(anchors)}</nav>{''.join(sections)}</html>"
     )
 
 
@@ -239,6 +239,7 @@ class ApiLinks(Result):
     )
 
 
+@operation(OPEN, Route("GET", "/", (200, 302)), immediate=True)
 async def links(call: Call, given: Nothing) -> Reply[ApiLinks]:
     """Where this API is described; browsers are sent to the web page."""
     if "text/html" in call.headers.get("accept", ""):
@@ -246,36 +247,17 @@ async def links(call: Call, given: Nothing) -> Reply[ApiLinks]:
     return Reply(ApiLinks())
 
 
+@operation(AUTHENTICATED, Route("GET", "/openapi.json"), reach="within", immediate=True)
 async def describe(call: Call, given: Nothing) -> JsonObject:
     """The OpenAPI description of this API."""
     return schema(VERSION, call.services.memory.embedder.dimension)
 
 
+@operation(AUTHENTICATED, Route("GET", "/docs", answers=(HTML,)), reach="within", immediate=True)
 async def docs_page(call: Call, given: Nothing) -> Reply[bytes]:
     """The list of all operations as a page."""
-    return Reply(raw=page(await describe(call, given)).encode("utf-8"), media_type=HTML)
+    return Reply(raw=page(await describe.handler(call, given)).encode("utf-8"), media_type=HTML)
 
 
-LINKS: Final = Operation(
-    "links", OPEN, Nothing, links, Route("GET", "/", (200, 302)), immediate=True
-)
-DESCRIBE: Final = Operation(
-    "describe",
-    AUTHENTICATED,
-    Nothing,
-    describe,
-    Route("GET", "/openapi.json"),
-    reach="within",
-    immediate=True,
-)
-DOCS_PAGE: Final = Operation(
-    "docs_page",
-    AUTHENTICATED,
-    Nothing,
-    docs_page,
-    Route("GET", "/docs", answers=(HTML,)),
-    reach="within",
-    immediate=True,
-)
-ALL_ROUTES: Final = (*served(LINKS, DESCRIBE, DOCS_PAGE), *ROUTES)
+ALL_ROUTES: Final = (*served(links, describe, docs_page), *ROUTES)
 """Every route of the application."""

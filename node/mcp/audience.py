@@ -7,7 +7,7 @@ from contextlib import suppress
 from node.api.operation import Call
 from node.mcp.catalog import UNKNOWN_AUDIENCE
 from node.mcp.tool_call import ToolCall
-from node.memory.operations.reads import LIST
+from node.memory.operations import reads
 from storage.errors import MnemeshError
 from storage.model import AgentProfile, ReadPolicy
 
@@ -15,7 +15,9 @@ from storage.model import AgentProfile, ReadPolicy
 def audience(call: ToolCall) -> str:
     """A few sentences for the server's instructions; general ones if the caller has no agent."""
     with suppress(MnemeshError):  # the tools report why
-        caller = Call(call.services, call.authority, call.credential, LIST).for_user(call.user_id)
+        caller = Call(call.services, call.authority, call.credential, reads.list_).for_user(
+            call.user_id
+        )
         return _audience(call, caller.agent(call.agent))
     return UNKNOWN_AUDIENCE
 

@@ -9,9 +9,9 @@ import msgspec
 from node.api.results import as_json
 from node.knowledge.make_changes import check_payload
 from node.knowledge.navigation import ClaimPage, Expansion
-from node.knowledge.operations.claims import LIST_CLAIMS
-from node.knowledge.operations.entities import EXPAND_ENTITY, LIST_ENTITIES, expanded_entity
-from node.knowledge.operations.ontology import CHANGE_ONTOLOGY
+from node.knowledge.operations.claims import list_claims
+from node.knowledge.operations.entities import expand_entity, expanded_entity, list_entities
+from node.knowledge.operations.ontology import change_ontology
 from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from storage.errors import InvalidInput
@@ -34,7 +34,7 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if "claim" in given:
         return await _versions(call, given)
     _, offset = read_cursor(given, "links")
-    whole: Expansion = await call.run(EXPAND_ENTITY, given)
+    whole: Expansion = await call.run(expand_entity, given)
     found = msgspec.structs.replace(whole, links=whole.links[offset : offset + PAGE])
     fields = as_json(expanded_entity(found))
     entity = found.entity
@@ -71,16 +71,16 @@ async def propose_fact(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     wanted: dict[str, Any] = {"operation": "add_claim_value", "payload": given, "propose": True}
     if quote is not None:
         wanted["evidence"] = [{"quote": quote}]
-    made: Proposal = await call.run(CHANGE_ONTOLOGY, wanted)
+    made: Proposal = await call.run(change_ontology, wanted)
     fields = {"proposal": id_text(made.id), "status": made.status}
     return ToolAnswer(fields, f"proposed: {fields['proposal']}; awaiting human review")
 
 
 async def _entities(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     _, offset = read_cursor(given, "entities")
-    given.pop("max_tokens", None)  # a page is below the default
+    given.pop("max_tokens", None)  # a page of entities is smaller than the default budget
     wanted = given | {"limit": PAGE + 1, "offset": offset}
-    found: list[EntitySummary] = await call.run(LIST_ENTITIES, wanted)
+    found: list[EntitySummary] = await call.run(list_entities, wanted)
     items = [
         {
             "name": each.entity.name,
@@ -101,7 +101,7 @@ async def _versions(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     _, offset = read_cursor(given, "values")
     given.pop("max_tokens", None)
     wanted = given | {"status": "all", "limit": MAX_VERSIONS + 1, "offset": offset}
-    page: ClaimPage = await call.run(LIST_CLAIMS, wanted)
+    page: ClaimPage = await call.run(list_claims, wanted)
     values = [
         {
             "id": id_text(each.id),

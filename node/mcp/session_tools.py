@@ -7,20 +7,20 @@ from typing import Any
 from mnemesh.scrub import scrub
 from node.api.results import as_json
 from node.mcp.tool_call import ToolAnswer, ToolCall
-from node.sessions.operations.context import CONTEXT, PROFILE, PromptContext, UserProfile
-from node.sessions.operations.sessions import APPEND_TURNS, END_SESSION, AppendedTurns
+from node.sessions.operations.context import PromptContext, UserProfile, context, profile
+from node.sessions.operations.sessions import AppendedTurns, append_turns, end_session
 
 
 async def show_context(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """The text of a context, without its parts, which would repeat it."""
-    found: PromptContext = await call.run(CONTEXT, given)
+    found: PromptContext = await call.run(context, given)
     fields = {"text": found.text, "tokens": found.tokens, "omitted": found.omitted}
     return ToolAnswer(fields, found.text or "Nothing is stored that fits.")
 
 
 async def show_profile(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """The entries of a profile, without its text, which would repeat them."""
-    found: UserProfile = await call.run(PROFILE, given)
+    found: UserProfile = await call.run(profile, given)
     lines = [
         f"- {each.created_at[:10]} [{each.memory_id}] {' '.join(each.content.split())}"
         for each in found.entries
@@ -34,7 +34,7 @@ async def save_conversation(call: ToolCall, given: dict[str, Any]) -> ToolAnswer
     summary = given.pop("summary", None)
     if given.get("scrub") is True and isinstance(summary, str):
         summary = scrub(summary) or None
-    done: AppendedTurns = await call.run(APPEND_TURNS, call.in_repository(given))
+    done: AppendedTurns = await call.run(append_turns, call.in_repository(given))
     if summary is not None:
-        await call.run(END_SESSION, {"session": done.session, "summary": summary})
+        await call.run(end_session, {"session": done.session, "summary": summary})
     return ToolAnswer(as_json(done), f"{len(done.ids)} stored, {done.known} already known")

@@ -9,7 +9,7 @@ import msgspec
 
 from node.access.authority import Authority, Credential
 from node.access.refusals import AccessDenied
-from node.admin.operations.status import STATUS
+from node.admin.operations.status import status
 from node.api.inputs import parse
 from node.api.operation import Call, Operation
 from node.services import Services
@@ -54,7 +54,7 @@ class ToolCall(msgspec.Struct, frozen=True):
         """Run an operation with these input fields as the caller; returns its result."""
         call = Call(self.services, self.authority, self.credential, operation)
         call.admit(size=self.size)
-        if operation is not STATUS:  # it describes the node, whoever the user is
+        if operation is not status:  # it describes the node, whoever the user is
             call = call.for_user(self.user_id)
         named: dict[str, Any] = {}
         if "agent_id" in operation.input_type.__dataclass_fields__:

@@ -14,8 +14,8 @@ import msgspec
 
 from mnemesh.assistants.progress import mark_forget
 from node.access.tokens import Permission
-from node.admin.operations.status import READY, STATUS, NodeStatus
-from node.agents.operations.agents import AGENT_IDENTITY
+from node.admin.operations.status import NodeStatus, ready, status
+from node.agents.operations.agents import agent_identity
 from node.api import problems
 from node.api.inputs import int_if_integral
 from node.api.results import as_json
@@ -36,13 +36,14 @@ from node.mcp.memory_views import (
 )
 from node.mcp.session_tools import save_conversation, show_context, show_profile
 from node.mcp.tool_call import ToolAnswer, ToolCall
-from node.memory.operations.deletion import FORGET, DeletionResult
-from node.memory.operations.reads import GET, HISTORY, LIST, HistoryPage, MemoryPage, write_cursor
+from node.memory.operations import deletion, reads, writes
+from node.memory.operations.deletion import DeletionResult
+from node.memory.operations.reads import HistoryPage, MemoryPage, write_cursor
 from node.memory.operations.results import history_event, hit_info, memory_info, stored_memory
-from node.memory.operations.writes import MODIFY, REMEMBER, REMEMBER_BATCH, Outcome
+from node.memory.operations.writes import Outcome
 from node.memory.writing.writer import RememberResult
 from node.search.degraded import warnings
-from node.search.operations.recall import RECALL
+from node.search.operations.recall import recall
 from node.search.operations.results import mesh_summary
 from node.search.recall import RecallResult
 from node.validation import not_allowed, printable_name
@@ -71,7 +72,7 @@ async def answer_identity(call: ToolCall, request_id: str) -> ToolAnswer:
     """The files that describe the agent and its user, in the form of `answer`."""
 
     async def read() -> ToolAnswer:
-        files = (await call.run(AGENT_IDENTITY, {})).files
+        files = (await call.run(agent_identity, {})).files
         return ToolAnswer({"files": dict(files)}, "\n\n".join(files.values()))
 
     return await _or_error(call, request_id, read)
@@ -143,7 +144,7 @@ async def _remember(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     facts = given.get("facts")
     if isinstance(facts, dict) and "apply" in facts:
         raise InvalidInput("unknown field: facts.apply")  # facts need human approval
-    result: RememberResult | WithFacts = await call.run(REMEMBER, _draft(call, given))
+    result: RememberResult | WithFacts = await call.run(writes.remember, _draft(call, given))
     if isinstance(result, RememberResult):
         stored = _stored(call, result)
         return ToolAnswer(stored, _stored_line(stored))
@@ -158,7 +159,7 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if not isinstance(items, list) or not 1 <= len(items) <= MAX_ITEMS:
         raise InvalidInput(f"memories must have 1 to {MAX_ITEMS} items")
     drafts = [_draft(call, each) if isinstance(each, dict) else each for each in items]
-    outcomes: Sequence[Outcome] = await call.run(REMEMBER_BATCH, {"memories": drafts})
+    outcomes: Sequence[Outcome] = await call.run(writes.remember_batch, {"memories": drafts})
     results = [
         _stored(call, each) if isinstance(each, RememberResult) else problems.body_of(each)
         for each in outcomes
@@ -168,7 +169,7 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    memory = shown_fields(as_json(memory_info(call.services, await call.run(MODIFY, given))))
+    memory = shown_fields(as_json(memory_info(call.services, await call.run(writes.modify, given))))
     (memory,) = fitting([memory], PAGE_TOKENS)
     return ToolAnswer(memory, f"changed\n{as_text(memory)}")
 
@@ -176,7 +177,7 @@ async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if "ids" not in given:
         raise InvalidInput("ids is required")
-    done: DeletionResult = await call.run(FORGET, given)
+    done: DeletionResult = await call.run(deletion.forget, given)
     with call.services.local.health.attempt("forget mark"):
         mark_forget(str(call.services.workspace.root), call.agent, call.user_id, call.repository)
     ids = {"forgotten": done.done, "already": done.already}
@@ -228,7 +229,7 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         raise not_allowed("max_tokens", "a positive integer", tokens)
     names = ("tags", "type", "since", "until", "as_of", "project", "scope", "metadata")
     filters = {name: given.pop(name) for name in names if name in given}
-    found: RecallResult = await call.run(RECALL, given | {"filters": filters})
+    found: RecallResult = await call.run(recall, given | {"filters": filters})
     hits = [with_around(as_json(hit_info(call.services, hit))) for hit in found.hits]
     kept = fitting(hits, min(tokens, MAX_TOKENS))
     fields: dict[str, Any] = {
@@ -258,7 +259,7 @@ async def _get(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if not isinstance(with_history, bool):
         raise not_allowed("history", "true or false", with_history)
     part, offset = read_cursor(given, "text", "history")
-    fields = shown_fields(as_json(memory_info(call.services, await call.run(GET, given))))
+    fields = shown_fields(as_json(memory_info(call.services, await call.run(reads.get, given))))
     text: str = fields["content"]
     start = offset if part == "text" else 0
     fields["content"] = shortened(text[start:], PAGE_TOKENS if part == "text" else EVENT_TOKENS)
@@ -275,7 +276,9 @@ async def _get(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 async def _add_history(
     call: ToolCall, given: dict[str, Any], offset: int, fields: dict[str, Any], lines: list[str]
 ) -> None:
-    page: HistoryPage = await call.run(HISTORY, given | {"offset": offset, "limit": MAX_EVENTS})
+    page: HistoryPage = await call.run(
+        reads.history, given | {"offset": offset, "limit": MAX_EVENTS}
+    )
     fields["history"] = [without_empty(as_json(history_event(event))) for event in page.events]
     for event in fields["history"]:
         lines.append(f"{event['created_at']} {event['event']} by {event['changed_by']}")
@@ -287,7 +290,7 @@ async def _add_history(
 
 
 async def _list(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    page: MemoryPage = await call.run(LIST, {"limit": 20} | given)
+    page: MemoryPage = await call.run(reads.list_, {"limit": 20} | given)
     rows = [shown_fields(as_json(memory_info(call.services, row))) for row in page.rows]
     kept = fitting(rows, PAGE_TOKENS)
     after = page.next if len(kept) == len(rows) else page.rows[len(kept) - 1].place
@@ -302,18 +305,18 @@ async def _list(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 async def _status(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """Readiness and permissions; counts, peers and problems need the `diagnostics` permission."""
     credential = call.credential
-    reason: str | None = await call.run(READY, {})
+    reason: str | None = await call.run(ready, {})
     fields: dict[str, Any] = {"ready": reason is None, "role": credential.role}
     lines = ["ready" if reason is None else f"not ready: {reason}"]
     if Permission.RECALL in credential.permissions:
-        newest: MemoryPage = await call.run(LIST, {"limit": 1})
+        newest: MemoryPage = await call.run(reads.list_, {"limit": 1})
         fields["newest"] = iso_time(newest.rows[0].created_at) if newest.rows else None
         lines.append(f"newest memory: {fields['newest'] or 'none'}")
     fields["permissions"] = sorted(credential.permissions)
     fields["audience"] = audience(call)
     lines.append(fields["audience"])
     if Permission.DIAGNOSTICS in credential.permissions:
-        node: NodeStatus = await call.run(STATUS, {})
+        node: NodeStatus = await call.run(status, {})
         # resident: the number of memories in the in-memory index
         fields |= {"resident": node.resident, "mesh": as_json(node.mesh)}
         fields["problems"] = [each.text for each in node.problems]

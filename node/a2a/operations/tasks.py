@@ -26,7 +26,7 @@ from node.api.inputs import (
     cursor_time,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.validation import expected
 from storage.errors import Conflict, NotFound
 from storage.local_node import LocalNode
@@ -90,6 +90,7 @@ class TaskPage(msgspec.Struct, frozen=True):
     cursor: str | None
 
 
+@operation(Permission.RECALL, rate="recall", reach="within")
 async def get_task(call: Call, given: TaskInput) -> StoredTask:
     """An A2A task by its id, if the caller may read it."""
     task = await call.services.db.read(a2a_tasks.get, given.id)
@@ -125,6 +126,7 @@ def check_control(call: Call, task: StoredTask) -> None:
         )
 
 
+@operation(Permission.RECALL, rate="recall", reach="within")
 async def list_tasks(call: Call, given: TaskListInput) -> TaskPage:
     """The tasks of an agent, last changed first."""
     rows, total = await call.services.db.read(
@@ -138,12 +140,13 @@ async def list_tasks(call: Call, given: TaskListInput) -> TaskPage:
     return TaskPage(found, total, write_task_cursor(found[-1]) if len(rows) > len(found) else None)
 
 
+@operation(Permission.RECALL, rate="recall", reach="within")
 async def cancel_task(call: Call, given: TaskInput) -> StoredTask:
     """Cancel a task that has not ended."""
-    check_control(call, await get_task(call, given))
+    check_control(call, await get_task.handler(call, given))
     if not await call.services.db.transact(a2a_tasks.cancel, given.id, call.services.local.wall()):
         raise Conflict("the task has ended")
-    return await get_task(call, given)
+    return await get_task.handler(call, given)
 
 
 async def keep_task(
@@ -191,14 +194,3 @@ async def note_delivery(call: Call, task_id: str, after: int) -> bool:
     """Store the cursor of a subscription; False when its task has ended."""
     now: datetime = call.services.local.wall()
     return await call.services.db.transact(a2a_tasks.note_delivery, task_id, after, now)
-
-
-GET_TASK: Final = Operation(
-    "get_task", Permission.RECALL, TaskInput, get_task, rate="recall", reach="within"
-)
-LIST_TASKS: Final = Operation(
-    "list_tasks", Permission.RECALL, TaskListInput, list_tasks, rate="recall", reach="within"
-)
-CANCEL_TASK: Final = Operation(
-    "cancel_task", Permission.RECALL, TaskInput, cancel_task, rate="recall", reach="within"
-)

@@ -8,7 +8,7 @@ from typing import Final
 
 from node.access.tokens import Permission
 from node.api.inputs import Input, Nothing
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import Result
 from node.api.route import Route
 from node.config.model_keys import ModelKeys
@@ -51,11 +51,13 @@ class CancelledSwitch(Result):
     cancelled: str | None
 
 
+@operation(Permission.DIAGNOSTICS, Route("GET", "/api/model"))
 async def get_model(call: Call, given: Nothing) -> ModelState:
     """The embedding model, and the progress of a switch."""
     return ModelState(call.services.memory.embedder.model_id, switch_info(call))
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/model/switch"), rate="admin")
 async def use_model(call: Call, given: ModelInput) -> ModelState:
     """Embed all memories with another model in the background, and then switch to it.
 
@@ -70,9 +72,10 @@ async def use_model(call: Call, given: ModelInput) -> ModelState:
         raise InvalidInput(f"model must be {', '.join(names)}, or the absolute path of a folder")
     keys = ModelKeys.of(given.model, given.query_prefix, given.document_prefix)
     await call.services.workers.model_switch.start(keys)
-    return await get_model(call, Nothing())
+    return await get_model.handler(call, Nothing())
 
 
+@operation(Permission.ADMIN, Route("DELETE", "/api/model/switch"), rate="admin")
 async def cancel_model_switch(call: Call, given: Nothing) -> CancelledSwitch:
     """Cancel a switch of the embedding model, and delete the vectors that it has made."""
     cancelled = await call.services.workers.model_switch.cancel()
@@ -85,24 +88,3 @@ def switch_info(call: Call) -> SwitchInfo | None:
     if found is None:
         return None
     return SwitchInfo(found.model, found.done, found.total, found.seconds_left, found.error)
-
-
-GET_MODEL: Final = Operation(
-    "get_model", Permission.DIAGNOSTICS, Nothing, get_model, route=Route("GET", "/api/model")
-)
-USE_MODEL: Final = Operation(
-    "use_model",
-    Permission.ADMIN,
-    ModelInput,
-    use_model,
-    rate="admin",
-    route=Route("POST", "/api/model/switch"),
-)
-CANCEL_MODEL_SWITCH: Final = Operation(
-    "cancel_model_switch",
-    Permission.ADMIN,
-    Nothing,
-    cancel_model_switch,
-    rate="admin",
-    route=Route("DELETE", "/api/model/switch"),
-)

@@ -15,7 +15,7 @@ from gossip import views
 from gossip.drivers.roster_exchange import own_name
 from gossip.gossip_context import GossipContext
 from node.access.tokens import ALL, MAX_TTL_S, ROLES, Claims, Permission, TokenScope
-from node.admin.doctor.graph_audit import audit_graph
+from node.admin.doctor import graph_audit
 from node.agents.operations.projects import Revoked
 from node.api.inputs import (
     MAX_NAME,
@@ -28,7 +28,7 @@ from node.api.inputs import (
     described,
     int_if_integral,
 )
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
 from node.config.load import ConfigError
@@ -247,7 +247,8 @@ class IndexAudit(Result):
     examples: dict[str, list[str]]
 
 
-async def identity(call: Call, given: Nothing) -> NodeIdentity:
+@operation(Permission.DIAGNOSTICS, Route("GET", "/api/node"))
+async def node_identity(call: Call, given: Nothing) -> NodeIdentity:
     """The identity of this node: id, certificate, mesh, addresses."""
     local = call.services.local
     settings = call.services.reloader.current.gossip
@@ -262,12 +263,13 @@ async def identity(call: Call, given: Nothing) -> NodeIdentity:
     )
 
 
-async def list_members(call: Call, given: Nothing) -> MemberList:
+@operation(Permission.DIAGNOSTICS, Route("GET", "/api/members"))
+async def members(call: Call, given: Nothing) -> MemberList:
     """The nodes of the mesh as this one sees them."""
     mesh = call.services.mesh
     access, waiting = mesh.replica.access.current, await views.backlog(mesh)
     holders = [(one.name, mesh.links.roster.key_holders(one)) for one in access.projects.values()]
-    members = [
+    listed = [
         Member(
             node_id=each.node_id.hex(),
             address=each.address,
@@ -294,17 +296,24 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
     ]
     paused = quarantine_problems(mesh)
     return MemberList(
-        members, [Quarantine(one.project, one.peer, one.text, one.todo) for one in paused]
+        listed, [Quarantine(one.project, one.peer, one.text, one.todo) for one in paused]
     )
 
 
 def _model_of(mesh: GossipContext, peer: NodeId) -> str | None:
     if (record := mesh.links.roster.newest(peer)) is not None:
         return record.model
-    channel = mesh.members.channel(peer)  # an earlier version names it only in its hello
+    channel = mesh.members.channel(peer)  # earlier releases name their model only in the hello
     return next(iter(channel.hello.models), None) if channel else None
 
 
+@operation(
+    Permission.ADMIN,
+    Route("POST", "/api/reload"),
+    rate="admin",
+    removes_nothing=True,
+    about_process=True,
+)
 async def reload(call: Call, given: Nothing) -> Reply[Reloaded]:
     """Reload the configuration file; a file with an error changes nothing."""
     done = msgspec.convert((await call.services.reloads.run()).as_dict(), Reloaded)
@@ -314,6 +323,7 @@ async def reload(call: Call, given: Nothing) -> Reply[Reloaded]:
     return Reply(done, status=400)
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/auth/token"), rate="admin")
 async def issue_token(call: Call, given: TokenInput) -> NewToken:
     """Issue a bearer token; its text is not stored."""
     scope: TokenScope = ALL
@@ -347,6 +357,7 @@ async def _record(tx: Tx, node: LocalNode, claims: Claims, label: str) -> None:
     )
 
 
+@operation(Permission.ADMIN, Route("GET", "/api/auth/tokens"))
 async def list_tokens(call: Call, given: Nothing) -> TokenList:
     """List the newest 1,000 tokens, also expired and revoked ones."""
     found = await call.services.db.read(issued_tokens.tokens, MAX_TOKENS)
@@ -377,6 +388,7 @@ def _scope_of(call: Call, token: IssuedToken) -> str | dict[str, str | None]:
     return {"project": project_label(call.services, token.scope)}
 
 
+@operation(Permission.ADMIN, Route("DELETE", "/api/auth/tokens/{id}"))
 async def revoke_token(call: Call, given: TokenId) -> Revoked:
     """Revoke a token, also on open connections."""
     now = call.services.local.wall()
@@ -386,11 +398,13 @@ async def revoke_token(call: Call, given: TokenId) -> Revoked:
     return Revoked(given.id)
 
 
-async def sweep(call: Call, given: Nothing) -> SweepReport:
+@operation(Permission.ADMIN, Route("POST", "/api/repair/retention-sweep"), rate="admin")
+async def retention_sweep(call: Call, given: Nothing) -> SweepReport:
     """Run the retention steps now."""
     return msgspec.convert(await call.services.workers.retention.sweep(), SweepReport)
 
 
+@operation(READERS, Route("GET", "/api/retention"))
 async def show_retention(call: Call, given: Nothing) -> RetentionList:
     """How long each category of data is kept and why, and the rows due for deletion."""
     states = await call.services.workers.retention.states()
@@ -402,62 +416,8 @@ async def show_retention(call: Call, given: Nothing) -> RetentionList:
     return RetentionList(rows)
 
 
-async def audit(call: Call, given: AuditInput) -> IndexAudit:
+@operation(Permission.ADMIN, Route("POST", "/api/audit/graph"), rate="admin")
+async def audit_graph(call: Call, given: AuditInput) -> IndexAudit:
     """Compare the in-memory index with the database, and repair differences if requested."""
-    report = await audit_graph(call.services.memory, repair=given.repair)
+    report = await graph_audit.audit_graph(call.services.memory, repair=given.repair)
     return msgspec.convert(report.as_dict(), IndexAudit)
-
-
-IDENTITY: Final = Operation(
-    "node_identity", Permission.DIAGNOSTICS, Nothing, identity, route=Route("GET", "/api/node")
-)
-MEMBERS: Final = Operation(
-    "members", Permission.DIAGNOSTICS, Nothing, list_members, route=Route("GET", "/api/members")
-)
-RELOAD: Final = Operation(
-    "reload",
-    Permission.ADMIN,
-    Nothing,
-    reload,
-    rate="admin",
-    route=Route("POST", "/api/reload"),
-    removes_nothing=True,
-    about_process=True,
-)
-ISSUE_TOKEN: Final = Operation(
-    "issue_token",
-    Permission.ADMIN,
-    TokenInput,
-    issue_token,
-    rate="admin",
-    route=Route("POST", "/api/auth/token"),
-)
-LIST_TOKENS: Final = Operation(
-    "list_tokens", Permission.ADMIN, Nothing, list_tokens, route=Route("GET", "/api/auth/tokens")
-)
-REVOKE_TOKEN: Final = Operation(
-    "revoke_token",
-    Permission.ADMIN,
-    TokenId,
-    revoke_token,
-    route=Route("DELETE", "/api/auth/tokens/{id}"),
-)
-SWEEP: Final = Operation(
-    "retention_sweep",
-    Permission.ADMIN,
-    Nothing,
-    sweep,
-    rate="admin",
-    route=Route("POST", "/api/repair/retention-sweep"),
-)
-SHOW_RETENTION: Final = Operation(
-    "show_retention", READERS, Nothing, show_retention, route=Route("GET", "/api/retention")
-)
-AUDIT: Final = Operation(
-    "audit_graph",
-    Permission.ADMIN,
-    AuditInput,
-    audit,
-    rate="admin",
-    route=Route("POST", "/api/audit/graph"),
-)

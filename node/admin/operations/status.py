@@ -17,7 +17,7 @@ from node.access.authority import OPEN
 from node.access.tokens import Permission
 from node.admin.operations.model import SwitchInfo, switch_info
 from node.api.inputs import Input, Names, Nothing
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
 from node.monitoring.mesh_problems import key_warnings
@@ -93,13 +93,13 @@ class Caller(CamelResult):
     claims: TokenClaims | None
     mode: str
     node_id: str | None = msgspec.field(name="node_id")
-    providers: list[str] = msgspec.field(default_factory=list)  # of logins; there are none
+    providers: list[str] = msgspec.field(default_factory=list)  # login providers; always empty
 
 
 class IndexStatus(Result):
     """How the in-memory index was loaded, and its newest snapshot."""
 
-    degraded: str | None  # the fault because of which it is not filled yet
+    degraded: str | None  # the error that keeps it from being loaded
     started_from: str | None
     snapshot_refused: str | None
     snapshot_at: Time | None
@@ -178,24 +178,11 @@ class NodeStatus(Result, rename={"started_at": "startedAt"}):
     model_switch: Omittable[SwitchInfo] = UNSET  # while one runs
 
 
+@operation(OPEN, Route("GET", "/health"), immediate=True)
 async def health(call: Call, given: Nothing) -> Health:
     """Liveness: the uptime in seconds; does not use the database."""
     uptime = call.services.local.wall() - call.services.lifecycle.started_at
     return Health("ok", round(uptime.total_seconds(), 3), VERSION)
-
-
-async def ready(call: Call, given: ReadyInput) -> str | None:
-    """Readiness: None, or the reason why the process does not serve in one of the roles."""
-    services = call.services
-    if not {*given.role} <= {*Role}:
-        raise InvalidInput(f"role must be one or more of {', '.join(Role)}")
-    if services.lifecycle.role not in (given.role or (Role.ACTIVE, Role.READER)):
-        return f"its role is {services.lifecycle.role}"
-    if services.lifecycle.role is Role.READER:
-        return services.lifecycle.not_ready or services.lifecycle.reader_refusal()
-    if services.lifecycle.role is Role.STANDBY:
-        return await _database_fault(call, writes=False)
-    return services.lifecycle.not_ready or await _database_fault(call)
 
 
 def _readiness(call: Call, given: ReadyInput, reason: str | None) -> Reply[Readiness]:
@@ -212,6 +199,21 @@ def _readiness(call: Call, given: ReadyInput, reason: str | None) -> Reply[Readi
     return Reply(body, status=503, headers={"Retry-After": "1"})
 
 
+@operation(OPEN, Route("GET", "/ready"), view=_readiness)
+async def ready(call: Call, given: ReadyInput) -> str | None:
+    """Readiness: None, or the reason why the process does not serve in one of the roles."""
+    services = call.services
+    if not {*given.role} <= {*Role}:
+        raise InvalidInput(f"role must be one or more of {', '.join(Role)}")
+    if services.lifecycle.role not in (given.role or (Role.ACTIVE, Role.READER)):
+        return f"its role is {services.lifecycle.role}"
+    if services.lifecycle.role is Role.READER:
+        return services.lifecycle.not_ready or services.lifecycle.reader_refusal()
+    if services.lifecycle.role is Role.STANDBY:
+        return await _database_fault(call, writes=False)
+    return services.lifecycle.not_ready or await _database_fault(call)
+
+
 async def _database_fault(call: Call, *, writes: bool = True) -> str | None:
     """Why the database does not accept writes, or None; never includes host names."""
     db = call.services.db
@@ -226,6 +228,11 @@ async def _database_fault(call: Call, *, writes: bool = True) -> str | None:
     return "database: no answer"
 
 
+@operation(
+    Permission.DIAGNOSTICS,
+    Route("GET", "/metrics", answers=(CONTENT_TYPE_LATEST,)),
+    about_process=True,
+)
 async def metrics(call: Call, given: MetricsInput) -> Reply[bytes]:
     """Metrics as Prometheus text."""
     registry = call.services.metrics.registry
@@ -233,6 +240,7 @@ async def metrics(call: Call, given: MetricsInput) -> Reply[bytes]:
     return Reply(raw=text, media_type=CONTENT_TYPE_LATEST)
 
 
+@operation(OPEN, Route("GET", "/api/auth/whoami"), immediate=True, place="reader")
 async def whoami(call: Call, given: Nothing) -> Caller:
     """The credential of the caller."""
     credential = call.credential
@@ -247,6 +255,7 @@ async def whoami(call: Call, given: Nothing) -> Caller:
     )
 
 
+@operation(Permission.DIAGNOSTICS, Route("GET", "/api/status"), about_process=True)
 async def status(call: Call, given: Nothing) -> NodeStatus:
     """The status page: problems, identity, memories, mesh, projects."""
     services = call.services
@@ -309,36 +318,3 @@ def _problem(found: NodeProblem) -> ProblemInfo:
         project=found.project,
         erasure=found.erasure,
     )
-
-
-HEALTH: Final = Operation(
-    "health", OPEN, Nothing, health, immediate=True, route=Route("GET", "/health")
-)
-READY: Final = Operation(
-    "ready", OPEN, ReadyInput, ready, route=Route("GET", "/ready"), view=_readiness
-)
-WHOAMI: Final = Operation(
-    "whoami",
-    OPEN,
-    Nothing,
-    whoami,
-    immediate=True,
-    route=Route("GET", "/api/auth/whoami"),
-    place="reader",
-)
-METRICS: Final = Operation(
-    "metrics",
-    Permission.DIAGNOSTICS,
-    MetricsInput,
-    metrics,
-    route=Route("GET", "/metrics", answers=(CONTENT_TYPE_LATEST,)),
-    about_process=True,
-)
-STATUS: Final = Operation(
-    "status",
-    Permission.DIAGNOSTICS,
-    Nothing,
-    status,
-    route=Route("GET", "/api/status"),
-    about_process=True,
-)

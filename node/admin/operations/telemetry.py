@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Annotated, Final
+from typing import Annotated
 
 import msgspec
 from msgspec import UNSET
 
 from node.access.tokens import Permission
 from node.api.inputs import AllUsers, Flag, Input, Name, Nothing, Timestamp, User, clamped
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
 from node.api.route import Route
 from node.memory.maps.maker import labels_of
@@ -115,6 +115,7 @@ class RecallLogPage(Result):
     offset: int
 
 
+@operation(Permission.ANALYTICS, Route("GET", "/api/telemetry/usage"))
 async def usage(call: Call, given: Nothing) -> Usage:
     """Requests, errors and total duration of each route since the start."""
     http = call.services.metrics.http
@@ -134,6 +135,7 @@ async def usage(call: Call, given: Nothing) -> Usage:
     return Usage(found)
 
 
+@operation(Permission.ANALYTICS, Route("GET", "/api/telemetry/latency"))
 async def latency(call: Call, given: Nothing) -> dict[str, Latency]:
     """Durations of the last 1,000 calls of each operation on memories."""
     return {
@@ -142,11 +144,13 @@ async def latency(call: Call, given: Nothing) -> dict[str, Latency]:
     }
 
 
+@operation(Permission.ANALYTICS, Route("GET", "/api/telemetry/errors"))
 async def recent_errors(call: Call, given: RecentInput) -> RecentErrors:
     """The last warnings and errors of the log, newest first."""
     return RecentErrors(msgspec.convert(RECENT.lines(given.limit), list[LogLine]))
 
 
+@operation(Permission.ANALYTICS, Route("GET", "/api/telemetry/memory-search"))
 async def recall_log(call: Call, given: RecallLogInput) -> RecallLogPage:
     """Logged recalls and their hits, if the recall log is enabled."""
     services = call.services
@@ -186,25 +190,3 @@ def _logged(call: Call, found: StoredRecall, labels: Mapping[MemoryId, MapLabel]
             for rank, (one, score) in enumerate(hits, 1)
         ],
     )
-
-
-USAGE: Final = Operation(
-    "usage", Permission.ANALYTICS, Nothing, usage, route=Route("GET", "/api/telemetry/usage")
-)
-LATENCY: Final = Operation(
-    "latency", Permission.ANALYTICS, Nothing, latency, route=Route("GET", "/api/telemetry/latency")
-)
-RECENT_ERRORS: Final = Operation(
-    "recent_errors",
-    Permission.ANALYTICS,
-    RecentInput,
-    recent_errors,
-    route=Route("GET", "/api/telemetry/errors"),
-)
-RECALL_LOG: Final = Operation(
-    "recall_log",
-    Permission.ANALYTICS,
-    RecallLogInput,
-    recall_log,
-    route=Route("GET", "/api/telemetry/memory-search"),
-)

@@ -13,19 +13,18 @@ from pydantic import Field
 
 from node.access.authority import AUTHENTICATED
 from node.access.tokens import Permission
+from node.agents import moving, removal
 from node.agents.directory import MAX_NAME
 from node.agents.identity_files import identity_folder, read_identity
 from node.agents.moving import (
     MovedMemory,
     MovingAgent,
-    adopt_agent,
     hand_over,
     has_moved_on,
     leaving_memories,
     take_memories,
 )
 from node.agents.registry import MAX_DESCRIPTION
-from node.agents.removal import remove_agent
 from node.api.inputs import (
     Flag,
     Input,
@@ -35,7 +34,7 @@ from node.api.inputs import (
     Version,
     described,
 )
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import JsonObject, Result, encode
 from node.api.route import MAX_IMPORT, NDJSON, Reply, Route
 from storage.errors import Conflict
@@ -168,6 +167,7 @@ def agent_info(call: Call, agent: AgentProfile) -> AgentInfo:
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/agents"), reach="within")
 async def list_agents(call: Call, given: Nothing) -> AgentList:
     """List the agents of this node that the caller may access."""
     bound = call.credential.bound
@@ -180,16 +180,23 @@ async def list_agents(call: Call, given: Nothing) -> AgentList:
     )
 
 
+@operation(AUTHENTICATED, reach="within", same_for_all_users=True)
 async def connect(call: Call, given: ConnectInput) -> AgentProfile:
     """Select the agent of a connection."""
     return call.agent(given.agent_id)
 
 
+@operation(
+    Permission.RECALL, Route("GET", "/api/agents/{name}"), reach="within", same_for_all_users=True
+)
 async def get_agent(call: Call, given: AgentName) -> AgentInfo:
     """One agent by name or id."""
     return agent_info(call, call.agent(given.name))
 
 
+@operation(
+    Permission.ADMIN, Route("POST", "/api/agents", (200, 201)), rate="admin", idempotent=True
+)
 async def put_agent(call: Call, given: AgentInput) -> Reply[AgentInfo]:
     """Create an agent, or change the one with that name."""
     known = call.services.agents.named(given.name) is not None
@@ -206,26 +213,30 @@ async def put_agent(call: Call, given: AgentInput) -> Reply[AgentInfo]:
     return Reply(agent_info(call, agent), status=200 if known else 201)
 
 
-async def delete_agent(call: Call, given: RemovalInput) -> AgentRemoved:
+@operation(Permission.ADMIN, Route("DELETE", "/api/agents/{name}"), rate="admin")
+async def remove_agent(call: Call, given: RemovalInput) -> AgentRemoved:
     """Remove an agent: its memories are archived, or with `purge` forgotten."""
     agent = call.agent(given.name)
     if agent is call.services.agents.own:
         raise Conflict("the node's own agent cannot be removed")
     if given.purge:
-        call.spend("forceDelete")  # counts against this rate limit
+        call.spend("forceDelete")
     actor = call.credential.actor
-    counts = await remove_agent(call.services.memory, agent, purge=given.purge, actor=actor)
+    counts = await removal.remove_agent(call.services.memory, agent, purge=given.purge, actor=actor)
     return AgentRemoved(agent.name, id_text(agent.id), counts.archived, counts.forgotten)
 
 
-async def move(call: Call, given: MoveInput) -> Reply[JsonObject]:
+@operation(
+    Permission.ADMIN, Route("POST", "/api/agents/{name}/move", answers=(NDJSON,)), rate="admin"
+)
+async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
     """Stop being the home of an agent; the answer has its key and memories for the new home."""
     agent = call.services.agents.leaving(given.name) or call.agent(given.name)
     if agent is call.services.agents.own:
         raise Conflict("the node's own agent cannot move")
     context = call.services.memory
-    moving = await hand_over(context, agent, bytes.fromhex(given.to))
-    return Reply(stream=move_lines(moving, leaving_memories(context, agent.id)), media_type=NDJSON)
+    leaving = await hand_over(context, agent, bytes.fromhex(given.to))
+    return Reply(stream=move_lines(leaving, leaving_memories(context, agent.id)), media_type=NDJSON)
 
 
 async def move_lines(
@@ -251,7 +262,8 @@ async def move_lines(
     yield encode({"memories": count}) + b"\n"
 
 
-async def adopt(call: Call, given: AdoptInput) -> AgentAdopted:
+@operation(Permission.ADMIN, Route("POST", "/api/agents/adopt", max_body=MAX_IMPORT))
+async def adopt_agent(call: Call, given: AdoptInput) -> AgentAdopted:
     """Become the home of an agent that moves here, or whose node is lost."""
     services = call.services
     key = Ed25519PrivateKey.from_private_bytes(bytes.fromhex(given.key))
@@ -281,7 +293,7 @@ async def adopt(call: Call, given: AdoptInput) -> AgentAdopted:
         policy_group=given.policy_group,
         project_id=project_id,
     )
-    adopted = await adopt_agent(services.memory, profile, key, given.after or 0)
+    adopted = await moving.adopt_agent(services.memory, profile, key, given.after or 0)
     return AgentAdopted(agent_info(call, adopted))
 
 
@@ -292,6 +304,13 @@ class IdentityInput(Input):
     agent_id: Name | None = None
 
 
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/identity"),
+    reach="within",
+    same_for_all_users=True,
+    place="active",
+)
 async def agent_identity(call: Call, given: IdentityInput) -> IdentityFiles:
     """The identity files of an agent and its user; not available to project credentials."""
     agent = call.agent(given.agent_id)
@@ -302,67 +321,3 @@ async def agent_identity(call: Call, given: IdentityInput) -> IdentityFiles:
     folder = identity_folder(call.services.workspace, agent, is_own=is_own)
     files = {} if folder is None else await trio.to_thread.run_sync(read_identity, folder)
     return IdentityFiles(dict(files))
-
-
-LIST_AGENTS: Final = Operation(
-    "list_agents",
-    Permission.RECALL,
-    Nothing,
-    list_agents,
-    reach="within",
-    route=Route("GET", "/api/agents"),
-)
-CONNECT: Final = Operation(
-    "connect", AUTHENTICATED, ConnectInput, connect, reach="within", same_for_all_users=True
-)
-GET_AGENT: Final = Operation(
-    "get_agent",
-    Permission.RECALL,
-    AgentName,
-    get_agent,
-    reach="within",
-    same_for_all_users=True,
-    route=Route("GET", "/api/agents/{name}"),
-)
-PUT_AGENT: Final = Operation(
-    "put_agent",
-    Permission.ADMIN,
-    AgentInput,
-    put_agent,
-    rate="admin",
-    route=Route("POST", "/api/agents", (200, 201)),
-    idempotent=True,
-)
-REMOVE_AGENT: Final = Operation(
-    "remove_agent",
-    Permission.ADMIN,
-    RemovalInput,
-    delete_agent,
-    rate="admin",
-    route=Route("DELETE", "/api/agents/{name}"),
-)
-MOVE_AGENT: Final = Operation(
-    "move_agent",
-    Permission.ADMIN,
-    MoveInput,
-    move,
-    rate="admin",
-    route=Route("POST", "/api/agents/{name}/move", answers=(NDJSON,)),
-)
-ADOPT_AGENT: Final = Operation(
-    "adopt_agent",
-    Permission.ADMIN,
-    AdoptInput,
-    adopt,
-    route=Route("POST", "/api/agents/adopt", max_body=MAX_IMPORT),
-)
-AGENT_IDENTITY: Final = Operation(
-    "agent_identity",
-    Permission.RECALL,
-    IdentityInput,
-    agent_identity,
-    reach="within",
-    same_for_all_users=True,
-    route=Route("GET", "/api/identity"),
-    place="active",
-)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
 
 from gossip.cores.affinity import Quantised, quantise_wire
 from gossip.drivers.diff_signing import WIRE_DTYPE
@@ -12,7 +11,7 @@ from gossip.settings import PPM
 from gossip.wire.hello import KNOWS_USERS
 from node.access.tokens import Permission
 from node.api.inputs import Id, Input
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import Result
 from node.api.route import Route
 from storage.errors import NotFound
@@ -51,6 +50,7 @@ class DeliveryReport(Result):
     only_here: bool = False  # it was written and shared here, and no member has confirmed a copy
 
 
+@operation(Permission.ADMIN, Route("GET", "/api/memory/{id}/deliveries"))
 async def explain_delivery(call: Call, given: ExplainInput) -> DeliveryReport:
     """Explain why a memory did or did not go to each member of its project."""
     db, mesh = call.services.db, call.services.mesh
@@ -151,12 +151,3 @@ def _delivery(
         reason = "it wants the memory, and fetches it unless another member has already sent it"
     name = mesh.links.roster.name_of(peer)
     return MemberDelivery(peer.hex(), name, verdict, reason, similarity, threshold)
-
-
-EXPLAIN_DELIVERY: Final = Operation(
-    "explain_delivery",
-    Permission.ADMIN,
-    ExplainInput,
-    explain_delivery,
-    route=Route("GET", "/api/memory/{id}/deliveries"),
-)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Annotated, Final
+from typing import Annotated
 
 from pydantic import Field
 
@@ -11,7 +11,7 @@ from node.access.tokens import Permission
 from node.agents import key_changes
 from node.agents.operations.projects import MemberInput
 from node.api.inputs import Input
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import Result
 from node.api.route import Route
 
@@ -45,6 +45,7 @@ class NodeKey(Result):
     key: str
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/holders"), rate="admin")
 async def add_key_holder(call: Call, given: MemberInput) -> KeyHolders:
     """Give a connected member the project key, so that it can admit, revoke and erase too."""
     mesh, projects = call.services.mesh, call.services.projects
@@ -54,6 +55,7 @@ async def add_key_holder(call: Call, given: MemberInput) -> KeyHolders:
     return KeyHolders(project.chain.current.hex(), [each.hex() for each in holders])
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/rotate-key"), rate="admin")
 async def rotate_project_key(call: Call, given: RotateProjectInput) -> KeyHolders:
     """Replace a project's key; the other key holders must be connected."""
     project, holders = await key_changes.rotate_project_key(
@@ -66,34 +68,9 @@ async def rotate_project_key(call: Call, given: RotateProjectInput) -> KeyHolder
     return KeyHolders(project.chain.current.hex(), [each.hex() for each in holders])
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/node/rotate-key"), rate="admin")
 async def rotate_node_key(call: Call, given: RotateInput) -> NodeKey:
     """Replace the keys that authenticate this node and sign its erasure documents."""
     mesh = call.services.mesh
     chain = await key_changes.rotate_node_key(mesh, allow_outdated=given.allow_outdated)
     return NodeKey(mesh.replica.node.node_id.hex(), chain.current.hex())
-
-
-ADD_KEY_HOLDER: Final = Operation(
-    "add_key_holder",
-    Permission.ADMIN,
-    MemberInput,
-    add_key_holder,
-    rate="admin",
-    route=Route("POST", "/api/projects/{name}/holders"),
-)
-ROTATE_PROJECT_KEY: Final = Operation(
-    "rotate_project_key",
-    Permission.ADMIN,
-    RotateProjectInput,
-    rotate_project_key,
-    rate="admin",
-    route=Route("POST", "/api/projects/{name}/rotate-key"),
-)
-ROTATE_NODE_KEY: Final = Operation(
-    "rotate_node_key",
-    Permission.ADMIN,
-    RotateInput,
-    rotate_node_key,
-    rate="admin",
-    route=Route("POST", "/api/node/rotate-key"),
-)

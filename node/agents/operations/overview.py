@@ -25,7 +25,7 @@ from node.api.inputs import (
     cursor_time,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import CursorPage, Result, Time
 from node.api.route import Route
 from node.validation import expected
@@ -104,6 +104,12 @@ class Totals(Result):
     active_at: Time | None
 
 
+@operation(
+    (Permission.ALL_USERS, Permission.ERASE),
+    Route("GET", "/api/users"),
+    rate="recall",
+    reach="within",
+)
 async def list_users(call: Call, given: UsersQuery) -> UserPage:
     """The end users that an agent has memories or sessions for, the most recently active first.
 
@@ -126,29 +132,10 @@ async def list_users(call: Call, given: UsersQuery) -> UserPage:
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/totals"), rate="recall", reach="within")
 async def totals(call: Call, given: TotalsQuery) -> Totals:
     """Count the memories that an agent may read, and its sessions."""
     services = call.services
     viewer = services.agents.viewer(call.viewer(given.agent_id))
     found = await services.db.read(overview.totals, viewer, services.memory.now())
     return Totals(found.memories, found.sessions, iso_time(found.active_at))
-
-
-LIST_USERS: Final = Operation(
-    "list_users",
-    (Permission.ALL_USERS, Permission.ERASE),
-    UsersQuery,
-    list_users,
-    Route("GET", "/api/users"),
-    rate="recall",
-    reach="within",
-)
-TOTALS: Final = Operation(
-    "totals",
-    Permission.RECALL,
-    TotalsQuery,
-    totals,
-    Route("GET", "/api/totals"),
-    rate="recall",
-    reach="within",
-)

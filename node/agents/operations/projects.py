@@ -13,7 +13,7 @@ from node.access.tokens import Permission
 from node.agents.key_changes import check_outdated
 from node.agents.projects import MAX_NAME
 from node.api.inputs import Input, NewName, Nothing, described
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import JsonObject, Result
 from node.api.route import Route
 from storage.identity.access_list import ProjectAccess
@@ -171,6 +171,7 @@ def _project_info(project: ProjectAccess) -> ProjectInfo:
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/projects"), reach="within")
 async def list_projects(call: Call, given: Nothing) -> ProjectList:
     """List the projects of this node that the caller may access.
 
@@ -193,22 +194,26 @@ def _accessible(call: Call) -> list[ProjectAccess]:
     ]
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects", (201,)), rate="admin")
 async def create_project(call: Call, given: ProjectInput) -> ProjectInfo:
     """Create a project with this node as its first member."""
     return _project_info(await call.services.projects.create(given.name))
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/join"), rate="admin")
 async def join_project(call: Call, given: JoinInput) -> Joined:
     """Join a project with an invitation."""
     return Joined(**await call.services.projects.join(given.invitation))
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/admit"), rate="admin")
 async def admit_node(call: Call, given: AdmitInput) -> Admitted:
     """Admit a node to a project; the invitation is for that node."""
     admit = call.services.projects.admit
     return Admitted(await admit(given.name, given.certificate_pem, given.address, given.domain))
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/revoke"), rate="admin")
 async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
     """Exclude a node from a project."""
     projects, mesh = call.services.projects, call.services.mesh
@@ -231,57 +236,8 @@ async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
     return result
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/address"), rate="admin")
 async def set_address(call: Call, given: AddressInput) -> AddressSet:
     """Change where peers connect to a node."""
     await call.services.projects.set_address(given.name, given.node_id, given.address)
     return AddressSet(given.address)
-
-
-LIST_PROJECTS: Final = Operation(
-    "list_projects",
-    Permission.RECALL,
-    Nothing,
-    list_projects,
-    reach="within",
-    route=Route("GET", "/api/projects"),
-)
-CREATE_PROJECT: Final = Operation(
-    "create_project",
-    Permission.ADMIN,
-    ProjectInput,
-    create_project,
-    rate="admin",
-    route=Route("POST", "/api/projects", (201,)),
-)
-JOIN_PROJECT: Final = Operation(
-    "join_project",
-    Permission.ADMIN,
-    JoinInput,
-    join_project,
-    rate="admin",
-    route=Route("POST", "/api/projects/join"),
-)
-ADMIT_NODE: Final = Operation(
-    "admit_node",
-    Permission.ADMIN,
-    AdmitInput,
-    admit_node,
-    rate="admin",
-    route=Route("POST", "/api/projects/{name}/admit"),
-)
-REVOKE_NODE: Final = Operation(
-    "revoke_node",
-    Permission.ADMIN,
-    RevokeInput,
-    revoke_node,
-    rate="admin",
-    route=Route("POST", "/api/projects/{name}/revoke"),
-)
-SET_ADDRESS: Final = Operation(
-    "set_address",
-    Permission.ADMIN,
-    AddressInput,
-    set_address,
-    rate="admin",
-    route=Route("POST", "/api/projects/{name}/address"),
-)

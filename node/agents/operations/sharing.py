@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
 
 from node.access.tokens import Permission
 from node.api.inputs import Input, Name
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import Result
 from node.api.route import Route
 from node.memory.sharing import share_earlier, unshared
@@ -38,6 +37,7 @@ class Sharing(Result):
     unshared: int  # earlier memories that `earlier` would share
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/share"), rate="admin")
 async def share_project(call: Call, given: ShareInput) -> Sharing:
     """Put an agent in a project, where it reads its colleagues' memories and shares its own."""
     services, project_id, agent = call.services, call.project(given.name), call.agent(given.agent)
@@ -58,13 +58,3 @@ async def share_project(call: Call, given: ShareInput) -> Sharing:
         shared=shared,
         unshared=len(await unshared(services.memory, agent.id, project_id)),
     )
-
-
-SHARE_PROJECT: Final = Operation(
-    "share_project",
-    Permission.ADMIN,
-    ShareInput,
-    share_project,
-    rate="admin",
-    route=Route("POST", "/api/projects/{name}/share"),
-)

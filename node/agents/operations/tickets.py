@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass, replace
-from typing import Annotated, Final
+from typing import Annotated
 
 from pydantic import BeforeValidator, Field
 
@@ -15,7 +15,7 @@ from gossip.wire.first_contact import MAX_TICKET, parse_ticket
 from node.access.tokens import MAX_TTL_S, Permission
 from node.agents.operations.projects import ADDRESS_FORM, Revoked
 from node.api.inputs import Input, Nothing, StorableText, described, int_if_integral
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import Result, Time
 from node.api.route import Route
 from node.config.edit import with_keys
@@ -106,6 +106,7 @@ class GossipIdentity(Result):
     addresses: list[str]
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/tickets"), rate="admin")
 async def issue_ticket(call: Call, given: TicketInput) -> NewTicket:
     """Issue a ticket with which another node joins a project."""
     issued, ticket = await call.services.tickets.issue(given.name, given.ttl_seconds, given.uses)
@@ -113,6 +114,7 @@ async def issue_ticket(call: Call, given: TicketInput) -> NewTicket:
     return NewTicket(ticket.text(), issued.id, expires_at, issued.uses, [*ticket.addresses])
 
 
+@operation(Permission.ADMIN, Route("GET", "/api/tickets"))
 async def list_tickets(call: Call, given: Nothing) -> TicketList:
     """List the tickets that this node issued."""
     return TicketList(
@@ -130,12 +132,14 @@ async def list_tickets(call: Call, given: Nothing) -> TicketList:
     )
 
 
+@operation(Permission.ADMIN, Route("DELETE", "/api/tickets/{id}"))
 async def revoke_ticket(call: Call, given: TicketId) -> Revoked:
     """Revoke a ticket; nodes that have used it stay members."""
     await call.services.tickets.revoke(given.id)
     return Revoked(given.id)
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/projects/redeem"), rate="admin")
 async def redeem_ticket(call: Call, given: RedeemInput) -> Redeemed:
     """Join a project with a ticket."""
     ticket = parse_ticket(given.ticket)
@@ -152,6 +156,7 @@ async def redeem_ticket(call: Call, given: RedeemInput) -> Redeemed:
     )
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/node/gossip"), rate="admin")
 async def configure_gossip(call: Call, given: GossipInput) -> GossipIdentity:
     """Name this node or make it listen for peers, at once and in agent.yaml."""
     services, mesh = call.services, call.services.mesh
@@ -197,39 +202,3 @@ async def _listen(call: Call, address: str) -> None:
         await listen(address)
     except StartRefused as error:
         raise Conflict(str(error)) from error
-
-
-ISSUE_TICKET: Final = Operation(
-    "issue_ticket",
-    Permission.ADMIN,
-    TicketInput,
-    issue_ticket,
-    rate="admin",
-    route=Route("POST", "/api/projects/{name}/tickets"),
-)
-LIST_TICKETS: Final = Operation(
-    "list_tickets", Permission.ADMIN, Nothing, list_tickets, route=Route("GET", "/api/tickets")
-)
-REVOKE_TICKET: Final = Operation(
-    "revoke_ticket",
-    Permission.ADMIN,
-    TicketId,
-    revoke_ticket,
-    route=Route("DELETE", "/api/tickets/{id}"),
-)
-REDEEM_TICKET: Final = Operation(
-    "redeem_ticket",
-    Permission.ADMIN,
-    RedeemInput,
-    redeem_ticket,
-    rate="admin",
-    route=Route("POST", "/api/projects/redeem"),
-)
-CONFIGURE_GOSSIP: Final = Operation(
-    "configure_gossip",
-    Permission.ADMIN,
-    GossipInput,
-    configure_gossip,
-    rate="admin",
-    route=Route("POST", "/api/node/gossip"),
-)

@@ -5,13 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Annotated, Final, Literal
 
+from node.access.tokens import Permission
 from node.api.inputs import Id, Name, SequenceNumber, clamped
-from node.api.operation import Call
+from node.api.operation import Call, operation
 from node.api.results import CamelResult, JsonObject
 from node.api.route import Route
 from node.knowledge import navigation
 from node.knowledge.navigation import ClaimPage
 from node.knowledge.operations.entities import (
+    GRAPH_READ,
     EntityAsOf,
     GraphInput,
     Kind,
@@ -19,7 +21,6 @@ from node.knowledge.operations.entities import (
     Offset,
     Selector,
     read_graph,
-    read_operation,
 )
 from node.knowledge.operations.results import (
     AspectInfo,
@@ -167,6 +168,17 @@ class ContradictionPage(OffsetPage):
     items: list[ContradictionInfo]
 
 
+def _value_page(call: Call, given: ClaimListInput, found: ClaimPage) -> ValuePage:
+    entity, aspect = entity_info(found.entity), aspect_info(found.aspect)
+    return ValuePage(given.limit, given.offset, entity, aspect, _values(found))
+
+
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/knowledge/entities/{entity}/aspects/{aspect}/attributes"),
+    view=_value_page,
+    **GRAPH_READ,
+)
 async def list_claims(call: Call, given: ClaimListInput) -> ClaimPage:
     """The values of a claim with their evidence, the newest first."""
     return await read_graph(
@@ -186,13 +198,15 @@ async def list_claims(call: Call, given: ClaimListInput) -> ClaimPage:
     )
 
 
+browse_values: Final = list_claims.alias(
+    "browse_values",
+    Route("GET", "/api/knowledge/navigation/attributes"),
+    "The values of the claims in the query string",
+)
+
+
 def _values(found: ClaimPage) -> list[ClaimInfo]:
     return [claim_info(each, found.proposals.get(each.proposal_id)) for each in found.claims]
-
-
-def _value_page(call: Call, given: ClaimListInput, found: ClaimPage) -> ValuePage:
-    entity, aspect = entity_info(found.entity), aspect_info(found.aspect)
-    return ValuePage(given.limit, given.offset, entity, aspect, _values(found))
 
 
 def _all_values(given: ClaimInput) -> ClaimListInput:
@@ -209,26 +223,31 @@ def _all_values(given: ClaimInput) -> ClaimListInput:
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/claims/versions"), **GRAPH_READ)
 async def claim_versions(call: Call, given: ClaimInput) -> ValuePage:
     """All values of a claim with their evidence, the newest first."""
     wanted = _all_values(given)
-    return _value_page(call, wanted, await list_claims(call, wanted))
+    return _value_page(call, wanted, await list_claims.handler(call, wanted))
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/claims/version"), **GRAPH_READ)
 async def claim_version(call: Call, given: VersionPath) -> ClaimInfo:
     """One value of a claim by its number."""
-    values = _values(await list_claims(call, replace(_all_values(given), version=given.version)))
+    values = _values(
+        await list_claims.handler(call, replace(_all_values(given), version=given.version))
+    )
     if not values:
         raise NotFound("Claim version not found")
     return values[0]  # the newest, if a merge left several
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/claims/evidence"), **GRAPH_READ)
 async def claim_evidence(call: Call, given: EvidencePath) -> EvidencePage:
     """The evidence of each value of a claim."""
     wanted = replace(
         _all_values(given), status=given.status, limit=given.limit, offset=given.offset
     )
-    found = _value_page(call, wanted, await list_claims(call, wanted))
+    found = _value_page(call, wanted, await list_claims.handler(call, wanted))
     if not found.items and not given.offset:
         raise NotFound("Claim path not found")
     items = [
@@ -238,6 +257,7 @@ async def claim_evidence(call: Call, given: EvidencePath) -> EvidencePage:
     return EvidencePage(found.limit, found.offset, found.entity, found.aspect, items, len(items))
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/claims/explain"), **GRAPH_READ)
 async def explain_claim(call: Call, given: ClaimInput) -> ClaimExplanation:
     """All that is known about a claim: values, evidence, contradictions, and assertions."""
     path = given.entity, given.aspect, given.group, given.claim, given.kind
@@ -251,6 +271,7 @@ async def explain_claim(call: Call, given: ClaimInput) -> ClaimExplanation:
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/assertions"), **GRAPH_READ)
 async def list_assertions(call: Call, given: AssertionListInput) -> AssertionPage:
     """Assertions about entities, the newest first."""
 
@@ -272,6 +293,7 @@ async def list_assertions(call: Call, given: AssertionListInput) -> AssertionPag
     return AssertionPage(given.limit, given.offset, [from_row(AssertionInfo, one) for one in found])
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/contradictions"), **GRAPH_READ)
 async def list_contradictions(call: Call, given: ContradictionListInput) -> ContradictionPage:
     """Values of one claim that exclude each other."""
     found = await read_graph(
@@ -286,68 +308,25 @@ async def list_contradictions(call: Call, given: ContradictionListInput) -> Cont
     return ContradictionPage(given.limit, given.offset, [*map(contradiction_info, found)])
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/assertions/{assertion}"), **GRAPH_READ)
 async def get_assertion(call: Call, given: AssertionPath) -> AssertionInfo:
     """What somebody said, by its id."""
     wanted = AssertionListInput(assertion=given.assertion, agent_id=given.agent_id, status="all")
-    found = await list_assertions(call, wanted)
+    found = await list_assertions.handler(call, wanted)
     if not found.items:
         raise NotFound("Assertion not found")
     return found.items[0]
 
 
+@operation(
+    Permission.RECALL, Route("GET", "/api/ontology/contradictions/{contradiction}"), **GRAPH_READ
+)
 async def get_contradiction(call: Call, given: ContradictionPath) -> ContradictionInfo:
     """A contradiction by its id."""
     wanted = ContradictionListInput(
         contradiction=given.contradiction, agent_id=given.agent_id, status="all"
     )
-    found = await list_contradictions(call, wanted)
+    found = await list_contradictions.handler(call, wanted)
     if not found.items:
         raise NotFound("Contradiction not found")
     return found.items[0]
-
-
-LIST_CLAIMS: Final = read_operation(
-    "list_claims",
-    ClaimListInput,
-    list_claims,
-    Route("GET", "/api/knowledge/entities/{entity}/aspects/{aspect}/attributes"),
-    _value_page,
-)
-BROWSE_VALUES: Final = LIST_CLAIMS.alias(
-    "browse_values",
-    Route("GET", "/api/knowledge/navigation/attributes"),
-    "The values of the claims in the query string",
-)
-CLAIM_VERSIONS: Final = read_operation(
-    "claim_versions", ClaimInput, claim_versions, Route("GET", "/api/ontology/claims/versions")
-)
-CLAIM_VERSION: Final = read_operation(
-    "claim_version", VersionPath, claim_version, Route("GET", "/api/ontology/claims/version")
-)
-CLAIM_EVIDENCE: Final = read_operation(
-    "claim_evidence", EvidencePath, claim_evidence, Route("GET", "/api/ontology/claims/evidence")
-)
-EXPLAIN_CLAIM: Final = read_operation(
-    "explain_claim", ClaimInput, explain_claim, Route("GET", "/api/ontology/claims/explain")
-)
-LIST_ASSERTIONS: Final = read_operation(
-    "list_assertions", AssertionListInput, list_assertions, Route("GET", "/api/ontology/assertions")
-)
-GET_ASSERTION: Final = read_operation(
-    "get_assertion",
-    AssertionPath,
-    get_assertion,
-    Route("GET", "/api/ontology/assertions/{assertion}"),
-)
-LIST_CONTRADICTIONS: Final = read_operation(
-    "list_contradictions",
-    ContradictionListInput,
-    list_contradictions,
-    Route("GET", "/api/ontology/contradictions"),
-)
-GET_CONTRADICTION: Final = read_operation(
-    "get_contradiction",
-    ContradictionPath,
-    get_contradiction,
-    Route("GET", "/api/ontology/contradictions/{contradiction}"),
-)

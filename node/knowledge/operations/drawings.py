@@ -6,13 +6,14 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import Annotated, Final, Literal
 
+from node.access.tokens import Permission
 from node.api.inputs import MAX_OFFSET, Id, Names, clamped, described
-from node.api.operation import Call
+from node.api.operation import Call, operation
 from node.api.results import CamelResult, Time
 from node.api.route import Route
 from node.knowledge.constellation import Constellation, SubgraphLimits, draw, read_network
 from node.knowledge.entity_names import ENTITY_TYPES, canonical
-from node.knowledge.operations.entities import GraphInput, read_operation
+from node.knowledge.operations.entities import GRAPH_READ, GraphInput
 from node.knowledge.operations.results import from_row
 from node.validation import not_allowed, one_of
 from storage.model import id_text, iso_time
@@ -185,6 +186,7 @@ class GraphNetwork(CamelResult):
     link_limit: int
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/constellation"), **GRAPH_READ)
 async def draw_graph(call: Call, given: ConstellationInput) -> GraphSketch:
     """The knowledge graph for a drawing, with the graphs that other agents share."""
     for name in given.types:
@@ -276,6 +278,7 @@ def _proposal(given: Proposal, ids: dict[str, str], names: dict[str, str]) -> Sk
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/network"), **GRAPH_READ)
 async def draw_network(call: Call, given: NetworkInput) -> GraphNetwork:
     """Thousands of entities and the links between them, without their claims."""
     found = await read_network(
@@ -291,11 +294,3 @@ async def draw_network(call: Call, given: NetworkInput) -> GraphNetwork:
         for one in found.entities
     ]
     return GraphNetwork(entities, [*found.links], given.limit, given.link_limit)
-
-
-DRAW_GRAPH: Final = read_operation(
-    "draw_graph", ConstellationInput, draw_graph, Route("GET", "/api/knowledge/constellation")
-)
-DRAW_NETWORK: Final = read_operation(
-    "draw_network", NetworkInput, draw_network, Route("GET", "/api/knowledge/network")
-)

@@ -25,7 +25,7 @@ from node.api.inputs import (
     clamped,
     described,
 )
-from node.api.operation import Call, I, Operation, Placement, R
+from node.api.operation import Call, Options, R, operation
 from node.api.results import CamelResult, JsonObject, Time
 from node.api.route import Route
 from node.knowledge import navigation
@@ -58,6 +58,8 @@ from storage.rows.knowledge.outlines import EntitySummary, SlotSummary
 
 P = ParamSpec("P")
 MAX_PINNED: Final = 200
+GRAPH_READ: Final = Options(rate="recall", reach="within", reads_only=True, place="reader")
+"""The options of an operation that reads the knowledge graph."""
 
 Selector: TypeAlias = Annotated[str, Field(min_length=1, max_length=256, pattern=r"^[^\x00]*$")]
 """An id, a name or an alias of an entity."""
@@ -357,6 +359,13 @@ async def read_graph(
     return await navigation.read_graph(call.services.memory, agent, work, *args, **kwargs)
 
 
+def _entity_page(call: Call, given: EntityListInput, found: list[EntitySummary]) -> EntityPage:
+    return EntityPage(given.limit, given.offset, [*map(entity_overview, found)])
+
+
+@operation(
+    Permission.RECALL, Route("GET", "/api/knowledge/entities"), view=_entity_page, **GRAPH_READ
+)
 async def list_entities(call: Call, given: EntityListInput) -> list[EntitySummary]:
     """List the entities of an agent's knowledge graph, pinned ones first."""
     if given.type is not None:
@@ -377,19 +386,31 @@ async def list_entities(call: Call, given: EntityListInput) -> list[EntitySummar
     return await read_graph(call, given, find)
 
 
-def _entity_page(call: Call, given: EntityListInput, found: list[EntitySummary]) -> EntityPage:
-    return EntityPage(given.limit, given.offset, [*map(entity_overview, found)])
+browse_entities: Final = list_entities.alias(
+    "browse_entities",
+    Route("GET", "/api/knowledge/navigation/entities"),
+    "List entities, as the first step of navigation",
+)
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/entities/pinned"), **GRAPH_READ)
 async def list_pinned_entities(call: Call, given: GraphInput) -> EntityPage:
     """The pinned entities."""
     wanted = EntityListInput(agent_id=given.agent_id, pinned=True, limit=MAX_PINNED)
-    return _entity_page(call, wanted, await list_entities(call, wanted))
+    return _entity_page(call, wanted, await list_entities.handler(call, wanted))
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/entities/{entity}"), **GRAPH_READ)
 async def get_entity(call: Call, given: EntityInput) -> EntityOverview:
     """One entity with the numbers of its aspects, claims and links."""
     return entity_overview(await read_graph(call, given, navigation.summary, given.entity))
+
+
+browse_entity: Final = get_entity.alias(
+    "browse_entity",
+    Route("GET", "/api/knowledge/navigation/entity"),
+    "The entity with a name or an alias",
+)
 
 
 async def _outline(
@@ -400,6 +421,7 @@ async def _outline(
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/navigation/tree"), **GRAPH_READ)
 async def outline_entity(call: Call, given: TreeInput) -> EntityTree:
     """The aspects, groups and claims of an entity."""
     found = await _outline(call, given, given.aspect, given.group)
@@ -420,6 +442,9 @@ async def outline_entity(call: Call, given: TreeInput) -> EntityTree:
     return EntityTree(entity_info(found.entity), items, from_row(TreeLimits, given))
 
 
+@operation(
+    Permission.RECALL, Route("GET", "/api/knowledge/entities/{entity}/aspects"), **GRAPH_READ
+)
 async def list_aspects(call: Call, given: EntityAsOf) -> AspectList:
     """The aspects of an entity."""
     found = await _outline(call, given)
@@ -427,6 +452,14 @@ async def list_aspects(call: Call, given: EntityAsOf) -> AspectList:
     return AspectList(entity_info(found.entity), items)
 
 
+browse_aspects: Final = list_aspects.alias(
+    "browse_aspects",
+    Route("GET", "/api/knowledge/navigation/aspects"),
+    "The aspects of the entity in the query string",
+)
+
+
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/navigation/groups"), **GRAPH_READ)
 async def browse_groups(call: Call, given: AspectPath) -> GroupList:
     """The groups of claims in an aspect."""
     found = await _outline(call, given, given.aspect)
@@ -435,6 +468,7 @@ async def browse_groups(call: Call, given: AspectPath) -> GroupList:
     return GroupList(entity_info(found.entity), aspect_info(aspect), items)
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/navigation/claims"), **GRAPH_READ)
 async def browse_claims(call: Call, given: GroupPath) -> ClaimList:
     """The claims of a group."""
     found = await _outline(call, given, given.aspect, given.group)
@@ -471,6 +505,11 @@ def _group_line(slots: Sequence[SlotSummary]) -> GroupLine:
     return GroupLine(*_counts(slots), slots[0].group_key, len(slots), iso_time(latest))
 
 
+def _expanded(call: Call, given: ExpandInput, found: Expansion) -> ExpandedEntity:
+    return expanded_entity(found)
+
+
+@operation(Permission.RECALL, Route("POST", "/api/knowledge/expand"), view=_expanded, **GRAPH_READ)
 async def expand_entity(call: Call, given: ExpandInput) -> Expansion:
     """What is known about an entity, the most important first."""
     agent, now = call.viewer(given.agent_id), call.services.memory.now()
@@ -502,10 +541,9 @@ def expanded_entity(found: Expansion) -> ExpandedEntity:
     )
 
 
-def _expanded(call: Call, given: ExpandInput, found: Expansion) -> ExpandedEntity:
-    return expanded_entity(found)
-
-
+@operation(
+    Permission.RECALL, Route("GET", "/api/knowledge/entities/{entity}/dependencies"), **GRAPH_READ
+)
 async def list_links(call: Call, given: LinkListInput) -> LinkList:
     """The links of an entity, the strongest first."""
     entity, links = await read_graph(
@@ -528,6 +566,7 @@ async def list_links(call: Call, given: LinkListInput) -> LinkList:
     return LinkList(entity_info(entity), items)
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/links/{link}/evidence"), **GRAPH_READ)
 async def get_link(call: Call, given: LinkInput) -> LinkHistory:
     """A link with its changes and their evidence."""
     found = await read_graph(call, given, navigation.link_record, given.link)
@@ -539,96 +578,8 @@ async def get_link(call: Call, given: LinkInput) -> LinkHistory:
     return LinkHistory(link, items, len(items))
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/entities/{entity}/aliases"), **GRAPH_READ)
 async def list_aliases(call: Call, given: EntityInput) -> AliasList:
     """The other names of an entity."""
     entity, aliases = await read_graph(call, given, navigation.aliases, given.entity)
     return AliasList(entity_info(entity), [from_row(AliasInfo, each) for each in aliases])
-
-
-def read_operation(
-    name: str,
-    input_type: type[I],
-    handler: Callable[[Call, I], Awaitable[R]],
-    route: Route,
-    view: Callable[[Call, I, R], object] | None = None,
-    place: Placement = "reader",
-) -> Operation[I, R]:
-    """An operation that reads the knowledge graph."""
-    return Operation(
-        name,
-        Permission.RECALL,
-        input_type,
-        handler,
-        route,
-        view,
-        rate="recall",
-        reach="within",
-        reads_only=True,
-        place=place,
-    )
-
-
-LIST_ENTITIES: Final = read_operation(
-    "list_entities",
-    EntityListInput,
-    list_entities,
-    Route("GET", "/api/knowledge/entities"),
-    _entity_page,
-)
-LIST_PINNED_ENTITIES: Final = read_operation(
-    "list_pinned_entities",
-    GraphInput,
-    list_pinned_entities,
-    Route("GET", "/api/knowledge/entities/pinned"),
-)
-GET_ENTITY: Final = read_operation(
-    "get_entity", EntityInput, get_entity, Route("GET", "/api/knowledge/entities/{entity}")
-)
-OUTLINE_ENTITY: Final = read_operation(
-    "outline_entity", TreeInput, outline_entity, Route("GET", "/api/knowledge/navigation/tree")
-)
-LIST_ASPECTS: Final = read_operation(
-    "list_aspects",
-    EntityAsOf,
-    list_aspects,
-    Route("GET", "/api/knowledge/entities/{entity}/aspects"),
-)
-BROWSE_ENTITIES: Final = LIST_ENTITIES.alias(
-    "browse_entities",
-    Route("GET", "/api/knowledge/navigation/entities"),
-    "List entities, as the first step of navigation",
-)
-BROWSE_ENTITY: Final = GET_ENTITY.alias(
-    "browse_entity",
-    Route("GET", "/api/knowledge/navigation/entity"),
-    "The entity with a name or an alias",
-)
-BROWSE_ASPECTS: Final = LIST_ASPECTS.alias(
-    "browse_aspects",
-    Route("GET", "/api/knowledge/navigation/aspects"),
-    "The aspects of the entity in the query string",
-)
-BROWSE_GROUPS: Final = read_operation(
-    "browse_groups", AspectPath, browse_groups, Route("GET", "/api/knowledge/navigation/groups")
-)
-BROWSE_CLAIMS: Final = read_operation(
-    "browse_claims", GroupPath, browse_claims, Route("GET", "/api/knowledge/navigation/claims")
-)
-EXPAND_ENTITY: Final = read_operation(
-    "expand_entity", ExpandInput, expand_entity, Route("POST", "/api/knowledge/expand"), _expanded
-)
-LIST_LINKS: Final = read_operation(
-    "list_links",
-    LinkListInput,
-    list_links,
-    Route("GET", "/api/knowledge/entities/{entity}/dependencies"),
-)
-GET_LINK: Final = read_operation(
-    "get_link", LinkInput, get_link, Route("GET", "/api/ontology/links/{link}/evidence")
-)
-LIST_ALIASES: Final = read_operation(
-    "list_aliases",
-    EntityInput,
-    list_aliases,
-    Route("GET", "/api/ontology/entities/{entity}/aliases"),
-)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, ClassVar, Final, Literal, TypeAlias
 
@@ -24,10 +24,11 @@ from node.api.inputs import (
     described,
     mutually_exclusive,
 )
-from node.api.operation import Call, I, Operation, R
+from node.api.operation import Call, operation
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import CamelResult, JsonObject, Omittable
 from node.api.route import Route
+from node.knowledge import review_facts
 from node.knowledge.graph_transaction import Outcome
 from node.knowledge.make_changes import (
     MAX_OPERATIONS,
@@ -39,12 +40,11 @@ from node.knowledge.make_changes import (
     try_all,
 )
 from node.knowledge.model.gateway import LanguageModel
-from node.knowledge.operations.entities import GraphInput, Limit, Offset, read_graph, read_operation
+from node.knowledge.operations.entities import GRAPH_READ, GraphInput, Limit, Offset, read_graph
 from node.knowledge.operations.results import OffsetPage, ProposalInfo, from_row, proposal_info
 from node.knowledge.review_facts import (
     ClaimConflict,
     conflicts,
-    consolidate,
     extract,
     quotes_of,
 )
@@ -313,28 +313,24 @@ class ProposalEvidence(CamelResult):
     count: int
 
 
+def _change_made(call: Call, given: ChangeInput, made: Proposal) -> ChangeMade:
+    info = proposal_info(made)
+    return ChangeMade(info, info.result, given.dry_run, given.propose)
+
+
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/operations/apply"),
+    view=_change_made,
+    rate="modify",
+    reach="within",
+)
 async def change_ontology(call: Call, given: ChangeInput) -> Proposal:
     """Apply, try or propose one operation on the knowledge graph."""
     (outcome,) = await _make(call, given, [given])
     if isinstance(outcome, MnemeshError):
         raise outcome
     return outcome
-
-
-async def change_ontology_batch(call: Call, given: ChangeBatchInput) -> Sequence[Outcome]:
-    """Apply, try or propose up to 500 operations on the knowledge graph."""
-    names = SourceInput.__dataclass_fields__
-    source = {name: getattr(given, name) for name in names}
-    items = [
-        each if any(getattr(each, name) is not None for name in names) else replace(each, **source)
-        for each in given.operations
-    ]
-    return await _make(call, given, items)
-
-
-def _change_made(call: Call, given: ChangeInput, made: Proposal) -> ChangeMade:
-    info = proposal_info(made)
-    return ChangeMade(info, info.result, given.dry_run, given.propose)
 
 
 def _changes_made(call: Call, given: ChangeBatchInput, made: Sequence[Outcome]) -> ChangesMade:
@@ -350,12 +346,42 @@ def _changes_made(call: Call, given: ChangeBatchInput, made: Sequence[Outcome]) 
     return ChangesMade(items, len(items), given.dry_run, given.propose, errors or UNSET)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/operations/batch"),
+    view=_changes_made,
+    rate="modify",
+    reach="within",
+)
+async def change_ontology_batch(call: Call, given: ChangeBatchInput) -> Sequence[Outcome]:
+    """Apply, try or propose up to 500 operations on the knowledge graph."""
+    names = SourceInput.__dataclass_fields__
+    source = {name: getattr(given, name) for name in names}
+    items = [
+        each if any(getattr(each, name) is not None for name in names) else replace(each, **source)
+        for each in given.operations
+    ]
+    return await _make(call, given, items)
+
+
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/proposals", (201,)),
+    rate="modify",
+    reach="within",
+)
 async def propose_change(call: Call, given: GraphChange) -> ProposalInfo:
     """Store an operation for a later decision."""
     named = {each.name: getattr(given, each.name) for each in dataclasses.fields(given)}
-    return proposal_info(await change_ontology(call, ChangeInput(**named, propose=True)))
+    return proposal_info(await change_ontology.handler(call, ChangeInput(**named, propose=True)))
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/proposals/batch", (201,)),
+    rate="modify",
+    reach="within",
+)
 async def propose_changes(call: Call, given: ProposalBatch) -> ProposalList:
     """Store operations for a later decision."""
     requests = [_request(call, each) for each in given.proposals]
@@ -400,6 +426,7 @@ def _model(call: Call) -> LanguageModel:
     return model
 
 
+@operation(Permission.MODIFY, Route("POST", "/api/ontology/extract"), rate="modify", reach="within")
 async def extract_facts(call: Call, given: ExtractInput) -> ExtractedFacts:
     """Find entities, claims and links in stored texts, and propose them if asked."""
     found = await extract(
@@ -425,9 +452,12 @@ async def extract_facts(call: Call, given: ExtractInput) -> ExtractedFacts:
     )
 
 
-async def consolidate_proposals(call: Call, given: ConsolidateInput) -> GraphReview:
+@operation(
+    Permission.MODIFY, Route("POST", "/api/ontology/consolidate"), rate="modify", reach="within"
+)
+async def consolidate(call: Call, given: ConsolidateInput) -> GraphReview:
     """Find entities to merge, and waiting proposals that exclude each other."""
-    found = await consolidate(
+    found = await review_facts.consolidate(
         call.services.memory,
         call.agent(given.agent_id),
         given.limit,
@@ -445,6 +475,14 @@ async def consolidate_proposals(call: Call, given: ConsolidateInput) -> GraphRev
     )
 
 
+repair_duplicates: Final = consolidate.alias(
+    "repair_duplicates",
+    Route("POST", "/api/ontology/proposals/repair/duplicates"),
+    "Find entities to merge, and optionally propose the merges",
+)
+
+
+@operation(Permission.RECALL, Route("GET", "/api/ontology/proposals"), **GRAPH_READ)
 async def list_proposals(call: Call, given: ProposalListInput) -> ProposalPage:
     """The log of operations on the knowledge graph, most recently changed first."""
     found = await read_graph(
@@ -459,6 +497,7 @@ async def list_proposals(call: Call, given: ProposalListInput) -> ProposalPage:
     return ProposalPage(given.limit, given.offset, [*map(proposal_info, found)])
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/proposals/conflicts"), **GRAPH_READ)
 async def list_conflicts(call: Call, given: ConflictListInput) -> ConflictList:
     """Claims for which waiting operations give several values."""
     pending = await read_graph(
@@ -476,6 +515,9 @@ def _conflict_info(found: ClaimConflict) -> ConflictInfo:
     return from_row(ConflictInfo, found, values=values)
 
 
+@operation(
+    Permission.RECALL, Route("GET", "/api/ontology/proposals/{proposal}/evidence"), **GRAPH_READ
+)
 async def get_evidence(call: Call, given: ProposalInput) -> ProposalEvidence:
     """What an operation is based on: its quotes, and the texts that they are from."""
     proposal = await _find_proposal(call, given)
@@ -490,6 +532,7 @@ async def get_evidence(call: Call, given: ProposalInput) -> ProposalEvidence:
     return ProposalEvidence(proposal_info(proposal), items, len(items))
 
 
+@operation(Permission.RECALL, Route("GET", "/api/ontology/proposals/{proposal}"), **GRAPH_READ)
 async def get_proposal(call: Call, given: ProposalInput) -> ProposalInfo:
     """One operation of the log."""
     return proposal_info(await _find_proposal(call, given))
@@ -502,96 +545,26 @@ async def _find_proposal(call: Call, given: ProposalInput) -> Proposal:
     return found
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/proposals/{proposal}/apply"),
+    rate="modify",
+    reach="within",
+)
 async def approve_proposal(call: Call, given: ProposalInput) -> ProposalInfo:
     """Apply a pending operation."""
     agent, actor = call.agent(given.agent_id), call.credential.actor
     return proposal_info(await apply_proposal(call.services.memory, agent, given.proposal, actor))
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/proposals/{proposal}/reject"),
+    rate="modify",
+    reach="within",
+)
 async def refuse_proposal(call: Call, given: RejectionInput) -> ProposalInfo:
     """Reject a pending operation."""
     agent, reason = call.agent(given.agent_id), given.reason.strip()
     context, actor = call.services.memory, call.credential.actor
     return proposal_info(await reject_proposal(context, agent, given.proposal, reason, actor))
-
-
-def change_operation(
-    name: str,
-    input_type: type[I],
-    handler: Callable[[Call, I], Awaitable[R]],
-    route: Route,
-    view: Callable[[Call, I, R], object] | None = None,
-) -> Operation[I, R]:
-    """An operation that changes the knowledge graph."""
-    return Operation(
-        name, Permission.MODIFY, input_type, handler, route, view, rate="modify", reach="within"
-    )
-
-
-CHANGE_ONTOLOGY: Final = change_operation(
-    "change_ontology",
-    ChangeInput,
-    change_ontology,
-    Route("POST", "/api/ontology/operations/apply"),
-    _change_made,
-)
-CHANGE_ONTOLOGY_BATCH: Final = change_operation(
-    "change_ontology_batch",
-    ChangeBatchInput,
-    change_ontology_batch,
-    Route("POST", "/api/ontology/operations/batch"),
-    _changes_made,
-)
-PROPOSE_CHANGE: Final = change_operation(
-    "propose_change", GraphChange, propose_change, Route("POST", "/api/ontology/proposals", (201,))
-)
-PROPOSE_CHANGES: Final = change_operation(
-    "propose_changes",
-    ProposalBatch,
-    propose_changes,
-    Route("POST", "/api/ontology/proposals/batch", (201,)),
-)
-EXTRACT_FACTS: Final = change_operation(
-    "extract_facts", ExtractInput, extract_facts, Route("POST", "/api/ontology/extract")
-)
-CONSOLIDATE: Final = change_operation(
-    "consolidate",
-    ConsolidateInput,
-    consolidate_proposals,
-    Route("POST", "/api/ontology/consolidate"),
-)
-REPAIR_DUPLICATES: Final = CONSOLIDATE.alias(
-    "repair_duplicates",
-    Route("POST", "/api/ontology/proposals/repair/duplicates"),
-    "Find entities to merge, and optionally propose the merges",
-)
-LIST_PROPOSALS: Final = read_operation(
-    "list_proposals", ProposalListInput, list_proposals, Route("GET", "/api/ontology/proposals")
-)
-GET_PROPOSAL: Final = read_operation(
-    "get_proposal", ProposalInput, get_proposal, Route("GET", "/api/ontology/proposals/{proposal}")
-)
-GET_EVIDENCE: Final = read_operation(
-    "get_evidence",
-    ProposalInput,
-    get_evidence,
-    Route("GET", "/api/ontology/proposals/{proposal}/evidence"),
-)
-LIST_CONFLICTS: Final = read_operation(
-    "list_conflicts",
-    ConflictListInput,
-    list_conflicts,
-    Route("GET", "/api/ontology/proposals/conflicts"),
-)
-APPROVE_PROPOSAL: Final = change_operation(
-    "approve_proposal",
-    ProposalInput,
-    approve_proposal,
-    Route("POST", "/api/ontology/proposals/{proposal}/apply"),
-)
-REFUSE_PROPOSAL: Final = change_operation(
-    "refuse_proposal",
-    RejectionInput,
-    refuse_proposal,
-    Route("POST", "/api/ontology/proposals/{proposal}/reject"),
-)

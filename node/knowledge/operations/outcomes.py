@@ -7,19 +7,20 @@ from datetime import timedelta
 from statistics import fmean
 from typing import Annotated, Final, Literal
 
+from node.access.tokens import Permission
 from node.api.inputs import Label, Timestamp, clamped
-from node.api.operation import Call
+from node.api.operation import Call, operation
 from node.api.results import CamelResult
 from node.api.route import Route
 from node.knowledge import navigation
 from node.knowledge.entity_context import summarised_sessions
 from node.knowledge.feedback import Trend, trend
 from node.knowledge.operations.entities import (
+    GRAPH_READ,
     EntityInput,
     GraphInput,
     Limit,
     read_graph,
-    read_operation,
 )
 from node.knowledge.operations.results import SessionDigest, session_digest
 from storage.content import normal_label
@@ -79,6 +80,7 @@ class EntitySessions(CamelResult):
     total: int
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/entities/health"), **GRAPH_READ)
 async def entity_health(call: Call, given: HealthInput) -> HealthList:
     """How often what contexts said about each entity was what the prompts asked for."""
     found = await read_graph(
@@ -98,6 +100,7 @@ async def entity_health(call: Call, given: HealthInput) -> HealthList:
     return HealthList(items, given.limit)
 
 
+@operation(Permission.RECALL, Route("POST", "/api/knowledge/expand/session"), **GRAPH_READ)
 async def expand_sessions(call: Call, given: EntitySessionsInput) -> EntitySessions:
     """The summaries of the sessions that were about an entity."""
     if given.time_range and given.since:
@@ -115,14 +118,3 @@ async def expand_sessions(call: Call, given: EntitySessionsInput) -> EntitySessi
         return EntitySessions(entity.name, [session_digest(*each) for each in found], len(found))
 
     return await read_graph(call, given, find)
-
-
-ENTITY_HEALTH: Final = read_operation(
-    "entity_health", HealthInput, entity_health, Route("GET", "/api/knowledge/entities/health")
-)
-EXPAND_SESSIONS: Final = read_operation(
-    "expand_sessions",
-    EntitySessionsInput,
-    expand_sessions,
-    Route("POST", "/api/knowledge/expand/session"),
-)

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
 
 from msgspec import structs
 
-from node.api.operation import Call
+from node.access.tokens import Permission
+from node.api.operation import Call, operation
 from node.api.results import CamelResult, Result, Time
 from node.api.route import Route
 from node.knowledge import community_detection, navigation
 from node.knowledge.constellation import RECENT
-from node.knowledge.operations.entities import GraphInput, Limit, Offset, read_graph, read_operation
+from node.knowledge.operations.entities import GRAPH_READ, GraphInput, Limit, Offset, read_graph
 from node.knowledge.operations.results import EntityInfo, OffsetPage, entity_info, from_row
 from storage.model import id_text, iso_time
 from storage.rows.knowledge import feedback, outlines
@@ -121,6 +121,7 @@ class CommunityPage(OffsetPage):
     count: int
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/stats"), **GRAPH_READ)
 async def graph_totals(call: Call, given: GraphInput) -> GraphStats:
     """The size of an agent's knowledge graph."""
     found = await read_graph(call, given, outlines.totals)
@@ -143,6 +144,7 @@ async def graph_totals(call: Call, given: GraphInput) -> GraphStats:
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/hygiene"), **GRAPH_READ)
 async def check_graph(call: Call, given: HygieneInput) -> GraphHygiene:
     """Doubtful and duplicate entities of the knowledge graph."""
     found = await read_graph(call, given, navigation.hygiene, given.limit)
@@ -157,6 +159,14 @@ async def check_graph(call: Call, given: HygieneInput) -> GraphHygiene:
     return GraphHygiene(suspicious, duplicates, given.limit)
 
 
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/knowledge/traversal/status"),
+    rate="recall",
+    reach="within",
+    reads_only=True,
+    place="active",
+)
 async def last_walk(call: Call, given: GraphInput) -> LastWalk:
     """The knowledge graph traversal of the agent's last recall."""
     report = call.services.memory.last_walks.get(call.viewer(given.agent_id).id)
@@ -181,6 +191,7 @@ async def last_walk(call: Call, given: GraphInput) -> LastWalk:
     )
 
 
+@operation(Permission.RECALL, Route("GET", "/api/knowledge/communities"), **GRAPH_READ)
 async def list_communities(call: Call, given: CommunityListInput) -> CommunityPage:
     """Groups of entities that are linked with each other, the largest first."""
     found = await community_detection.list_communities(
@@ -200,24 +211,3 @@ def _community_info(found: Community) -> CommunityInfo:
         summary=f"{names} ({types})" if types else names,
         cohesion=round(found.cohesion, 3),
     )
-
-
-GRAPH_TOTALS: Final = read_operation(
-    "graph_totals", GraphInput, graph_totals, Route("GET", "/api/knowledge/stats")
-)
-CHECK_GRAPH: Final = read_operation(
-    "check_graph", HygieneInput, check_graph, Route("GET", "/api/knowledge/hygiene")
-)
-LAST_WALK: Final = read_operation(
-    "last_walk",
-    GraphInput,
-    last_walk,
-    Route("GET", "/api/knowledge/traversal/status"),
-    place="active",
-)
-LIST_COMMUNITIES: Final = read_operation(
-    "list_communities",
-    CommunityListInput,
-    list_communities,
-    Route("GET", "/api/knowledge/communities"),
-)

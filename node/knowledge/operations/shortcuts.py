@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar, get_args
+from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar, get_args
 
 import msgspec
 from msgspec import UNSET
 from pydantic import Field
 
+from node.access.tokens import Permission
 from node.api.inputs import Flag, Fraction, Id, Name, Names, Quotation, described
-from node.api.operation import Call
+from node.api.operation import Call, operation
 from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
 from node.api.route import Route
 from node.knowledge.assertion_changes import Predicate
@@ -21,7 +22,6 @@ from node.knowledge.operations.ontology import (
     ChangeInput,
     Origin,
     change_ontology,
-    change_operation,
 )
 
 S = TypeVar("S", bound=Result)
@@ -173,31 +173,61 @@ def _change(operation: str, given: GraphInput, **payload: Any) -> ChangeInput:
 
 
 async def _apply(call: Call, change: ChangeInput, kind: type[S]) -> S:
-    return msgspec.convert((await change_ontology(call, change)).result, kind)
+    return msgspec.convert((await change_ontology.handler(call, change)).result, kind)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/knowledge/entities/{entity}/pin"),
+    rate="modify",
+    reach="within",
+)
 async def pin_entity(call: Call, given: EntityInput) -> EntityPin:
     """Pin an entity: it is listed first."""
     return await _apply(call, _change("pin_entity", given, entity=given.entity), EntityPin)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("DELETE", "/api/knowledge/entities/{entity}/pin"),
+    rate="modify",
+    reach="within",
+)
 async def unpin_entity(call: Call, given: EntityInput) -> EntityPin:
     """Unpin an entity."""
     return await _apply(call, _change("unpin_entity", given, entity=given.entity), EntityPin)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/entities/{entity}/aliases", (201,)),
+    rate="modify",
+    reach="within",
+)
 async def add_alias(call: Call, given: AliasInput) -> AliasAdded:
     """Add another name of an entity."""
     change = _change("create_entity_alias", given, entity=given.entity, alias=given.alias)
     return await _apply(call, change, AliasAdded)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("DELETE", "/api/ontology/entities/{entity}/aliases/{alias_id}"),
+    rate="modify",
+    reach="within",
+)
 async def remove_alias(call: Call, given: AliasPath) -> AliasRemoved:
     """Remove another name of an entity."""
     change = _change("archive_entity_alias", given, entity=given.entity, alias_id=given.alias_id)
     return await _apply(call, change, AliasRemoved)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/proposals/repair/merge-plan"),
+    rate="modify",
+    reach="within",
+)
 async def plan_merge(call: Call, given: MergePlanInput) -> MergePlan:
     """Say what a merge of entities would move, without changing anything."""
     change = _change(
@@ -206,6 +236,12 @@ async def plan_merge(call: Call, given: MergePlanInput) -> MergePlan:
     return await _apply(call, replace(change, dry_run=True), MergePlan)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/assertions", (201,)),
+    rate="modify",
+    reach="within",
+)
 async def add_assertion(call: Call, given: AssertionInput) -> AssertionAdded:
     """Add what somebody said about an entity."""
     change = _change(
@@ -224,6 +260,12 @@ async def add_assertion(call: Call, given: AssertionInput) -> AssertionAdded:
     return await _apply(call, change, AssertionAdded)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/assertions/{assertion}/supersede"),
+    rate="modify",
+    reach="within",
+)
 async def supersede_assertion(call: Call, given: NewerAssertion) -> AssertionAdded:
     """Replace an assertion by a newer one."""
     change = _change(
@@ -237,55 +279,25 @@ async def supersede_assertion(call: Call, given: NewerAssertion) -> AssertionAdd
     return await _apply(call, change, AssertionAdded)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/assertions/{assertion}/archive"),
+    rate="modify",
+    reach="within",
+)
 async def archive_assertion(call: Call, given: AssertionPath) -> AssertionArchived:
     """Delete an assertion."""
     change = _change("archive_assertion", given, assertion=given.assertion)
     return await _apply(call, change, AssertionArchived)
 
 
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/ontology/assertions/{assertion}/link-claim"),
+    rate="modify",
+    reach="within",
+)
 async def link_assertion(call: Call, given: AssertionLink) -> AssertionLinked:
     """Say which claim an assertion is about."""
     change = _change("link_assertion", given, assertion=given.assertion, attribute=given.attribute)
     return await _apply(call, change, AssertionLinked)
-
-
-_PIN: Final = "/api/knowledge/entities/{entity}/pin"
-_ALIASES: Final = "/api/ontology/entities/{entity}/aliases"
-_ASSERTIONS: Final = "/api/ontology/assertions"
-PIN_ENTITY: Final = change_operation("pin_entity", EntityInput, pin_entity, Route("POST", _PIN))
-UNPIN_ENTITY: Final = change_operation(
-    "unpin_entity", EntityInput, unpin_entity, Route("DELETE", _PIN)
-)
-ADD_ALIAS: Final = change_operation(
-    "add_alias", AliasInput, add_alias, Route("POST", _ALIASES, (201,))
-)
-REMOVE_ALIAS: Final = change_operation(
-    "remove_alias", AliasPath, remove_alias, Route("DELETE", f"{_ALIASES}/{{alias_id}}")
-)
-PLAN_MERGE: Final = change_operation(
-    "plan_merge",
-    MergePlanInput,
-    plan_merge,
-    Route("POST", "/api/ontology/proposals/repair/merge-plan"),
-)
-ADD_ASSERTION: Final = change_operation(
-    "add_assertion", AssertionInput, add_assertion, Route("POST", _ASSERTIONS, (201,))
-)
-SUPERSEDE_ASSERTION: Final = change_operation(
-    "supersede_assertion",
-    NewerAssertion,
-    supersede_assertion,
-    Route("POST", f"{_ASSERTIONS}/{{assertion}}/supersede"),
-)
-ARCHIVE_ASSERTION: Final = change_operation(
-    "archive_assertion",
-    AssertionPath,
-    archive_assertion,
-    Route("POST", f"{_ASSERTIONS}/{{assertion}}/archive"),
-)
-LINK_ASSERTION: Final = change_operation(
-    "link_assertion",
-    AssertionLink,
-    link_assertion,
-    Route("POST", f"{_ASSERTIONS}/{{assertion}}/link-claim"),
-)

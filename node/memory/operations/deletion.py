@@ -21,23 +21,23 @@ from node.api.inputs import (
     User,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import Omittable, Result
 from node.api.route import Reply, Route
+from node.memory import forget as forgetting
 from node.memory.forget import (
     MAX_IDS,
     count_matching,
-    forget,
     forget_matching,
-    recover,
     soft_delete,
     soft_delete_matching,
 )
 from node.memory.operations.reads import GetInput
 from node.memory.operations.results import ChangedMemory, HitInfo, changed_memory, hit_info
-from node.search.operations.recall import RECALL, OwnFilters, resolve_filters
+from node.search import recall as searching
+from node.search.operations.recall import OwnFilters, recall, resolve_filters
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
-from node.search.recall import RecallResult, recall
+from node.search.recall import RecallResult
 from storage.errors import InvalidInput
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, MemoryKind, id_text
@@ -122,7 +122,21 @@ class Matches(Result):
     limit: Omittable[int] = UNSET
 
 
-async def delete_memories(call: Call, given: DeletionInput) -> Deletion:
+def _deleted(call: Call, given: DeletionInput, done: Deletion) -> DeletedIds | Matches | Candidates:
+    if not isinstance(done, DeletionResult):
+        return _matched(call, done)
+    return DeletedIds([*map(id_text, done.done)], [*map(id_text, done.already)])
+
+
+@operation(
+    Permission.FORGET,
+    Route("POST", "/api/memory/delete"),
+    view=_deleted,
+    counted=True,
+    reach="within",
+    idempotent=True,
+)
+async def delete(call: Call, given: DeletionInput) -> Deletion:
     """Delete memories, which can be recovered for a time; peers delete their copies at once."""
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
@@ -135,13 +149,30 @@ async def delete_memories(call: Call, given: DeletionInput) -> Deletion:
     return DeletionResult(tuple(deleted_now), tuple(each for each in ids if each not in deleted))
 
 
-async def forget_memories(call: Call, given: DeletionInput) -> Deletion:
+def _forgotten(
+    call: Call, given: DeletionInput, done: Deletion
+) -> ForgottenIds | Matches | Candidates:
+    if not isinstance(done, DeletionResult):
+        return _matched(call, done)
+    held = [*map(id_text, done.held)]
+    return ForgottenIds([*map(id_text, done.done)], [*map(id_text, done.already)], held or UNSET)
+
+
+@operation(
+    Permission.FORGET,
+    Route("POST", "/api/memory/forget"),
+    view=_forgotten,
+    counted=True,
+    reach="within",
+    idempotent=True,
+)
+async def forget(call: Call, given: DeletionInput) -> Deletion:
     """Remove memories permanently, here and at every peer."""
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
         return await _delete_matching(call, agent, given, forget_matching, with_deleted=True)
     ids = _ids(call, given)
-    result = await forget(
+    result = await forgetting.forget(
         call.services.memory, agent, ids, actor=call.credential.actor, reason=given.reason
     )
     already = frozenset(result.already)
@@ -150,27 +181,37 @@ async def forget_memories(call: Call, given: DeletionInput) -> Deletion:
     return DeletionResult(done, result.already, result.kept)
 
 
-async def recover_memory(call: Call, given: GetInput) -> Memory:
-    """Restore a deleted memory."""
-    agent = call.agent(given.agent_id)
-    return await recover(call.services.memory, agent, given.id, actor=call.credential.actor)
-
-
 def _recovered(call: Call, given: GetInput, memory: Memory) -> Reply[ChangedMemory]:
     return changed_memory(call, given.id, memory)
+
+
+@operation(
+    Permission.RECOVER,
+    Route("POST", "/api/memory/recover"),
+    view=_recovered,
+    rate="modify",
+    counted=True,
+    reach="within",
+)
+async def recover(call: Call, given: GetInput) -> Memory:
+    """Restore a deleted memory."""
+    agent = call.agent(given.agent_id)
+    return await forgetting.recover(
+        call.services.memory, agent, given.id, actor=call.credential.actor
+    )
 
 
 async def _delete_matching(
     call: Call,
     agent: AgentProfile,
     given: DeletionInput,
-    delete: Callable[..., Awaitable[int]],
+    remove: Callable[..., Awaitable[int]],
     *,
     with_deleted: bool,
 ) -> MatchCount | RecallResult:
-    """Apply `delete` to the memories that match the filters, or search for the `query`.
+    """Apply `remove` to the memories that match the filters, or search for the `query`.
 
-    `with_deleted`: `delete` also applies to soft-deleted memories, so a dry run counts them.
+    `with_deleted`: `remove` also applies to soft-deleted memories, so a dry run counts them.
     """
     if given.query is not None:
         _check_exclusive(given, "query")
@@ -179,11 +220,11 @@ async def _delete_matching(
     wanted = resolve_filters(call, agent, given.filters or OwnFilters())
     context = call.services.memory
     if given.dry_run:
-        call.spend("recall")  # counts against this rate limit
+        call.spend("recall")
         count = await count_matching(context, agent, wanted, MAX_COUNT, deleted=with_deleted)
         return MatchCount(count, dry_run=True)
     call.spend("batchForget")
-    count = await delete(
+    count = await remove(
         context,
         agent,
         wanted,
@@ -195,14 +236,14 @@ async def _delete_matching(
 
 
 async def _candidates(call: Call, agent: AgentProfile, query: str) -> RecallResult:
-    authorize(call.credential, RECALL)
+    authorize(call.credential, recall)
     call.spend("recall")
     # CELL: memories as the agent stored them, not summaries.
     own = Filters(agents=frozenset((agent.id,)), kinds=frozenset((MemoryKind.CELL,)))
     similar = RecallQuery(
         query, agent.for_user(agent.user_id), MAX_CANDIDATES, own, all_matches=True
     )
-    return await recall(call.services.memory, similar)
+    return await searching.recall(call.services.memory, similar)
 
 
 def _check_exclusive(given: DeletionInput, name: str) -> None:
@@ -224,21 +265,6 @@ def _ids(call: Call, given: DeletionInput) -> list[MemoryId]:
     return list(dict.fromkeys(ids or ()))
 
 
-def _deleted(call: Call, given: DeletionInput, done: Deletion) -> DeletedIds | Matches | Candidates:
-    if not isinstance(done, DeletionResult):
-        return _matched(call, done)
-    return DeletedIds([*map(id_text, done.done)], [*map(id_text, done.already)])
-
-
-def _forgotten(
-    call: Call, given: DeletionInput, done: Deletion
-) -> ForgottenIds | Matches | Candidates:
-    if not isinstance(done, DeletionResult):
-        return _matched(call, done)
-    held = [*map(id_text, done.held)]
-    return ForgottenIds([*map(id_text, done.done)], [*map(id_text, done.already)], held or UNSET)
-
-
 def _matched(call: Call, found: MatchCount | RecallResult) -> Matches | Candidates:
     if isinstance(found, RecallResult):
         hits = [hit_info(call.services, hit) for hit in found.hits]
@@ -246,38 +272,3 @@ def _matched(call: Call, found: MatchCount | RecallResult) -> Matches | Candidat
     if found.dry_run:
         return Matches(found.count, dry_run=True, limit=MAX_COUNT)
     return Matches(found.count)
-
-
-DELETE: Final = Operation(
-    "delete",
-    Permission.FORGET,
-    DeletionInput,
-    delete_memories,
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/memory/delete"),
-    view=_deleted,
-    idempotent=True,
-)
-FORGET: Final = Operation(
-    "forget",
-    Permission.FORGET,
-    DeletionInput,
-    forget_memories,
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/memory/forget"),
-    view=_forgotten,
-    idempotent=True,
-)
-RECOVER: Final = Operation(
-    "recover",
-    Permission.RECOVER,
-    GetInput,
-    recover_memory,
-    rate="modify",
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/memory/recover"),
-    view=_recovered,
-)

@@ -23,7 +23,7 @@ from node.api.inputs import (
     converted,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import Count, JsonObject, Result, Time
 from node.api.route import Route
 from node.memory.items import store
@@ -188,6 +188,19 @@ class NamespaceList(Result):
     namespaces: list[list[str]]
 
 
+def _count(call: Call, given: Input, count: int) -> Count:
+    return Count(count)
+
+
+@operation(
+    Permission.REMEMBER,
+    Route("POST", "/api/items/put"),
+    view=_count,
+    rate="remember",
+    counted=True,
+    reach="within",
+    idempotent=True,
+)
 async def put_items(call: Call, given: PutItemsInput) -> int:
     """Store JSON objects under keys, replacing existing ones."""
     if given.visibility is Visibility.ARCHIVED:
@@ -211,74 +224,6 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
     )
 
 
-async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
-    """Items by key; missing ones are left out."""
-    keys = list(dict.fromkeys(each.place for each in given.keys))
-    found = await store.get(
-        call.services.memory,
-        call.agent(given.agent_id),
-        keys,
-        refresh=given.refresh_ttl and _may_write(call),
-    )
-    return [found[key] for key in keys if key in found]
-
-
-async def delete_items(call: Call, given: DeleteItemsInput) -> int:
-    """Delete items by key; returns how many existed."""
-    keys = list(dict.fromkeys(each.place for each in given.keys))
-    return await store.delete(
-        call.services.memory, call.agent(given.agent_id), keys, actor=call.credential.actor
-    )
-
-
-async def search_items(call: Call, given: SearchItemsInput) -> list[FoundItem]:
-    """Search items by text and by conditions on their fields."""
-    return await store.search(
-        call.services.memory,
-        call.agent(given.agent_id),
-        given.namespace,
-        query=given.query,
-        conditions=given.filter or None,
-        limit=given.limit,
-        offset=given.offset,
-        refresh=given.refresh_ttl and _may_write(call),
-    )
-
-
-async def refresh_items(call: Call, given: RefreshItemsInput) -> int:
-    """Restart the TTLs of all items in some namespaces, so that they expire together.
-
-    As with a read, a credential that cannot write restarts nothing.
-    """
-    agent = call.agent(given.agent_id)
-    if not _may_write(call):
-        return 0
-    return await store.refresh_together(call.services.memory, agent, given.namespaces)
-
-
-async def list_namespaces(call: Call, given: NamespacesInput) -> list[tuple[str, ...]]:
-    """The namespaces with items of the agent."""
-    context = call.services.memory
-    return await context.db.read_committed(
-        items.namespaces,
-        call.agent(given.agent_id),
-        context.now(),
-        prefix=given.prefix,
-        suffix=given.suffix,
-        depth=given.max_depth,
-        limit=given.limit,
-        offset=given.offset,
-    )
-
-
-def _may_write(call: Call) -> bool:
-    return Permission.REMEMBER in call.credential.permissions
-
-
-def _count(call: Call, given: Input, count: int) -> Count:
-    return Count(count)
-
-
 def _item_list(call: Call, given: Input, found: list[FoundItem]) -> ItemList:
     """An item is stored as a memory, its namespace in `scope_label` and its key in `source_id`."""
     return ItemList(
@@ -298,78 +243,113 @@ def _item_list(call: Call, given: Input, found: list[FoundItem]) -> ItemList:
     )
 
 
+@operation(
+    Permission.RECALL,
+    Route("POST", "/api/items/get"),
+    view=_item_list,
+    rate="recall",
+    reach="within",
+    reads_only=True,
+    place="by_refresh",
+)
+async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
+    """Items by key; missing ones are left out."""
+    keys = list(dict.fromkeys(each.place for each in given.keys))
+    found = await store.get(
+        call.services.memory,
+        call.agent(given.agent_id),
+        keys,
+        refresh=given.refresh_ttl and _may_write(call),
+    )
+    return [found[key] for key in keys if key in found]
+
+
+@operation(
+    Permission.FORGET,
+    Route("POST", "/api/items/delete"),
+    view=_count,
+    rate="remember",
+    counted=True,
+    reach="within",
+    idempotent=True,
+)
+async def delete_items(call: Call, given: DeleteItemsInput) -> int:
+    """Delete items by key; returns how many existed."""
+    keys = list(dict.fromkeys(each.place for each in given.keys))
+    return await store.delete(
+        call.services.memory, call.agent(given.agent_id), keys, actor=call.credential.actor
+    )
+
+
+@operation(
+    Permission.RECALL,
+    Route("POST", "/api/items/search"),
+    view=_item_list,
+    rate="recall",
+    reach="within",
+    reads_only=True,
+    place="by_refresh",
+)
+async def search_items(call: Call, given: SearchItemsInput) -> list[FoundItem]:
+    """Search items by text and by conditions on their fields."""
+    return await store.search(
+        call.services.memory,
+        call.agent(given.agent_id),
+        given.namespace,
+        query=given.query,
+        conditions=given.filter or None,
+        limit=given.limit,
+        offset=given.offset,
+        refresh=given.refresh_ttl and _may_write(call),
+    )
+
+
+@operation(
+    Permission.RECALL,
+    Route("POST", "/api/items/refresh"),
+    view=_count,
+    rate="recall",
+    reach="within",
+    idempotent=True,
+)
+async def refresh_items(call: Call, given: RefreshItemsInput) -> int:
+    """Restart the TTLs of all items in some namespaces, so that they expire together.
+
+    As with a read, a credential that cannot write restarts nothing.
+    """
+    agent = call.agent(given.agent_id)
+    if not _may_write(call):
+        return 0
+    return await store.refresh_together(call.services.memory, agent, given.namespaces)
+
+
 def _namespace_list(call: Call, given: Input, found: list[tuple[str, ...]]) -> NamespaceList:
     return NamespaceList([*map(list, found)])
 
 
-PUT_ITEMS: Final = Operation(
-    "put_items",
-    Permission.REMEMBER,
-    PutItemsInput,
-    put_items,
-    rate="remember",
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/items/put"),
-    view=_count,
-    idempotent=True,
-)
-GET_ITEMS: Final = Operation(
-    "get_items",
+@operation(
     Permission.RECALL,
-    GetItemsInput,
-    get_items,
-    rate="recall",
-    reach="within",
-    route=Route("POST", "/api/items/get"),
-    view=_item_list,
-    reads_only=True,
-    place="by_refresh",
-)
-DELETE_ITEMS: Final = Operation(
-    "delete_items",
-    Permission.FORGET,
-    DeleteItemsInput,
-    delete_items,
-    rate="remember",
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/items/delete"),
-    view=_count,
-    idempotent=True,
-)
-SEARCH_ITEMS: Final = Operation(
-    "search_items",
-    Permission.RECALL,
-    SearchItemsInput,
-    search_items,
-    rate="recall",
-    reach="within",
-    route=Route("POST", "/api/items/search"),
-    view=_item_list,
-    reads_only=True,
-    place="by_refresh",
-)
-REFRESH_ITEMS: Final = Operation(
-    "refresh_items",
-    Permission.RECALL,
-    RefreshItemsInput,
-    refresh_items,
-    rate="recall",
-    reach="within",
-    route=Route("POST", "/api/items/refresh"),
-    view=_count,
-    idempotent=True,
-)
-LIST_NAMESPACES: Final = Operation(
-    "list_namespaces",
-    Permission.RECALL,
-    NamespacesInput,
-    list_namespaces,
-    rate="recall",
-    reach="within",
-    route=Route("POST", "/api/items/namespaces"),
+    Route("POST", "/api/items/namespaces"),
     view=_namespace_list,
+    rate="recall",
+    reach="within",
     reads_only=True,
     place="reader",
 )
+async def list_namespaces(call: Call, given: NamespacesInput) -> list[tuple[str, ...]]:
+    """The namespaces with items of the agent."""
+    context = call.services.memory
+    return await context.db.read_committed(
+        items.namespaces,
+        call.agent(given.agent_id),
+        context.now(),
+        prefix=given.prefix,
+        suffix=given.suffix,
+        depth=given.max_depth,
+        limit=given.limit,
+        offset=given.offset,
+    )
+
+
+def _may_write(call: Call) -> bool:
+    return Permission.REMEMBER in call.credential.permissions

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Annotated, Final, Literal
+from typing import Annotated, Literal
 
 from msgspec import UNSET
 from pydantic import BeforeValidator, Field
@@ -19,7 +19,7 @@ from node.api.inputs import (
     User,
     clamped,
 )
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
 from node.memory.maps.maker import labels_of
@@ -99,6 +99,13 @@ class MapPage(CamelResult):
     edges: list[tuple[int, int]]
 
 
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/embeddings/projection", (200, 202)),
+    rate="recall",
+    reach="within",
+    place="active",
+)
 async def map_memories(call: Call, given: MapInput) -> Reply[MapPage | MapPending]:
     """The memories of an agent as points, similar ones close together; poll until computed."""
     agent = call.agent(given.agent_id)
@@ -170,15 +177,3 @@ def _point(call: Call, label: MapLabel, place: list[float]) -> MapPoint:
         created_at=iso_time(label.created_at),
         **dict(zip("xyz", place, strict=False)),
     )
-
-
-MAP_MEMORIES: Final = Operation(
-    "map_memories",
-    Permission.RECALL,
-    MapInput,
-    map_memories,
-    rate="recall",
-    reach="within",
-    route=Route("GET", "/api/embeddings/projection", (200, 202)),
-    place="active",
-)

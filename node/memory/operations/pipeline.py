@@ -12,11 +12,12 @@ import msgspec
 
 from node.access.tokens import Permission
 from node.api.inputs import Flag, Id, Input, Name, Nothing, User, clamped
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import CamelResult, Result, Time
 from node.api.route import Route
 from node.memory.operations.results import MemoryInfo, memory_info
-from node.memory.pipeline.decisions import DecisionWithMemories, list_decisions, resolve
+from node.memory.pipeline import decisions
+from node.memory.pipeline.decisions import DecisionWithMemories
 from storage.model import id_text, iso_time
 from storage.rows.maintenance import memory_jobs, model_jobs
 
@@ -109,6 +110,7 @@ class PipelineState(Result):
     language_model: ModelState | None
 
 
+@operation(Permission.DIAGNOSTICS, Route("GET", "/api/pipeline"))
 async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
     """Whether new memories are compared with earlier ones, and the job queue."""
     settings, db = call.services.reloader.current.pipeline, call.services.db
@@ -124,23 +126,30 @@ async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
     return PipelineState(settings.enabled, settings.destructive, jobs, dead, state)
 
 
+@operation(Permission.ADMIN, Route("POST", "/api/pipeline/retry"), rate="admin")
 async def retry_jobs(call: Call, given: Nothing) -> Retried:
     """Retry the jobs of the pipeline and of the language model that failed permanently."""
     return Retried(await call.services.db.transact(memory_jobs.revive))
 
 
-async def page_of_decisions(call: Call, given: DecisionListInput) -> DecisionPage:
+@operation(
+    Permission.RECALL, Route("GET", "/api/pipeline/decisions"), rate="recall", reach="within"
+)
+async def list_decisions(call: Call, given: DecisionListInput) -> DecisionPage:
     """New memories that replace, deny or repeat an earlier one."""
     agent = call.agent(given.agent_id)
-    found = await list_decisions(
+    found = await decisions.list_decisions(
         call.services.memory, agent, review=given.review, limit=given.limit, offset=given.offset
     )
     return DecisionPage([_decision_info(call, each) for each in found], given.limit, given.offset)
 
 
+@operation(
+    Permission.MODIFY, Route("POST", "/api/pipeline/decisions/{id}"), rate="modify", reach="within"
+)
 async def settle_decision(call: Call, given: SettleInput) -> DecisionInfo:
     """Let a new memory replace the earlier one that it is about, or keep both."""
-    decided = await resolve(
+    decided = await decisions.resolve(
         call.services.memory,
         call.agent(given.agent_id),
         given.id,
@@ -162,38 +171,3 @@ def _decision_info(call: Call, decided: DecisionWithMemories) -> DecisionInfo:
         memory=memory_info(call.services, decided.memory),
         earlier=memory_info(call.services, decided.target),
     )
-
-
-PIPELINE_STATE: Final = Operation(
-    "pipeline_state",
-    Permission.DIAGNOSTICS,
-    Nothing,
-    pipeline_state,
-    route=Route("GET", "/api/pipeline"),
-)
-RETRY_JOBS: Final = Operation(
-    "retry_jobs",
-    Permission.ADMIN,
-    Nothing,
-    retry_jobs,
-    rate="admin",
-    route=Route("POST", "/api/pipeline/retry"),
-)
-LIST_DECISIONS: Final = Operation(
-    "list_decisions",
-    Permission.RECALL,
-    DecisionListInput,
-    page_of_decisions,
-    rate="recall",
-    reach="within",
-    route=Route("GET", "/api/pipeline/decisions"),
-)
-SETTLE_DECISION: Final = Operation(
-    "settle_decision",
-    Permission.MODIFY,
-    SettleInput,
-    settle_decision,
-    rate="modify",
-    reach="within",
-    route=Route("POST", "/api/pipeline/decisions/{id}"),
-)

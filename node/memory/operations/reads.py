@@ -30,7 +30,7 @@ from node.api.inputs import (
     cursor_time,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import CamelResult, CursorPage, Result, Time
 from node.api.route import Route
 from node.memory import reads
@@ -186,6 +186,13 @@ class MemoryHistory(CursorPage):
     offset: int
 
 
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/memory/{id}"),
+    view=tagged_memory,
+    rate="recall",
+    reach="within",
+)
 async def get(call: Call, given: GetInput) -> Memory:
     """One memory."""
     return await reads.get(call.services.memory, call.viewer(given.agent_id), given.id)
@@ -198,6 +205,20 @@ class FoundMemories(msgspec.Struct, frozen=True):
     missing: list[MemoryId]
 
 
+def _memories_by_id(call: Call, given: GetManyInput, found: FoundMemories) -> MemoriesById:
+    memories = [memory_info(call.services, row) for row in found.rows]
+    return MemoriesById(memories, [*map(id_text, found.missing)])
+
+
+@operation(
+    Permission.RECALL,
+    Route("POST", "/api/memory/get"),
+    view=_memories_by_id,
+    rate="recall",
+    reach="within",
+    reads_only=True,
+    place="reader",
+)
 async def get_many(call: Call, given: GetManyInput) -> FoundMemories:
     """Up to 200 memories by id."""
     ids = list(dict.fromkeys(given.ids))
@@ -215,6 +236,23 @@ class HistoryPage(msgspec.Struct, frozen=True):
     more: bool
 
 
+def _memory_history(call: Call, given: HistoryInput, found: HistoryPage) -> MemoryHistory:
+    return MemoryHistory(
+        id=id_text(found.memory_id),
+        events=[*map(history_event, found.events)],
+        limit=given.limit,
+        offset=given.offset,
+        next_cursor=write_event_cursor(found.events[-1].place) if found.more else UNSET,
+    )
+
+
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/memory/{id}/history"),
+    view=_memory_history,
+    rate="recall",
+    reach="within",
+)
 async def history(call: Call, given: HistoryInput) -> HistoryPage:
     """The events of a memory, also of a deleted one."""
     events, more = await reads.events_page(
@@ -235,7 +273,20 @@ class MemoryPage(msgspec.Struct, frozen=True):
     next: SortKey | None
 
 
-async def page(call: Call, given: ListInput) -> MemoryPage:
+def _memory_list(call: Call, given: ListInput, found: MemoryPage) -> MemoryList:
+    memories = [memory_info(call.services, row) for row in found.rows]
+    cursor = UNSET if found.next is None else write_cursor(found.next)
+    return MemoryList(memories, given.limit, given.offset, next_cursor=cursor)
+
+
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/memories"),
+    view=_memory_list,
+    rate="recall",
+    reach="within",
+)
+async def list_(call: Call, given: ListInput) -> MemoryPage:
     """A page of memories, newest first; those of a sequence in its order."""
     agent = call.viewer(given.agent_id)
     if given.about is not None and given.agent:
@@ -260,33 +311,13 @@ async def page(call: Call, given: ListInput) -> MemoryPage:
     return MemoryPage(rows, last.place if given.sequence is None else last.place_in_sequence)
 
 
-def _memory_list(call: Call, given: ListInput, found: MemoryPage) -> MemoryList:
-    memories = [memory_info(call.services, row) for row in found.rows]
-    cursor = UNSET if found.next is None else write_cursor(found.next)
-    return MemoryList(memories, given.limit, given.offset, next_cursor=cursor)
-
-
-def _memories_by_id(call: Call, given: GetManyInput, found: FoundMemories) -> MemoriesById:
-    memories = [memory_info(call.services, row) for row in found.rows]
-    return MemoriesById(memories, [*map(id_text, found.missing)])
-
-
-def _memory_history(call: Call, given: HistoryInput, found: HistoryPage) -> MemoryHistory:
-    return MemoryHistory(
-        id=id_text(found.memory_id),
-        events=[*map(history_event, found.events)],
-        limit=given.limit,
-        offset=given.offset,
-        next_cursor=write_event_cursor(found.events[-1].place) if found.more else UNSET,
-    )
-
-
+@operation(Permission.RECALL, Route("GET", "/api/memory/by-source"), rate="recall", reach="within")
 async def list_by_source(call: Call, given: SourceQuery) -> MemoryList:
     """The memories from one source, such as a file."""
     wanted = ListInput(
         source_type=given.type, source_id=given.id, agent_id=given.agent_id, limit=reads.MAX_PAGE
     )
-    return _memory_list(call, wanted, await page(call, wanted))
+    return _memory_list(call, wanted, await list_.handler(call, wanted))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -323,6 +354,7 @@ class MemoryCopies(CamelResult):
     received_from: list[str]  # the peers that pushed it here, while that is recorded
 
 
+@operation(Permission.DIAGNOSTICS, Route("GET", "/api/memory/{id}/copies"), rate="recall")
 async def copies(call: Call, given: CopiesInput) -> MemoryCopies:
     """The peers that hold a memory, and where this node sent it; no content."""
 
@@ -349,64 +381,3 @@ async def copies(call: Call, given: CopiesInput) -> MemoryCopies:
         )
 
     return await call.services.db.read(snapshot)
-
-
-COPIES: Final = Operation(
-    "copies",
-    Permission.DIAGNOSTICS,
-    CopiesInput,
-    copies,
-    rate="recall",
-    route=Route("GET", "/api/memory/{id}/copies"),
-)
-GET: Final = Operation(
-    "get",
-    Permission.RECALL,
-    GetInput,
-    get,
-    rate="recall",
-    reach="within",
-    route=Route("GET", "/api/memory/{id}"),
-    view=tagged_memory,
-)
-GET_MANY: Final = Operation(
-    "get_many",
-    Permission.RECALL,
-    GetManyInput,
-    get_many,
-    rate="recall",
-    reach="within",
-    route=Route("POST", "/api/memory/get"),
-    view=_memories_by_id,
-    reads_only=True,
-    place="reader",
-)
-HISTORY: Final = Operation(
-    "history",
-    Permission.RECALL,
-    HistoryInput,
-    history,
-    rate="recall",
-    reach="within",
-    route=Route("GET", "/api/memory/{id}/history"),
-    view=_memory_history,
-)
-LIST: Final = Operation(
-    "list",
-    Permission.RECALL,
-    ListInput,
-    page,
-    rate="recall",
-    reach="within",
-    route=Route("GET", "/api/memories"),
-    view=_memory_list,
-)
-LIST_BY_SOURCE: Final = Operation(
-    "list_by_source",
-    Permission.RECALL,
-    SourceQuery,
-    list_by_source,
-    Route("GET", "/api/memory/by-source"),
-    rate="recall",
-    reach="within",
-)

@@ -76,7 +76,7 @@ class MemoryInfo(RowFields):
 
     superseded_at: Time | None
     tags: list[str]
-    unconfirmed: Omittable[bool] = UNSET  # as for a hit
+    unconfirmed: Omittable[bool] = UNSET  # see `HitInfo.unconfirmed`
 
 
 class ChangedMemory(MemoryInfo, kw_only=True):

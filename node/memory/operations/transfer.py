@@ -28,7 +28,7 @@ from node.api.inputs import (
     converted,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import Omittable, Result, Time, encode
 from node.api.route import EVENTS, MAX_IMPORT, NDJSON, Reply, Route
@@ -160,7 +160,8 @@ def _without_read_only(value: object) -> object:
     if line.get("superseded_by") is None:
         line.pop("superseded_at", None)
     elif line.get("id") is None or line.get("superseded_at") is None:
-        # An export of an earlier release: the memory must not become current again.
+        # Earlier releases exported too little to restore the link. Archiving the memory keeps it
+        # from becoming current again.
         del line["superseded_by"]
         line["visibility"] = Visibility.ARCHIVED.value
     return line
@@ -300,7 +301,13 @@ class DeliveryInfo(Result):
     memory: MemoryInfo
 
 
-async def export(call: Call, given: ExportInput) -> Reply[ExportLine]:
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/memory/export", answers=(NDJSON,)),
+    rate="recall",
+    reach="within",
+)
+async def export_memories(call: Call, given: ExportInput) -> Reply[ExportLine]:
     """Export the memories of an agent, or those of one user.
 
     An export is meant to be complete, so `all_users` is on by default for a credential that has
@@ -334,7 +341,8 @@ async def encode_export(call: Call, rows: Sequence[Memory]) -> bytes:
 
 
 def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportLine:
-    if row.corrected:  # an import would make that permanent, although the correction may go
+    # The correction may still be removed, but an import would keep the memory superseded for good.
+    if row.corrected:
         row = replace(row, superseded_by=None, superseded_at=None)
     info = memory_info(call.services, row)
     line = ExportLine(
@@ -348,7 +356,14 @@ def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportL
     return line
 
 
-async def import_lines(call: Call, given: ImportInput) -> ImportReport:
+@operation(
+    Permission.REMEMBER,
+    Route("POST", "/api/memory/import", media=NDJSON, max_body=MAX_IMPORT),
+    rate="remember",
+    reach="within",
+    idempotent=True,
+)
+async def import_memories(call: Call, given: ImportInput) -> ImportReport:
     """Store one memory per line; each line has its own result."""
     if not given.lines:
         raise InvalidInput("the body has no lines")
@@ -430,6 +445,14 @@ class CheckedImport(Result):
     model_tokens: Omittable[int] = UNSET  # a local model embeds only so many tokens of a text
 
 
+@operation(
+    Permission.REMEMBER,
+    Route("POST", "/api/memory/import/check", max_body=MAX_IMPORT),
+    rate="recall",
+    reach="within",
+    reads_only=True,
+    removes_nothing=True,
+)
 async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
     """Check what an import of these lines would do, without storing anything."""
     usages = Usages.planned(
@@ -579,6 +602,38 @@ def _check_owner(call: Call, line: ImportLine) -> None:
     raise Conflict("the memory belongs to another agent; use `import --as AGENT` to adopt it")
 
 
+def _deliveries(call: Call, given: WatchInput, feed: Feed) -> Reply[Subscribed | DeliveryInfo]:
+    """Deliveries as server-sent events for a client that accepts them, else as lines."""
+
+    def data(each: DeliveredMemory) -> bytes:
+        return encode(delivery_info(call.services, each))
+
+    async def lines() -> AsyncGenerator[bytes, None]:
+        yield encode(Subscribed(watching=True, after=feed.after)) + b"\n"
+        while True:
+            found = await feed.read(PAGE, KEEP_ALIVE_S)
+            yield b"".join(data(each) + b"\n" for each in found) or b"\n"
+
+    async def events() -> AsyncGenerator[bytes, None]:
+        yield b'event: watching\ndata: {"after":%d}\n\n' % feed.after
+        while True:
+            found = await feed.read(PAGE, KEEP_ALIVE_S)
+            parts = (b"id: %d\nevent: memory\ndata: %b\n\n" % (one.seq, data(one)) for one in found)
+            yield b"".join(parts) or b": still here\n\n"
+
+    if _wants_events(call):
+        return Reply(stream=events(), endless=True, media_type=EVENTS)
+    return Reply(stream=lines(), endless=True, media_type=NDJSON)
+
+
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/memory/watch", answers=(NDJSON, EVENTS)),
+    view=_deliveries,
+    rate="recall",
+    reach="within",
+    place="active",
+)
 async def watch(call: Call, given: WatchInput) -> Feed:
     """Subscribe to an agent's deliveries: memories that others share, matching its interests."""
     agent_id = call.agent(given.agent_id).id
@@ -607,70 +662,3 @@ def _last_event(call: Call) -> int:
 
 def delivery_info(services: Services, delivered: DeliveredMemory) -> DeliveryInfo:
     return DeliveryInfo(delivered.seq, memory_info(services, delivered.memory))
-
-
-def _deliveries(call: Call, given: WatchInput, feed: Feed) -> Reply[Subscribed | DeliveryInfo]:
-    """Deliveries as server-sent events for a client that accepts them, else as lines."""
-
-    def data(each: DeliveredMemory) -> bytes:
-        return encode(delivery_info(call.services, each))
-
-    async def lines() -> AsyncGenerator[bytes, None]:
-        yield encode(Subscribed(watching=True, after=feed.after)) + b"\n"
-        while True:
-            found = await feed.read(PAGE, KEEP_ALIVE_S)
-            yield b"".join(data(each) + b"\n" for each in found) or b"\n"
-
-    async def events() -> AsyncGenerator[bytes, None]:
-        yield b'event: watching\ndata: {"after":%d}\n\n' % feed.after
-        while True:
-            found = await feed.read(PAGE, KEEP_ALIVE_S)
-            parts = (b"id: %d\nevent: memory\ndata: %b\n\n" % (one.seq, data(one)) for one in found)
-            yield b"".join(parts) or b": still here\n\n"
-
-    if _wants_events(call):
-        return Reply(stream=events(), endless=True, media_type=EVENTS)
-    return Reply(stream=lines(), endless=True, media_type=NDJSON)
-
-
-EXPORT: Final = Operation(
-    "export_memories",
-    Permission.RECALL,
-    ExportInput,
-    export,
-    rate="recall",
-    reach="within",
-    route=Route("GET", "/api/memory/export", answers=(NDJSON,)),
-)
-IMPORT: Final = Operation(
-    "import_memories",
-    Permission.REMEMBER,
-    ImportInput,
-    import_lines,
-    rate="remember",
-    reach="within",
-    route=Route("POST", "/api/memory/import", media=NDJSON, max_body=MAX_IMPORT),
-    idempotent=True,
-)
-CHECK_IMPORT: Final = Operation(
-    "check_import",
-    Permission.REMEMBER,
-    CheckImportInput,
-    check_import,
-    rate="recall",
-    reach="within",
-    route=Route("POST", "/api/memory/import/check", max_body=MAX_IMPORT),
-    reads_only=True,
-    removes_nothing=True,
-)
-WATCH: Final = Operation(
-    "watch",
-    Permission.RECALL,
-    WatchInput,
-    watch,
-    rate="recall",
-    reach="within",
-    route=Route("GET", "/api/memory/watch", answers=(NDJSON, EVENTS)),
-    view=_deliveries,
-    place="active",
-)

@@ -40,12 +40,13 @@ from node.api.inputs import (
     described,
     mutually_exclusive,
 )
-from node.api.operation import Call, Operation, count_calls
+from node.api.operation import Call, count_calls, operation
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import Count, Result
 from node.api.route import Reply, Route
 from node.knowledge.remember_facts import WithFacts, remember_facts
-from node.memory.modify import Changes, modify, modify_matching
+from node.memory import modify as modifying
+from node.memory.modify import Changes, modify_matching
 from node.memory.operations.results import (
     ChangedMemory,
     DuplicateMemory,
@@ -54,14 +55,13 @@ from node.memory.operations.results import (
     changed_memory,
     stored_memory,
 )
+from node.memory.writing import remember as remembering
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import (
     MAX_BATCH,
     Chunked,
     Conversation,
     Turn,
-    remember,
-    remember_batch,
     remember_chunks,
     remember_conversation,
     remember_each,
@@ -315,14 +315,45 @@ Outcome: TypeAlias = RememberResult | MnemeshError
 Stored: TypeAlias = RememberResult | WithFacts | Chunked | Conversation
 
 
-async def remember_one(call: Call, given: RememberInput) -> Stored:
+def _remembered(
+    call: Call, given: RememberInput, done: Stored
+) -> NewMemory | DuplicateMemory | StoredChunks | StoredMessages:
+    if isinstance(done, RememberResult):
+        return stored_memory(call.services, done)
+    if isinstance(done, WithFacts):
+        result = stored_memory(call.services, done.stored)
+        result.operations = [
+            FactOutcome(id_text(one.id), one.operation, one.status, dict(one.result or {}) or UNSET)
+            for one in done.operations
+        ]
+        return result
+    if isinstance(done, Conversation):
+        ids = [id_text(turn.id) for turn in done.turns]
+        return StoredMessages(done.sequence, done.next_position, ids, done.deduped)
+    ids = [id_text(part.id) for part in done.parts]
+    return StoredChunks(
+        chunked=True, chunk_count=len(ids), group_id=done.group_id, ids=ids, deduped=done.deduped
+    )
+
+
+@operation(
+    Permission.REMEMBER,
+    Route("POST", "/api/memory/remember"),
+    view=_remembered,
+    rate="remember",
+    counted=True,
+    reach="within",
+    idempotent=True,
+    removes_nothing=True,
+)
+async def remember(call: Call, given: RememberInput) -> Stored:
     """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`."""
     if given.messages is not None:
         return await _remember_messages(call, given, given.messages)
     if given.chunks is None and (given.facts is not None or given.hints):
         return await _remember_facts(call, given, given.facts or FactsInput())
     if given.chunks is None:
-        result = await remember(call.services.memory, make_draft(call, given))
+        result = await remembering.remember(call.services.memory, make_draft(call, given))
         count_deduped(call, [result])
         return result
     if given.content:
@@ -344,7 +375,7 @@ async def _remember_facts(call: Call, given: RememberInput, facts: FactsInput) -
     payloads = {"entities": facts.entities, "claims": facts.claims, "links": facts.links}
     draft = make_draft(call, given)
     if not (any(payloads.values()) or given.hints):
-        result = await remember(call.services.memory, draft)
+        result = await remembering.remember(call.services.memory, draft)
         count_deduped(call, [result])
         return result
     agent = call.agent(given.agent_id)
@@ -375,7 +406,7 @@ async def _remember_messages(
 async def remember_group(
     call: Call, given: Sequence[MemoryInput], is_cancelled: Callable[[int], bool]
 ) -> list[RememberResult | Exception | None]:
-    """`remember_one` for independent requests: the result or error of each.
+    """`remember` for independent requests: the result or error of each.
 
     `is_cancelled` is called with each position when the commit begins; a cancelled request is not
     stored and its result is None. Each request counts as one call. Raises errors that concern
@@ -405,7 +436,32 @@ async def remember_group(
     return found
 
 
-async def remember_items(call: Call, given: BatchInput) -> list[Outcome]:
+def _stored_batch(call: Call, given: BatchInput, outcomes: list[Outcome]) -> StoredBatch:
+    batch = StoredBatch([], stored=0, deduped=0, failed=0)
+    for each in outcomes:
+        if isinstance(each, RememberResult):
+            result = stored_memory(call.services, each)
+            result.status = 200
+            batch.results.append(result)
+            batch.deduped += each.deduped
+            batch.stored += not each.deduped
+        else:
+            batch.results.append(failed_item(each))
+            batch.failed += 1
+    return batch
+
+
+@operation(
+    Permission.REMEMBER,
+    Route("POST", "/api/memory/remember/batch"),
+    view=_stored_batch,
+    rate="remember",
+    counted=True,
+    reach="within",
+    idempotent=True,
+    removes_nothing=True,
+)
+async def remember_batch(call: Call, given: BatchInput) -> list[Outcome]:
     """Store up to 500 memories; each has its own result."""
     if not 1 <= len(given.memories) <= MAX_BATCH:
         raise InvalidInput(f"memories must have 1 to {MAX_BATCH} items")
@@ -423,7 +479,9 @@ async def store_items(
     call: Call, items: Sequence[T | MnemeshError], make: Callable[[T], Draft]
 ) -> list[Outcome]:
     """Store the unsaved memories from `make` in one commit; one outcome for each item, in order."""
-    outcomes = await outcomes_of(items, make, partial(remember_batch, call.services.memory))
+    outcomes = await outcomes_of(
+        items, make, partial(remembering.remember_batch, call.services.memory)
+    )
     count_deduped(call, outcomes)
     return outcomes
 
@@ -505,7 +563,23 @@ def _project_for(call: Call, agent: AgentProfile, name: str | None) -> ProjectId
     return agent.project_id
 
 
-async def modify_memories(call: Call, given: ModifyInput) -> Memory | int:
+def _modified(call: Call, given: ModifyInput, done: Memory | int) -> Reply[ChangedMemory | Count]:
+    if isinstance(done, int):
+        return Reply(Count(done))
+    return changed_memory(call, given.id or done.id, done)
+
+
+@operation(
+    Permission.MODIFY,
+    Route("POST", "/api/memory/modify"),
+    view=_modified,
+    rate="modify",
+    counted=True,
+    reach="within",
+    idempotent=True,
+    idempotent_without="if_version",  # a second attempt would conflict with the first
+)
+async def modify(call: Call, given: ModifyInput) -> Memory | int:
     """Change a memory, or all that match; returns the memory or the number changed."""
     given = _with_if_match(given, call.headers.get("if-match", "*").strip())
     if given.id is None and given.filters is None:
@@ -527,7 +601,9 @@ async def modify_memories(call: Call, given: ModifyInput) -> Memory | int:
     agent = call.agent(given.agent_id)
     if given.id is not None:
         version = given.if_version
-        return await modify(context, agent, given.id, changes, if_version=version, actor=actor)
+        return await modifying.modify(
+            context, agent, given.id, changes, if_version=version, actor=actor
+        )
     if given.if_version is not None:
         raise InvalidInput("if_version and filters cannot be combined")
     return await modify_matching(
@@ -550,86 +626,3 @@ def _with_if_match(given: ModifyInput, tag: str) -> ModifyInput:
     if given.if_version is not None:
         raise InvalidInput("If-Match and if_version cannot be combined")
     return replace(given, if_version=int(match[1], 16))
-
-
-def _remembered(
-    call: Call, given: RememberInput, done: Stored
-) -> NewMemory | DuplicateMemory | StoredChunks | StoredMessages:
-    if isinstance(done, RememberResult):
-        return stored_memory(call.services, done)
-    if isinstance(done, WithFacts):
-        result = stored_memory(call.services, done.stored)
-        result.operations = [
-            FactOutcome(id_text(one.id), one.operation, one.status, dict(one.result or {}) or UNSET)
-            for one in done.operations
-        ]
-        return result
-    if isinstance(done, Conversation):
-        ids = [id_text(turn.id) for turn in done.turns]
-        return StoredMessages(done.sequence, done.next_position, ids, done.deduped)
-    ids = [id_text(part.id) for part in done.parts]
-    return StoredChunks(
-        chunked=True, chunk_count=len(ids), group_id=done.group_id, ids=ids, deduped=done.deduped
-    )
-
-
-def _stored_batch(call: Call, given: BatchInput, outcomes: list[Outcome]) -> StoredBatch:
-    batch = StoredBatch([], stored=0, deduped=0, failed=0)
-    for each in outcomes:
-        if isinstance(each, RememberResult):
-            result = stored_memory(call.services, each)
-            result.status = 200
-            batch.results.append(result)
-            batch.deduped += each.deduped
-            batch.stored += not each.deduped
-        else:
-            batch.results.append(failed_item(each))
-            batch.failed += 1
-    return batch
-
-
-def _modified(call: Call, given: ModifyInput, done: Memory | int) -> Reply[ChangedMemory | Count]:
-    if isinstance(done, int):
-        return Reply(Count(done))
-    return changed_memory(call, given.id or done.id, done)
-
-
-REMEMBER: Final = Operation(
-    "remember",
-    Permission.REMEMBER,
-    RememberInput,
-    remember_one,
-    rate="remember",
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/memory/remember"),
-    view=_remembered,
-    idempotent=True,
-    removes_nothing=True,
-)
-REMEMBER_BATCH: Final = Operation(
-    "remember_batch",
-    Permission.REMEMBER,
-    BatchInput,
-    remember_items,
-    rate="remember",
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/memory/remember/batch"),
-    view=_stored_batch,
-    idempotent=True,
-    removes_nothing=True,
-)
-MODIFY: Final = Operation(
-    "modify",
-    Permission.MODIFY,
-    ModifyInput,
-    modify_memories,
-    rate="modify",
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/memory/modify"),
-    view=_modified,
-    idempotent=True,
-    idempotent_without="if_version",  # a second attempt would conflict with the first
-)

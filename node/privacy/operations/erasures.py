@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, TypeAlias
@@ -40,9 +39,9 @@ from node.api.inputs import (
     cursor_time,
     described,
 )
-from node.api.operation import Call, Operation, R
+from node.api.operation import Call, operation
 from node.api.results import CursorPage, Result, Time
-from node.api.route import DSSE, HTML, JSON, Reply, Route
+from node.api.route import DSSE, HTML, Reply, Route
 from node.privacy.certificate_page import verified_page
 from node.privacy.operations.results import (
     LedgerProof,
@@ -215,6 +214,14 @@ class Reopened(Result):
     epoch: int
 
 
+@operation(
+    Permission.ERASE,
+    Route("POST", "/api/erasures", (200, 202)),
+    view=begun_erasure,
+    rate="erase",
+    reach="exact",
+    idempotent=True,
+)
 async def erase(call: Call, given: EraseInput) -> ErasureStatus:
     """Erase a scope, or return its running or finished erasure."""
     found_scope = await find_scope(call, given.scope)
@@ -237,6 +244,13 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
         ) from error
 
 
+@operation(
+    Permission.FORGET,
+    Route("POST", "/api/erasures/self", (200, 202)),
+    view=begun_erasure,
+    rate="forceDelete",
+    reach="exact",
+)
 async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
     """Erase the agent that the token is for, or return the erasure that this token began."""
     own, context = call.credential.bound, call.services.erasure
@@ -323,6 +337,7 @@ async def start_erasure(call: Call, request: EraseRequest, given: RequestInput) 
     return found
 
 
+@operation(READERS, Route("GET", "/api/erasures"), reach="exact")
 async def list_erasures(call: Call, given: ErasureListInput) -> ErasurePage:
     """Erasures of this node, newest first."""
     rows = await requests.listing(
@@ -338,6 +353,7 @@ async def list_erasures(call: Call, given: ErasureListInput) -> ErasurePage:
     return ErasurePage(shown, given.limit, next_cursor=_write_cursor(rows[-1]) if full else UNSET)
 
 
+@operation(READERS, Route("GET", "/api/erasures/{id}"), view=erasure_view, reach="exact")
 async def get_erasure(call: Call, given: ErasureId) -> ErasureStatus:
     """The state of an erasure."""
     await check_access(call, given.id)
@@ -357,6 +373,11 @@ async def _document(call: Call, given: ErasureId, name: str) -> bytes:
     return data
 
 
+@operation(
+    READERS,
+    Route("GET", "/api/erasures/{id}/certificate", (200, 304), answers=(DSSE,)),
+    reach="exact",
+)
 async def erasure_certificate(call: Call, given: ErasureId) -> Reply[SignedDocument]:
     """The signed certificate: what was erased on this node, and what is pending."""
     data = await _document(call, given, "certificate")
@@ -366,26 +387,31 @@ async def erasure_certificate(call: Call, given: ErasureId) -> Reply[SignedDocum
     return Reply(raw=data, headers={"ETag": tag}, media_type=DSSE)
 
 
+@operation(READERS, Route("GET", "/api/erasures/{id}/closure", answers=(DSSE,)), reach="exact")
 async def erasure_closure(call: Call, given: ErasureId) -> Reply[SignedDocument]:
     """The signed closure: the final status of every peer."""
     return Reply(raw=await _document(call, given, "closure"), media_type=DSSE)
 
 
+@operation(READERS, Route("GET", "/api/erasures/{id}/proof"), reach="exact")
 async def erasure_proof(call: Call, given: ErasureId) -> Reply[LedgerProof]:
     """The inclusion proof of the certificate's ledger entry."""
     return Reply(raw=await _document(call, given, "proof"))
 
 
+@operation(READERS, Route("GET", "/api/erasures/{id}/head", answers=(DSSE,)), reach="exact")
 async def erasure_head(call: Call, given: ErasureId) -> Reply[SignedDocument]:
     """The signed tree head of the ledger that the proof refers to."""
     return Reply(raw=await _document(call, given, "head"), media_type=DSSE)
 
 
+@operation(READERS, Route("GET", "/api/erasures/{id}/trust"), reach="exact")
 async def erasure_trust(call: Call, given: ErasureId) -> Reply[dict[str, TrustedKey]]:
     """The public keys that verify the documents."""
     return Reply(raw=await _document(call, given, "trust"))
 
 
+@operation(READERS, Route("GET", "/api/erasures/{id}/receipts"), reach="exact")
 async def erasure_receipts(call: Call, given: ErasureId) -> Receipts:
     """The signed receipts of the peers, and the notices that they answer."""
     found = await _documents(call, given)
@@ -395,6 +421,7 @@ async def erasure_receipts(call: Call, given: ErasureId) -> Receipts:
     return Receipts(receipts, [*map(signed_document, found["notices"])])
 
 
+@operation(READERS, Route("GET", "/api/erasures/{id}/addenda"), reach="exact")
 async def erasure_addenda(call: Call, given: ErasureId) -> Addenda:
     """Signed additions after the certificate, such as late receipts."""
     found = await _documents(call, given)
@@ -403,6 +430,9 @@ async def erasure_addenda(call: Call, given: ErasureId) -> Addenda:
     return Addenda([*map(signed_document, found["addenda"])])
 
 
+@operation(
+    READERS, Route("GET", "/api/erasures/{id}/page", answers=(HTML,)), rate="admin", reach="exact"
+)
 async def erasure_page(call: Call, given: ErasureId) -> Reply[bytes]:
     """The certificate as one page in plain words, to print or to send."""
     await check_access(call, given.id)
@@ -411,6 +441,7 @@ async def erasure_page(call: Call, given: ErasureId) -> Reply[bytes]:
     return Reply(raw=page, headers={"Content-Security-Policy": PAGE_POLICY}, media_type=HTML)
 
 
+@operation(READERS, Route("POST", "/api/erasures/{id}/opening"), rate="erase")
 async def open_memory(call: Call, given: OpeningInput) -> MemoryOpening:
     """Prove that the certificate counts a memory; the ledger records it."""
     requester = requests.requester_of(call.services.local, call.credential.actor)
@@ -418,12 +449,19 @@ async def open_memory(call: Call, given: OpeningInput) -> MemoryOpening:
     return msgspec.convert(made.as_json(), MemoryOpening)
 
 
+@operation(
+    Permission.ERASE,
+    Route("POST", "/api/erasures/{id}/physical"),
+    view=erasure_view,
+    rate="forceDelete",
+)
 async def clean_files(call: Call, given: ErasureId) -> ErasureStatus:
     """Rewrite the database files to remove the bytes of erased rows; requests wait."""
     await physical.clean(call.services.erasure, given.id)
     return await requests.status(call.services.erasure, given.id)
 
 
+@operation(Permission.ERASE, Route("POST", "/api/scopes/reopen"), rate="admin", reach="exact")
 async def reopen(call: Call, given: ReopenInput) -> Reopened:
     """Allow new memories for an erased scope, in its next epoch."""
     scope = await find_scope(call, given.scope)
@@ -505,97 +543,3 @@ def _name(call: Call, scope: Scope) -> str | None:
 
 def _write_cursor(row: dict[str, Any]) -> str:
     return f"{(row['requested_at'] - EARLIEST) // timedelta(microseconds=1)}-{row['erasure_id']}"
-
-
-ERASE: Final = Operation(
-    "erase",
-    Permission.ERASE,
-    EraseInput,
-    erase,
-    rate="erase",
-    reach="exact",
-    route=Route("POST", "/api/erasures", (200, 202)),
-    view=begun_erasure,
-    idempotent=True,
-)
-ERASE_SELF: Final = Operation(
-    "erase_self",
-    Permission.FORGET,
-    EraseSelfInput,
-    erase_self,
-    rate="forceDelete",
-    reach="exact",
-    route=Route("POST", "/api/erasures/self", (200, 202)),
-    view=begun_erasure,
-)
-LIST_ERASURES: Final = Operation(
-    "list_erasures",
-    READERS,
-    ErasureListInput,
-    list_erasures,
-    reach="exact",
-    route=Route("GET", "/api/erasures"),
-)
-GET_ERASURE: Final = Operation(
-    "get_erasure",
-    READERS,
-    ErasureId,
-    get_erasure,
-    reach="exact",
-    route=Route("GET", "/api/erasures/{id}"),
-    view=erasure_view,
-)
-ERASURE_PAGE: Final = Operation(
-    "erasure_page",
-    READERS,
-    ErasureId,
-    erasure_page,
-    rate="admin",
-    reach="exact",
-    route=Route("GET", "/api/erasures/{id}/page", answers=(HTML,)),
-)
-OPEN_MEMORY: Final = Operation(
-    "open_memory",
-    READERS,
-    OpeningInput,
-    open_memory,
-    rate="erase",
-    route=Route("POST", "/api/erasures/{id}/opening"),
-)
-CLEAN_FILES: Final = Operation(
-    "clean_files",
-    Permission.ERASE,
-    ErasureId,
-    clean_files,
-    rate="forceDelete",
-    route=Route("POST", "/api/erasures/{id}/physical"),
-    view=erasure_view,
-)
-REOPEN: Final = Operation(
-    "reopen",
-    Permission.ERASE,
-    ReopenInput,
-    reopen,
-    rate="admin",
-    reach="exact",
-    route=Route("POST", "/api/scopes/reopen"),
-)
-
-
-def _download(
-    document: str,
-    handler: Callable[[Call, ErasureId], Awaitable[R]],
-    media_type: str = JSON,
-    statuses: tuple[int, ...] = (200,),
-) -> Operation[ErasureId, R]:
-    route = Route("GET", f"/api/erasures/{{id}}/{document}", statuses, answers=(media_type,))
-    return Operation(f"erasure_{document}", READERS, ErasureId, handler, route, reach="exact")
-
-
-CERTIFICATE: Final = _download("certificate", erasure_certificate, DSSE, (200, 304))
-CLOSURE: Final = _download("closure", erasure_closure, DSSE)
-PROOF: Final = _download("proof", erasure_proof)
-HEAD: Final = _download("head", erasure_head, DSSE)
-TRUST: Final = _download("trust", erasure_trust)
-RECEIPTS: Final = _download("receipts", erasure_receipts)
-ADDENDA: Final = _download("addenda", erasure_addenda)

@@ -15,7 +15,7 @@ from erasure.erasure_context import State
 from erasure.tier_registry import MEMORY_TIERS, check_catalog, has_rows, scope_counts
 from gossip import views
 from node.agents.operations.agents import AgentName
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import Result, Time
 from node.api.route import Route
 from node.privacy.operations.erasures import READERS, ScopeInput, find_scope
@@ -148,11 +148,12 @@ class AgentReport(Holdings):
     erasures: list[PastErasure]
 
 
+@operation(READERS, Route("GET", "/api/agents/{name}/report"), rate="admin", reach="exact")
 async def report_agent(call: Call, given: AgentName) -> AgentReport:
     """What this node holds about an agent, who may read it, and how long it is kept."""
     scope = await find_scope(call, ScopeInput(kind=ScopeKind.AGENT, id=given.name))
     now = call.services.local.wall()
-    if isinstance(scope, str):  # the id of the agent's erasure, instead of its own (a Scope)
+    if isinstance(scope, str):  # the agent is erased, and this is the id of its erasure
         found = await call.services.db.read(_read_erased, scope, now)
         return _report(call, given.name, None, found, now)
     found = await call.services.db.read(_read, call, scope, now)
@@ -281,14 +282,3 @@ def _state(call: Call, agent_id: AgentId) -> str:
         return "active"
     states = {ScopeErased: "erased", NotHome: "elsewhere", NotFound: "removed"}
     return states[type(agents.missing(id_text(agent_id)))]
-
-
-REPORT_AGENT: Final = Operation(
-    "report_agent",
-    READERS,
-    AgentName,
-    report_agent,
-    rate="admin",
-    reach="exact",
-    route=Route("GET", "/api/agents/{name}/report"),
-)

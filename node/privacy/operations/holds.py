@@ -23,7 +23,7 @@ from node.api.inputs import (
     clamped,
     described,
 )
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import CursorPage, Result, Time
 from node.api.route import Route
 from node.memory.forget import MAX_IDS
@@ -120,6 +120,7 @@ def hold_facts(call: Call, ground: str, by: str | None, review: datetime | None)
     return HoldFacts(ground=ground, placed_by=by or call.credential.actor, review_at=review)
 
 
+@operation(Permission.ERASE, Route("POST", "/api/holds"), rate="admin")
 async def place_hold(call: Call, given: HoldInput) -> HoldInfo:
     """Protect an agent, a project or some memories from deletion until the hold is released."""
     facts = hold_facts(call, given.ground, given.by, given.review_date)
@@ -135,6 +136,7 @@ async def place_hold(call: Call, given: HoldInput) -> HoldInfo:
     return hold_info(call, await legal_holds.place(context, scope, facts))
 
 
+@operation(READERS, Route("GET", "/api/holds"))
 async def list_holds(call: Call, given: HoldListInput) -> HoldPage:
     """Legal holds of this node, newest first."""
     rows = await call.services.db.read(
@@ -144,31 +146,11 @@ async def list_holds(call: Call, given: HoldListInput) -> HoldPage:
     return HoldPage([hold_info(call, each) for each in rows], next_cursor=cursor)
 
 
+@operation(Permission.ERASE, Route("DELETE", "/api/holds/{id}"), rate="admin")
 async def release_hold(call: Call, given: HoldId) -> HoldInfo:
     """Release a hold; erased data that it retained is deleted within seconds."""
     requester = requester_of(call.services.local, call.credential.actor)
     return hold_info(call, await legal_holds.release(call.services.erasure, given.id, requester))
-
-
-PLACE_HOLD: Final = Operation(
-    "place_hold",
-    Permission.ERASE,
-    HoldInput,
-    place_hold,
-    rate="admin",
-    route=Route("POST", "/api/holds"),
-)
-LIST_HOLDS: Final = Operation(
-    "list_holds", READERS, HoldListInput, list_holds, route=Route("GET", "/api/holds")
-)
-RELEASE_HOLD: Final = Operation(
-    "release_hold",
-    Permission.ERASE,
-    HoldId,
-    release_hold,
-    rate="admin",
-    route=Route("DELETE", "/api/holds/{id}"),
-)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -214,6 +196,7 @@ class RestrictionPage(CursorPage):
     memories: list[RestrictionInfo]
 
 
+@operation(Permission.ERASE, Route("POST", "/api/restrictions"), rate="admin")
 async def restrict(call: Call, given: RestrictionInput) -> Restricted:
     """Hide memories from all agents and peers until the restriction is lifted."""
     done = await restriction.restrict(
@@ -223,12 +206,14 @@ async def restrict(call: Call, given: RestrictionInput) -> Restricted:
     return Restricted([*map(id_text, done.new)], elsewhere)
 
 
+@operation(Permission.ERASE, Route("POST", "/api/restrictions/lift"), rate="admin")
 async def lift_restriction(call: Call, given: RestrictionInput) -> Lifted:
     """Let agents read restricted memories again."""
     ids = await restriction.lift(call.services.memory, given.memories, actor=call.credential.actor)
     return Lifted([*map(id_text, ids)])
 
 
+@operation(READERS, Route("GET", "/api/restrictions"))
 async def list_restricted(call: Call, given: RestrictionListInput) -> RestrictionPage:
     """Restricted memories of this node, without their texts."""
     services = call.services
@@ -244,28 +229,3 @@ async def list_restricted(call: Call, given: RestrictionListInput) -> Restrictio
     ]
     cursor = id_text(rows[-1].id) if len(rows) == given.limit else UNSET
     return RestrictionPage(memories, next_cursor=cursor)
-
-
-RESTRICT: Final = Operation(
-    "restrict",
-    Permission.ERASE,
-    RestrictionInput,
-    restrict,
-    rate="admin",
-    route=Route("POST", "/api/restrictions"),
-)
-LIFT_RESTRICTION: Final = Operation(
-    "lift_restriction",
-    Permission.ERASE,
-    RestrictionInput,
-    lift_restriction,
-    rate="admin",
-    route=Route("POST", "/api/restrictions/lift"),
-)
-LIST_RESTRICTED: Final = Operation(
-    "list_restricted",
-    READERS,
-    RestrictionListInput,
-    list_restricted,
-    route=Route("GET", "/api/restrictions"),
-)

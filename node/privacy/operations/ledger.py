@@ -18,7 +18,7 @@ from erasure.log_entries import log_id
 from erasure.offline.hashes import EMPTY_ROOT, consistency_path
 from node.access.tokens import Permission
 from node.api.inputs import Input, Nothing, clamped, described
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import JsonObject, Result, Time
 from node.api.route import DSSE, NDJSON, Reply, Route
 from node.privacy.operations.erasures import READERS, ErasureId, check_access
@@ -100,6 +100,7 @@ class LedgerReport(Result):
     forks: list[Fork]
 
 
+@operation(Permission.AUDIT, Route("GET", "/api/ledger/head", answers=(DSSE,)))
 async def ledger_head(call: Call, given: Nothing) -> Reply[SignedDocument]:
     """The signed head of this node's ledger."""
     newest = await call.services.db.read(_newest)
@@ -108,11 +109,13 @@ async def ledger_head(call: Call, given: Nothing) -> Reply[SignedDocument]:
     return Reply(raw=newest.head, media_type=DSSE)
 
 
+@operation(Permission.AUDIT, Route("GET", "/api/ledger/entries", answers=(NDJSON,)))
 async def ledger_entries(call: Call, given: LedgerPart) -> Reply[JsonObject]:
     """A part of the ledger: a line with its start, then one entry a line."""
     return _as_lines(await call.services.db.read(bundle.read_part, given.first, given.limit))
 
 
+@operation(READERS, Route("GET", "/api/erasures/{id}/log", answers=(NDJSON,)), reach="exact")
 async def erasure_log(call: Call, given: ErasureId) -> Reply[JsonObject]:
     """The ledger from a certificate or earlier receipt on; it lists the erasure's documents."""
     await check_access(call, given.id)
@@ -122,6 +125,7 @@ async def erasure_log(call: Call, given: ErasureId) -> Reply[JsonObject]:
     return _as_lines(lines)
 
 
+@operation(Permission.AUDIT, Route("GET", "/api/ledger/consistency"))
 async def ledger_growth(call: Call, given: LedgerSizes) -> ConsistencyProof:
     """The proof that the ledger only grew between two sizes."""
     leaves = await call.services.db.read(ledger.leaves, given.new or 1 << 53)
@@ -133,6 +137,7 @@ async def ledger_growth(call: Call, given: LedgerSizes) -> ConsistencyProof:
     return ConsistencyProof(given.old, len(leaves), [each.hex() for each in path])
 
 
+@operation(Permission.AUDIT, Route("POST", "/api/ledger/check"), rate="admin", reads_only=True)
 async def check_ledger(call: Call, given: Nothing) -> LedgerReport:
     """Compare every entry of the ledger with the one before, the file copy and the signed head."""
     context, fault = call.services.erasure, None
@@ -155,6 +160,7 @@ async def check_ledger(call: Call, given: Nothing) -> LedgerReport:
     )
 
 
+@operation(Permission.AUDIT, Route("POST", "/api/ledger/settle"), rate="admin")
 async def settle_fork(call: Call, given: LogInput) -> ForksSettled:
     """Accept a ledger that contradicts a signed head; the heads are kept as evidence."""
     return ForksSettled(
@@ -181,51 +187,3 @@ def _fork(row: ForkRow) -> Fork:
 async def _newest(tx: Tx) -> EntryRow | None:
     end = await ledger.head(tx)
     return await ledger.entry(tx, end.size) if end else None
-
-
-LEDGER_HEAD: Final = Operation(
-    "ledger_head",
-    Permission.AUDIT,
-    Nothing,
-    ledger_head,
-    route=Route("GET", "/api/ledger/head", answers=(DSSE,)),
-)
-LEDGER_ENTRIES: Final = Operation(
-    "ledger_entries",
-    Permission.AUDIT,
-    LedgerPart,
-    ledger_entries,
-    route=Route("GET", "/api/ledger/entries", answers=(NDJSON,)),
-)
-LEDGER_GROWTH: Final = Operation(
-    "ledger_growth",
-    Permission.AUDIT,
-    LedgerSizes,
-    ledger_growth,
-    route=Route("GET", "/api/ledger/consistency"),
-)
-ERASURE_LOG: Final = Operation(
-    "erasure_log",
-    READERS,
-    ErasureId,
-    erasure_log,
-    reach="exact",
-    route=Route("GET", "/api/erasures/{id}/log", answers=(NDJSON,)),
-)
-CHECK_LEDGER: Final = Operation(
-    "check_ledger",
-    Permission.AUDIT,
-    Nothing,
-    check_ledger,
-    rate="admin",
-    route=Route("POST", "/api/ledger/check"),
-    reads_only=True,
-)
-SETTLE_FORK: Final = Operation(
-    "settle_fork",
-    Permission.AUDIT,
-    LogInput,
-    settle_fork,
-    rate="admin",
-    route=Route("POST", "/api/ledger/settle"),
-)

@@ -27,7 +27,7 @@ from node.api.inputs import (
     clamped,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import CursorPage, Result, Time
 from node.api.route import TEXT, Reply, Route
 from node.privacy.answer_letter import RequestFile, letter
@@ -160,6 +160,7 @@ def _request_info(request: SubjectRequest) -> RequestInfo:
     )
 
 
+@operation(Permission.ERASE, Route("POST", "/api/requests"), rate="erase")
 async def add_request(call: Call, given: NewRequestInput) -> RequestInfo:
     """Register a data subject request; the answer is due a month after it was received."""
     if given.basis not in REQUEST_BASES:
@@ -172,6 +173,7 @@ async def add_request(call: Call, given: NewRequestInput) -> RequestInfo:
     return _request_info(await call.services.db.transact(_add, given, received, checked))
 
 
+@operation(READERS, Route("GET", "/api/requests"))
 async def list_requests(call: Call, given: RequestListInput) -> RequestPage:
     """Data subject requests, newest first."""
     rows = await call.services.db.read(
@@ -181,6 +183,7 @@ async def list_requests(call: Call, given: RequestListInput) -> RequestPage:
     return RequestPage([*map(_request_info, rows)], next_cursor=cursor)
 
 
+@operation(READERS, Route("GET", "/api/requests/{id}"))
 async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
     """A request, and the state of the erasures for it."""
     found = await _read_file(call, given)
@@ -188,6 +191,7 @@ async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
     return RequestDetails(**structs.asdict(_request_info(found.request)) | {"erasures": states})
 
 
+@operation(READERS, Route("GET", "/api/requests/{id}/letter", answers=(TEXT,)))
 async def request_letter(call: Call, given: RequestNumber) -> Reply[bytes]:
     """The letter to the person, as text to complete: receipt, extension or answer."""
     text = letter(await _read_file(call, given), call.services.local.wall())
@@ -202,6 +206,7 @@ async def _read_file(call: Call, given: RequestNumber) -> RequestFile:
     return RequestFile(found, statuses, any(held))
 
 
+@operation(Permission.ERASE, Route("POST", "/api/requests/{id}"), rate="erase")
 async def change_request(call: Call, given: ChangeRequestInput) -> RequestInfo:
     """Record that the identity was checked, extend the time, or record the decision."""
     if (given.due_date is None) != (given.extension_reason is None):
@@ -269,34 +274,3 @@ def _check_grant(found: SubjectRequest, *, is_checked: bool) -> None:
             "no erasure is linked to this request: run `mnemesh erase` with --request, or, if "
             "there is no data, refuse it with the ground no-data"
         )
-
-
-ADD_REQUEST: Final = Operation(
-    "add_request",
-    Permission.ERASE,
-    NewRequestInput,
-    add_request,
-    rate="erase",
-    route=Route("POST", "/api/requests"),
-)
-LIST_REQUESTS: Final = Operation(
-    "list_requests", READERS, RequestListInput, list_requests, route=Route("GET", "/api/requests")
-)
-GET_REQUEST: Final = Operation(
-    "get_request", READERS, RequestNumber, get_request, route=Route("GET", "/api/requests/{id}")
-)
-CHANGE_REQUEST: Final = Operation(
-    "change_request",
-    Permission.ERASE,
-    ChangeRequestInput,
-    change_request,
-    rate="erase",
-    route=Route("POST", "/api/requests/{id}"),
-)
-REQUEST_LETTER: Final = Operation(
-    "request_letter",
-    READERS,
-    RequestNumber,
-    request_letter,
-    Route("GET", "/api/requests/{id}/letter", answers=(TEXT,)),
-)

@@ -36,7 +36,7 @@ from node.api.inputs import (
     clamped,
     described,
 )
-from node.api.operation import Call, Operation, project_label
+from node.api.operation import Call, operation, project_label
 from node.api.results import CursorPage, Result, Time
 from node.api.route import Route
 from node.memory.forget import checked_filters
@@ -183,6 +183,7 @@ class SubjectReport(Holdings):
     not_searched: list[UnsearchedNode]
 
 
+@operation(Permission.ERASE, Route("POST", "/api/subjects/search"), rate="recall", reach="exact")
 async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectMatches:
     """Find the memories and logged questions that may be about a person, at one node."""
     services, wanted = call.services, _conditions(given)
@@ -215,6 +216,7 @@ async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectMatche
     )
 
 
+@operation(Permission.ERASE, Route("POST", "/api/subjects/report"), rate="admin", reach="exact")
 async def report_subject(call: Call, given: SubjectInput) -> SubjectReport:
     """What one node has about a person: how much, where, since when, and who may read it."""
     if (member := _remote_node(call, given)) is not None:
@@ -242,6 +244,15 @@ def _unsearched(call: Call) -> list[UnsearchedNode]:
     return [UnsearchedNode(one.node_id.hex(), one.address or None) for one in _other_members(call)]
 
 
+@operation(
+    Permission.ERASE,
+    Route("POST", "/api/erasures/selection", (200, 202)),
+    view=begun_erasure,
+    rate="erase",
+    reach="exact",
+    idempotent=True,
+    idempotent_without="filters",  # a second attempt would match other memories
+)
 async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStatus:
     """Erase memories and logged questions at all nodes, or return the erasure of the same ones."""
     if given.filters is not None:
@@ -419,7 +430,9 @@ async def _check_selected(
         return known is not None
     handle = call.services.local.handle(bound)  # its pseudonym in erasure records
     if known is not None and known.config.get("within") == handle.hex():
-        return True  # a repeated list; erased queries leave no record
+        # This scope has erased the same list before. It cannot be checked again, because erased
+        # queries leave no record.
+        return True
     in_scope = dict.fromkeys(elsewhere if bound.project_id and known is None else (), True)
     in_scope |= {
         memory_id: handle == agent if bound.agent_id else bound.id == project
@@ -475,35 +488,3 @@ def _other_members(call: Call) -> list[MemberView]:
         return members
     project = call.services.access.current.projects.get(bound.project_id or b"")
     return [each for each in members if project is not None and each.node_id in project.nodes]
-
-
-SEARCH_SUBJECT: Final = Operation(
-    "search_subject",
-    Permission.ERASE,
-    SubjectSearchInput,
-    search_subject,
-    rate="recall",
-    reach="exact",
-    route=Route("POST", "/api/subjects/search"),
-)
-REPORT_SUBJECT: Final = Operation(
-    "report_subject",
-    Permission.ERASE,
-    SubjectInput,
-    report_subject,
-    rate="admin",
-    reach="exact",
-    route=Route("POST", "/api/subjects/report"),
-)
-ERASE_SELECTION: Final = Operation(
-    "erase_selection",
-    Permission.ERASE,
-    EraseSelectionInput,
-    erase_selection,
-    rate="erase",
-    reach="exact",
-    route=Route("POST", "/api/erasures/selection", (200, 202)),
-    view=begun_erasure,
-    idempotent=True,
-    idempotent_without="filters",  # a second attempt would match other memories
-)

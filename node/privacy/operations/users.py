@@ -21,7 +21,7 @@ from erasure.tier_registry import check_catalog, user_tables
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import Day, Input, Name, UserName, described
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import JsonObject, Result, Time, encode
 from node.api.route import NDJSON, Reply, Route
 from node.memory.forget import MAX_IDS
@@ -112,7 +112,7 @@ class UserReport(Holdings):
     records: dict[str, int]  # rows with the user's id, by table
     erasures: list[PastErasure]
     proof: str  # for `mnemesh verify --user`: shows that these erasures are of this user
-    other_agents: list[str]  # that have data for the same user on this node, outside this report
+    other_agents: list[str]  # agents outside this report with data for the same user
 
 
 class UserRecord(Result):
@@ -157,6 +157,13 @@ async def _memory_ids(tx: Tx, user: UserScope) -> list[MemoryId]:
     return [row.id for row in await user_scopes.memories(tx, user)]
 
 
+@operation(
+    (Permission.ERASE, Permission.FORGET),
+    Route("POST", "/api/erasures/user", (200, 202)),
+    view=begun_erasure,
+    rate="forget",
+    reach="exact",
+)
 async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     """Erase everything that an agent or project stores for a user, on all nodes.
 
@@ -273,6 +280,9 @@ async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
     return {name: n for name, n in counted.items() if n}
 
 
+@operation(
+    READERS, Route("POST", "/api/users/report"), rate="admin", reach="exact", reads_only=True
+)
 async def report_user(call: Call, given: UserInput) -> UserReport:
     """What this node holds for a user, who may read it, and how long it is kept."""
     user, services = await _user(call, given), call.services
@@ -304,6 +314,12 @@ async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
     ]
 
 
+@operation(
+    Permission.ERASE,
+    Route("POST", "/api/users/export", answers=(NDJSON,)),
+    rate="admin",
+    reach="exact",
+)
 async def export_user(call: Call, given: UserInput) -> Reply[ExportLine]:
     """Export the memories that this node holds for a user, private and restricted ones too.
 
@@ -331,6 +347,12 @@ async def _records(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> li
     return [UserRecord(tier.name, TIERS[tier.name], each) for each in found]
 
 
+@operation(
+    Permission.ERASE,
+    Route("POST", "/api/users/records", answers=(NDJSON,)),
+    rate="admin",
+    reach="exact",
+)
 async def export_user_records(call: Call, given: UserInput) -> Reply[UserRecord]:
     """Export the rows that an erasure of the user would delete here and `export_user` omits.
 
@@ -363,6 +385,7 @@ async def _set_restricted(
     return await _memory_ids(tx, user), sorted(each.hex() for each in others)
 
 
+@operation(Permission.ERASE, Route("POST", "/api/users/restrict"), rate="admin")
 async def restrict_user(call: Call, given: UserInput) -> UserRestriction:
     """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted."""
     user, services = await _user(call, given), call.services
@@ -375,6 +398,7 @@ async def restrict_user(call: Call, given: UserInput) -> UserRestriction:
     return UserRestriction(True, changed, others)
 
 
+@operation(Permission.ERASE, Route("POST", "/api/users/unrestrict"), rate="admin")
 async def unrestrict_user(call: Call, given: UserInput) -> UserRestriction:
     """Lift the restriction of a user and of all their memories."""
     user, services = await _user(call, given), call.services
@@ -386,72 +410,9 @@ async def unrestrict_user(call: Call, given: UserInput) -> UserRestriction:
     return UserRestriction(False, len(lifted), others)
 
 
+@operation(Permission.ERASE, Route("POST", "/api/users/hold"), rate="admin")
 async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
     """Protect a user's present and future memories from deletion until the hold is released."""
     facts = hold_facts(call, given.ground, given.by, given.review_date)
     user = await _user(call, given)
     return hold_info(call, await legal_holds.place(call.services.erasure, user, facts))
-
-
-ERASE_USER: Final = Operation(
-    "erase_user",
-    (Permission.ERASE, Permission.FORGET),
-    EraseUserInput,
-    erase_user,
-    rate="forget",
-    reach="exact",
-    route=Route("POST", "/api/erasures/user", (200, 202)),
-    view=begun_erasure,
-)
-REPORT_USER: Final = Operation(
-    "report_user",
-    READERS,
-    UserInput,
-    report_user,
-    rate="admin",
-    reach="exact",
-    route=Route("POST", "/api/users/report"),
-    reads_only=True,
-)
-EXPORT_USER: Final = Operation(
-    "export_user",
-    Permission.ERASE,
-    UserInput,
-    export_user,
-    rate="admin",
-    reach="exact",
-    route=Route("POST", "/api/users/export", answers=(NDJSON,)),
-)
-EXPORT_USER_RECORDS: Final = Operation(
-    "export_user_records",
-    Permission.ERASE,
-    UserInput,
-    export_user_records,
-    rate="admin",
-    reach="exact",
-    route=Route("POST", "/api/users/records", answers=(NDJSON,)),
-)
-RESTRICT_USER: Final = Operation(
-    "restrict_user",
-    Permission.ERASE,
-    UserInput,
-    restrict_user,
-    rate="admin",
-    route=Route("POST", "/api/users/restrict"),
-)
-UNRESTRICT_USER: Final = Operation(
-    "unrestrict_user",
-    Permission.ERASE,
-    UserInput,
-    unrestrict_user,
-    rate="admin",
-    route=Route("POST", "/api/users/unrestrict"),
-)
-HOLD_USER: Final = Operation(
-    "hold_user",
-    Permission.ERASE,
-    HoldUserInput,
-    hold_user,
-    rate="admin",
-    route=Route("POST", "/api/users/hold"),
-)

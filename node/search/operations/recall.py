@@ -34,15 +34,16 @@ from node.api.inputs import (
     clamped,
     described,
 )
-from node.api.operation import Call, Operation, count_call
+from node.api.operation import Call, count_call, operation
 from node.api.route import Route
 from node.memory.settings import RecallReach
+from node.search import recall as searching
 from node.search.hits import RecallHit
 from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
 from node.search.operations.results import Recalled, recalled
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
-from node.search.recall import RecallResult, recall, with_neighbours
+from node.search.recall import RecallResult, with_neighbours
 from node.validation import not_allowed, one_of
 from storage.content import normal_label
 from storage.errors import InvalidInput
@@ -192,14 +193,28 @@ def query_of(call: Call, given: RecallInput) -> RecallQuery:
     )
 
 
-async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
+def _recalled(call: Call, given: RecallInput, found: RecallResult) -> Recalled:
+    return recalled(call.services, found, given.limit, explain=given.explain)
+
+
+@operation(
+    Permission.RECALL,
+    Route("POST", "/api/memory/recall"),
+    view=_recalled,
+    rate="recall",
+    counted=True,
+    reach="within",
+    reads_only=True,
+    place="by_reach",
+)
+async def recall(call: Call, given: RecallInput) -> RecallResult:
     """Search memories by text or vector."""
     context, query = call.services.memory, query_of(call, given)
     agent, as_of = query.agent, query.as_of
     reach = given.reach or ("local" if given.fast else default_reach(context, agent))
     started = time.perf_counter()
     if reach == "local":
-        found = await recall(context, query)
+        found = await searching.recall(context, query)
     else:
         found = await recall_mesh(
             context, call.services.mesh, query, auto=reach == "auto", by_default=reach == "project"
@@ -219,11 +234,14 @@ def _said_by(as_of: datetime, hit: RecallHit) -> RecallHit:
     return replace(hit, around=tuple(earlier))
 
 
-def _recalled(call: Call, given: RecallInput, found: RecallResult) -> Recalled:
-    return recalled(call.services, found, given.limit, explain=given.explain)
-
-
-async def search_memories(call: Call, given: SearchQuery) -> Recalled:
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/memory/search"),
+    rate="recall",
+    reach="within",
+    place="by_reach",
+)
+async def search(call: Call, given: SearchQuery) -> Recalled:
     """Answer a question in the query string from memory."""
     filters = HitFilters(**{each.name: getattr(given, each.name) for each in fields(HitFilters)})
     wanted = RecallInput(
@@ -241,8 +259,8 @@ async def search_memories(call: Call, given: SearchQuery) -> Recalled:
         around=given.around,
         filters=filters,
     )
-    with count_call(call.services, RECALL.name):
-        found = await recall_memories(call, wanted)
+    with count_call(call.services, recall.name):
+        found = await recall.handler(call, wanted)
     return _recalled(call, wanted, found)
 
 
@@ -317,28 +335,3 @@ def session_agent(session_key: str | None) -> str | None:
     kind, _, rest = (session_key or "").partition(":")
     name, colon, _ = rest.partition(":")
     return name if kind == "agent" and name and colon else None
-
-
-RECALL: Final = Operation(
-    "recall",
-    Permission.RECALL,
-    RecallInput,
-    recall_memories,
-    rate="recall",
-    counted=True,
-    reach="within",
-    route=Route("POST", "/api/memory/recall"),
-    view=_recalled,
-    reads_only=True,
-    place="by_reach",
-)
-SEARCH: Final = Operation(
-    "search",
-    Permission.RECALL,
-    SearchQuery,
-    search_memories,
-    Route("GET", "/api/memory/search"),
-    rate="recall",
-    reach="within",
-    place="by_reach",
-)

@@ -24,23 +24,24 @@ from node.api.inputs import (
     clamped,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import Route
 from node.knowledge.traversal import walk_from
 from node.memory.settings import RecallReach
 from node.process.roles import Role
+from node.search import recall as searching
 from node.search.degraded import CATCHING_UP
 from node.search.operations.recall import (
     HitFilters,
     RecallInput,
     filters_of,
     query_of,
-    recall_memories,
+    recall,
 )
 from node.search.operations.results import MeshSummary, mesh_summary
 from node.search.query import MAX_LIMIT, reads_graph
-from node.search.recall import RecallResult, recall
+from node.search.recall import RecallResult
 from node.sessions.chooser import Wanted, is_own_turn
 from node.sessions.context import (
     Background,
@@ -193,7 +194,16 @@ class UserProfile(Result):
     omitted: int
 
 
-async def build_context(call: Call, given: ContextInput) -> PromptContext:
+@operation(
+    Permission.RECALL,
+    Route("POST", "/api/context"),
+    rate="recall",
+    reach="within",
+    reads_only=True,
+    place="by_reach",
+    reads_spool=True,
+)
+async def context(call: Call, given: ContextInput) -> PromptContext:
     """What a model should know to answer a prompt, as one text within a budget of tokens."""
     services, memory = call.services, call.services.memory
     agent = call.viewer(given.agent_id)
@@ -240,7 +250,10 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
     )
 
 
-async def show_profile(call: Call, given: ProfileInput) -> UserProfile:
+@operation(
+    Permission.RECALL, Route("GET", "/api/profile"), rate="recall", reach="within", reads_spool=True
+)
+async def profile(call: Call, given: ProfileInput) -> UserProfile:
     """What is known about a user whatever the prompt, as a text and as data."""
     memory, agent = call.services.memory, call.viewer(given.agent_id)
     await _prepare(call)
@@ -326,7 +339,7 @@ async def _recall(call: Call, agent: AgentProfile, asked: RecallInput) -> Recall
     """The hits for the query; without one, only the walk that finds constraints."""
     memory = call.services.memory
     if asked.query:
-        return await recall_memories(call, asked)
+        return await recall.handler(call, asked)
     if not (asked.folder and reads_graph(memory, agent)):
         return RecallResult(())
     walk = walk_from(agent, "", (), asked.folder)
@@ -346,7 +359,7 @@ async def _uncrowded(
     if hidden is not None and 2 * sum(is_own_turn(each, hidden) for each in hits) > asked.limit:
         until = min(asked.filters.until or hidden.started_at, hidden.started_at)
         narrower.append(query_of(call, replace(asked, filters=replace(asked.filters, until=until))))
-    return [await recall(call.services.memory, each) for each in narrower]
+    return [await searching.recall(call.services.memory, each) for each in narrower]
 
 
 async def _following_up(
@@ -361,29 +374,5 @@ async def _following_up(
     if not ends:
         return []
     together = replace(asked, query=" ".join([*ends, asked.query]))
-    found = await recall(call.services.memory, query_of(call, together))
+    found = await searching.recall(call.services.memory, query_of(call, together))
     return [found, *await _uncrowded(call, together, found, hidden)]
-
-
-CONTEXT: Final = Operation(
-    "context",
-    Permission.RECALL,
-    ContextInput,
-    build_context,
-    Route("POST", "/api/context"),
-    rate="recall",
-    reach="within",
-    reads_only=True,
-    place="by_reach",
-    reads_spool=True,
-)
-PROFILE: Final = Operation(
-    "profile",
-    Permission.RECALL,
-    ProfileInput,
-    show_profile,
-    Route("GET", "/api/profile"),
-    rate="recall",
-    reach="within",
-    reads_spool=True,
-)

@@ -33,7 +33,7 @@ from node.api.inputs import (
     clamped,
     described,
 )
-from node.api.operation import Call, Operation
+from node.api.operation import Call, operation
 from node.api.results import Count, Result, Time
 from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
@@ -201,6 +201,14 @@ class Transcript(SessionInfo):
     has_more: bool
 
 
+@operation(
+    Permission.REMEMBER,
+    Route("POST", "/api/sessions/start"),
+    rate="remember",
+    reach="within",
+    idempotent=True,
+    removes_nothing=True,
+)
 async def start_session(call: Call, given: StartInput) -> SessionInfo:
     """Start a session, or reopen the one with this key."""
     key = session_key(call.agent(given.agent_id), given.session)
@@ -208,6 +216,15 @@ async def start_session(call: Call, given: StartInput) -> SessionInfo:
     return await _info(call, await call.services.sessions.start(key, given.harness, at))
 
 
+@operation(
+    Permission.REMEMBER,
+    Route("POST", "/api/sessions/append", max_body=MAX_IMPORT),
+    rate="remember",
+    reach="within",
+    idempotent=True,
+    idempotent_with="position",  # another append could come between two attempts
+    removes_nothing=True,
+)
 async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     """Store the messages that a session does not have yet; starts the session if necessary."""
     if not given.messages:
@@ -243,6 +260,13 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     return AppendedTurns(key.key, done.session.next_position, ids, done.known, done.erased)
 
 
+@operation(
+    Permission.REMEMBER,
+    Route("POST", "/api/sessions/end"),
+    rate="remember",
+    reach="within",
+    idempotent=True,
+)
 async def end_session(call: Call, given: EndInput) -> SessionInfo:
     """End a session; without a summary it gets an extractive one."""
     key, store = session_key(call.agent(given.agent_id), given.session), call.services.sessions
@@ -256,6 +280,13 @@ async def end_session(call: Call, given: EndInput) -> SessionInfo:
     return await _info(call, await store.end(key))
 
 
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/sessions"),
+    rate="recall",
+    reach="within",
+    reads_spool=True,
+)
 async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
     """An agent's sessions, the most recently active first."""
     owner = session_key(call.agent(given.agent_id), "any")
@@ -270,6 +301,13 @@ async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
     return SessionPage(infos, len(found) > given.limit)
 
 
+@operation(
+    Permission.RECALL,
+    Route("GET", "/api/sessions/transcript"),
+    rate="recall",
+    reach="within",
+    reads_spool=True,
+)
 async def get_session(call: Call, given: SessionQuery) -> Transcript:
     """A session with its turns, and the context that each prompt received."""
     agent, services = call.agent(given.agent_id), call.services
@@ -287,6 +325,7 @@ async def get_session(call: Call, given: SessionQuery) -> Transcript:
     )
 
 
+@operation(Permission.FORGET, Route("POST", "/api/sessions/forget"), rate="forget", reach="within")
 async def forget_session(call: Call, given: SessionName) -> Count:
     """Forget a session with its turns and summary, here and at every peer."""
     agent = call.agent(given.agent_id)
@@ -340,67 +379,3 @@ def _session_info(session: Session, known: Sequence[Summary]) -> SessionInfo:
         summary_kind=known[0].kind if known else None,
         checkpoint=[id_text(each) for each in session.checkpoint],
     )
-
-
-START_SESSION: Final = Operation(
-    "start_session",
-    Permission.REMEMBER,
-    StartInput,
-    start_session,
-    Route("POST", "/api/sessions/start"),
-    rate="remember",
-    reach="within",
-    idempotent=True,
-    removes_nothing=True,
-)
-APPEND_TURNS: Final = Operation(
-    "append_turns",
-    Permission.REMEMBER,
-    AppendInput,
-    append_turns,
-    Route("POST", "/api/sessions/append", max_body=MAX_IMPORT),
-    rate="remember",
-    reach="within",
-    idempotent=True,
-    idempotent_with="position",  # another append could come between two attempts
-    removes_nothing=True,
-)
-END_SESSION: Final = Operation(
-    "end_session",
-    Permission.REMEMBER,
-    EndInput,
-    end_session,
-    Route("POST", "/api/sessions/end"),
-    rate="remember",
-    reach="within",
-    idempotent=True,
-)
-LIST_SESSIONS: Final = Operation(
-    "list_sessions",
-    Permission.RECALL,
-    SessionsQuery,
-    list_sessions,
-    Route("GET", "/api/sessions"),
-    rate="recall",
-    reach="within",
-    reads_spool=True,
-)
-GET_SESSION: Final = Operation(
-    "get_session",
-    Permission.RECALL,
-    SessionQuery,
-    get_session,
-    Route("GET", "/api/sessions/transcript"),
-    rate="recall",
-    reach="within",
-    reads_spool=True,
-)
-FORGET_SESSION: Final = Operation(
-    "forget_session",
-    Permission.FORGET,
-    SessionName,
-    forget_session,
-    Route("POST", "/api/sessions/forget"),
-    rate="forget",
-    reach="within",
-)

@@ -332,7 +332,7 @@ async def test_a_new_reader_changes_the_status_of_a_subscription_once_an_hour_at
     edge: Edge,
 ) -> None:
     watched = await task(edge, "watch", {})
-    call = Sender(edge.services, edge.authority, TRUSTED_LOCAL, 0, "").call(operations.GET_TASK)
+    call = Sender(edge.services, edge.authority, TRUSTED_LOCAL, 0, "").call(operations.get_task)
     first = await rpc(edge, "GetTask", {"id": watched["id"]})
     for seconds, is_same in ((1, True), (3600, False)):
         edge.world.pass_time(seconds=seconds)

@@ -16,14 +16,7 @@ from erasure.requests import EraseRequest
 from node.access.authority import Credential
 from node.access.tokens import Permission
 from node.agents import moving
-from node.agents.operations.agents import (
-    ADOPT_AGENT,
-    MOVE_AGENT,
-    AdoptInput,
-    MoveInput,
-    adopt,
-    move,
-)
+from node.agents.operations.agents import AdoptInput, MoveInput, adopt_agent, move_agent
 from node.agents.registry import AgentRegistry
 from node.api.inputs import parse
 from node.api.operation import Call, Operation
@@ -54,7 +47,7 @@ def call(node: MeshNode, operation: Operation[Any, Any]) -> Call:
 async def moved(node: MeshNode, agent: AgentProfile, to: MeshNode) -> list[bytes]:
     """The lines of the file that `mnemesh agent move` writes, without their number at its end."""
     given = MoveInput(name=agent.name, to=to.id.hex())
-    reply = await move(call(node, MOVE_AGENT), given)
+    reply = await move_agent.handler(call(node, move_agent), given)
     assert reply.stream is not None
     *lines, end = b"".join([part async for part in reply.stream]).splitlines()
     assert json.loads(end) == {"memories": len(lines) - 1}
@@ -66,7 +59,7 @@ async def adopted(node: MeshNode, lines: Sequence[bytes], **changes: Any) -> Age
     first, *memories = map(json.loads, lines)
     for body in ({"memories": memories}, {}):
         given = parse(AdoptInput, first | changes | body)
-        taken = await adopt(call(node, ADOPT_AGENT), given)
+        taken = await adopt_agent.handler(call(node, adopt_agent), given)
         assert taken.refused == 0
     return None if taken.agent is None else node.services.agents.resolve(taken.agent.id)
 

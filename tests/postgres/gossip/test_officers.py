@@ -22,14 +22,14 @@ from node.api.operation import Call, Operation
 from node.memory.modify import Changes, modify
 from node.privacy.finder import SubjectHoldings, SubjectPage
 from node.privacy.operations.subjects import (
-    ERASE_SELECTION,
-    REPORT_SUBJECT,
-    SEARCH_SUBJECT,
     EraseSelectionInput,
     MemoriesElsewhere,
     SubjectInput,
     SubjectMatches,
     SubjectSearchInput,
+    erase_selection,
+    report_subject,
+    search_subject,
 )
 from storage.errors import InvalidInput, NotFound
 from storage.model import Memory, ProjectId, Scope, ScopeKind, Visibility, id_text
@@ -56,7 +56,7 @@ async def run(
 async def search(node: MeshNode, at: MeshNode) -> SubjectMatches:
     """What an officer of one node finds about Ann at another."""
     given = SubjectSearchInput(words=["ann example"], node_id=at.id)
-    found = await run(node, SEARCH_SUBJECT, given)
+    found = await run(node, search_subject, given)
     assert isinstance(found, SubjectMatches)
     return found
 
@@ -64,7 +64,7 @@ async def search(node: MeshNode, at: MeshNode) -> SubjectMatches:
 async def erase(node: MeshNode, at: MeshNode, *memories: Memory, **fields: Any) -> ErasureStatus:
     elsewhere = [MemoriesElsewhere(node_id=at.id, memories=[each.id for each in memories])]
     given = EraseSelectionInput(elsewhere=elsewhere, **fields)
-    done = await run(node, ERASE_SELECTION, given)
+    done = await run(node, erase_selection, given)
     assert isinstance(done, ErasureStatus)
     return done
 
@@ -95,7 +95,7 @@ async def test_an_officer_finds_and_erases_what_all_nodes_have(town: Town) -> No
     found = await search(office, port)
     assert {row.id for row in found.memories} == {id_text(shared.id), id_text(private.id)}
     assert ({row.agent for row in found.memories}, found.other_projects) == ({"docker"}, 1)
-    report = await run(office, REPORT_SUBJECT, SubjectInput(words=[ANN], node_id=port.id))
+    report = await run(office, report_subject, SubjectInput(words=[ANN], node_id=port.id))
     assert sum(each.count for each in report.memories) == 2
     with pytest.raises(NotAnswered, match="does not allow searches"):
         await search(office, ferry)
@@ -184,7 +184,7 @@ async def test_a_member_cannot_name_a_logged_question_of_the_officers_node(town:
     ids = [row["question_id"] for row in await office.rows("SELECT question_id FROM recall_log")]
     given = EraseSelectionInput(elsewhere=[MemoriesElsewhere(node_id=port.id, memories=ids)])
     with pytest.raises(InvalidInput, match="does not belong to node"):
-        await run(office, ERASE_SELECTION, given)
+        await run(office, erase_selection, given)
 
 
 async def test_an_answer_that_cannot_be_shown_or_continued_is_none(town: Town) -> None:
@@ -206,7 +206,7 @@ async def test_an_answer_that_cannot_be_shown_or_continued_is_none(town: Town) -
 
     port.mesh.replica.hooks = replace(port.mesh.replica.hooks, find_subject=lie)
     while lies:
-        operation = SEARCH_SUBJECT if isinstance(lies[-1], SubjectPage) else REPORT_SUBJECT
+        operation = search_subject if isinstance(lies[-1], SubjectPage) else report_subject
         with pytest.raises(NotAnswered, match="its response is invalid"):
             await run(office, operation, SubjectSearchInput(words=[ANN], node_id=port.id))
 
@@ -226,7 +226,7 @@ async def test_an_officer_of_a_project_cannot_certify_a_list_that_reaches_furthe
         more = MemoriesElsewhere(node_id=node.id, memories=[outside.id])
         with pytest.raises(NotFound):
             await run(
-                office, ERASE_SELECTION, EraseSelectionInput(elsewhere=[theirs, more]), officer
+                office, erase_selection, EraseSelectionInput(elsewhere=[theirs, more]), officer
             )
     assert not await port.rows("SELECT 1 FROM selected_memories")
 
@@ -237,8 +237,8 @@ async def test_an_officer_of_a_project_cannot_certify_a_list_that_reaches_furthe
     assert f"1 of the listed memories, which node {port.id.hex()} did not find" in stated
     both = MemoriesElsewhere(node_id=port.id, memories=[inside.id, outside.id])
     with pytest.raises(NotFound):  # nor does the officer get the erasure of others
-        await run(office, ERASE_SELECTION, EraseSelectionInput(elsewhere=[both]), officer)
-    await run(office, ERASE_SELECTION, EraseSelectionInput(elsewhere=[theirs]), officer)
+        await run(office, erase_selection, EraseSelectionInput(elsewhere=[both]), officer)
+    await run(office, erase_selection, EraseSelectionInput(elsewhere=[theirs]), officer)
 
 
 async def test_no_home_stays_agreed_to_an_erasure_that_another_refused(town: Town) -> None:
@@ -253,7 +253,7 @@ async def test_no_home_stays_agreed_to_an_erasure_that_another_refused(town: Tow
         MemoriesElsewhere(node_id=ferry.id, memories=[b"m" * 16]),
     ]
     with pytest.raises(NotAnswered, match="nothing was erased"):
-        await run(office, ERASE_SELECTION, EraseSelectionInput(elsewhere=elsewhere))
+        await run(office, erase_selection, EraseSelectionInput(elsewhere=elsewhere))
     assert not await port.rows("SELECT 1 FROM selected_memories")
 
 
@@ -300,7 +300,7 @@ async def test_the_home_of_a_listed_copy_is_needed_only_when_the_copy_is_gone(to
         MemoriesElsewhere(node_id=b"\xee" * 16, memories=[here.id]),  # no member any more
     ]
     given = EraseSelectionInput(memories=[gone.id, here.id], elsewhere=homes, dry_run=True)
-    assert {port.id.hex(): 1} == (await run(office, ERASE_SELECTION, given)).plan["elsewhere"]
+    assert {port.id.hex(): 1} == (await run(office, erase_selection, given)).plan["elsewhere"]
 
 
 async def only_receipt(origin: MeshNode, erasure_id: str) -> Any:
@@ -356,7 +356,7 @@ async def test_a_held_copy_of_a_memory_forgotten_since_the_search_is_in_the_rece
     await legal_holds.place(office.mesh.replica.erasure, [gone.id], facts)
     await port.forget(docker, gone.id)
     await office.tasks.start(driver.run, office.mesh.replica.erasure)
-    begun = await run(port, ERASE_SELECTION, EraseSelectionInput(memories=[gone.id, other.id]))
+    begun = await run(port, erase_selection, EraseSelectionInput(memories=[gone.id, other.id]))
     await driver.drive(port.mesh.replica.erasure, begun.erasure_id)
     receipt = await only_receipt(port, begun.erasure_id)
     assert facts.ground in [each["ground"] for each in receipt["retained"]]

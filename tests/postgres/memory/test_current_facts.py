@@ -10,8 +10,8 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from mnemesh.client import filters
+from node.search import recall as search
 from node.search.mesh.filter_pairs import read_filters, write_filters
-from node.search.operations import recall as search
 from node.search.query import RecallQuery
 from node.search.recall import recall
 from storage.filters import Filters

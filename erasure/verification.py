@@ -42,8 +42,8 @@ from storage.rows.deletion import erasure_items, erasures, scopes, tombstones, u
 from storage.rows.deletion.erasure_items import HELD, LEAF_BYTES, LeafBatch, split
 from storage.rows.deletion.scopes import ScopedTable
 from storage.rows.privacy import suppressed_texts
+from storage.text.terms import all_of
 from storage.user_scope import UserScope
-from storage.words.terms import all_of
 
 CANARY_BYTES = 48  # shortest erased text to scan for; shorter ones may occur in unrelated rows
 PAGE_BYTES = 256 * LEAF_BYTES

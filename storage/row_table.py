@@ -17,11 +17,11 @@ from storage.items.values import ITEM, searched_text
 from storage.kernels.tables import Part, Table
 from storage.kernels.words import Packed
 from storage.model import NO_DETAILS, AgentId, MemoryKind, Resident
-from storage.statements.finder import is_own_words, weight_of
-from storage.statements.quotes import closing_question
+from storage.text.quotes import closing_question
+from storage.text.standing import is_own_words, weight_of
+from storage.text.terms import cached_key
+from storage.text.traits import UNUSED, traits_of
 from storage.users import UserId
-from storage.words.terms import cached_key
-from storage.words.traits import UNUSED, traits_of
 from storage.words.user_words import packed_terms
 
 ROW: Final = np.dtype(
@@ -31,7 +31,7 @@ ROW: Final = np.dtype(
         ("speakers", "<i8"),  # the label of the speaker; 0 without one
         ("sequences", "<i8"),  # the label that the parts of one sequence share; 0 for a note
         ("positions", "<i4"),
-        ("traits", "<u8"),  # see `storage/words/traits.py`, and below
+        ("traits", "<u8"),  # see `storage/text/traits.py`, and below
         ("wordings", "<u8"),  # the signature of the text's content words
     ]
 )

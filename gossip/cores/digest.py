@@ -32,7 +32,7 @@ from numpy.typing import NDArray
 from storage.identity import clock, records
 from storage.identity.records import Id16, InvalidRecord, Stamp8
 from storage.model import Hlc, NodeId, ProjectId
-from storage.words.terms import main_stems
+from storage.text.terms import main_stems
 
 DOMAIN_DIGEST: Final = b"mnemesh/digest/v1"
 MAX_GROUPS: Final = 256

@@ -59,7 +59,7 @@ class MeshQuestion(msgspec.Struct, frozen=True, eq=False):
     vector: NDArray[np.float32]
     """Shape (dim,), length 1."""
     words: tuple[tuple[str, ...], ...]
-    """Per word of the query, its exact form and stems; see `storage.words.terms.query_words`."""
+    """Per word of the query, its exact form and stems; see `storage.text.terms.query_words`."""
     filters: tuple[tuple[str, str], ...]
     limit: int
     """Maximum number of hits per member, 1 to 50."""

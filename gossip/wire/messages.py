@@ -551,7 +551,7 @@ class Ask(_Fields, frozen=True, tag=62):
     project: Id16
     model: Name  # embedding model of `vector`, first 64 characters of the id
     vector: Annotated[bytes, Meta(max_length=2 * 4096)]  # little-endian f16; empty: only words
-    words: Words  # for each word its forms and stems, see `storage/words/terms.py`
+    words: Words  # for each word its forms and stems, see `storage/text/terms.py`
     filters: Conditions  # name and value of each condition that hits must meet
     limit: Annotated[int, Meta(ge=1, le=MAX_REPLY_HITS)]  # maximum number of hits
     budget_ms: Annotated[int, Meta(ge=1, le=60_000)]  # the sender's timeout

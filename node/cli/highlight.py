@@ -11,8 +11,8 @@ from rich.text import Text
 
 from node.cli.terminal import safe
 from storage.model import compose
-from storage.words.spellings import pattern_of, without_loose_marks
-from storage.words.terms import bigrams
+from storage.text.spellings import pattern_of, without_loose_marks
+from storage.text.terms import bigrams
 
 EXCERPT: Final = 400
 """Length of an excerpt in characters."""

@@ -16,9 +16,9 @@ import trio
 from node.embed.embedder import Embedder, EmbeddingFailed, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import for_queries
 from node.search.ranking.relevance import relevance
-from node.search.ranking.scripts import script_of
 from storage.postgres.pool import Database
 from storage.rows.local import node_state
+from storage.text.scripts import script_of
 
 log = logging.getLogger(__name__)
 

@@ -26,8 +26,8 @@ from tokenizers import Tokenizer
 
 from storage.errors import InvalidInput, MnemeshError, StartRefused, Unavailable
 from storage.kernels.vectors import mean_of_rows
+from storage.text.terms import text_cache
 from storage.vectors import linked_index
-from storage.words.terms import text_cache
 
 Vectors: TypeAlias = npt.NDArray[np.float32]
 Key = TypeVar("Key")

@@ -33,9 +33,9 @@ from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Database, Tx
 from storage.rows.memory import memories
 from storage.rows.memory.memories import StoredMemory
+from storage.text.terms import text_terms
 from storage.user_scope import scopes_of_user
 from storage.vectors.linked_index import IndexFault
-from storage.words.terms import text_terms
 from storage.words.user_words import resident_of
 from storage.words.word_index import Document, WordIndex
 

@@ -13,8 +13,6 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 import msgspec
 
-from node.knowledge.contradiction import contradiction_risk
-from node.knowledge.corrections import corrects
 from node.knowledge.entity_changes import EntityType
 from node.knowledge.entity_names import GENERAL, UNKNOWN, canonical, slot_key
 from node.knowledge.labels import Labels
@@ -25,6 +23,8 @@ from storage.model import MAX_AHEAD, MemoryId, find_id, id_text
 from storage.rows.knowledge import claims
 from storage.rows.knowledge.claims import ACTIVE, CLAIM, Claim, NewContradiction, Slot
 from storage.rows.knowledge.entities import Aspect, Entity
+from storage.text.compare.contradiction import contradiction_risk
+from storage.text.compare.corrections import corrects
 
 Kind: TypeAlias = Literal["attribute", "constraint"]
 ATTRIBUTE, CONSTRAINT = "attribute", "constraint"

@@ -6,13 +6,13 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from node.knowledge.evidence import TextEdit
 from node.memory.context import MemoryContext
 from node.memory.soft_delete import soft_delete_rows
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import derived_memories, entity_links, hints, proposals
 from storage.rows.memory import memories
+from storage.text.compare.evidence import TextEdit
 
 REASON: Final = "Its source was edited"
 _VALUES: Final = ("value", "new_value", "content")

@@ -15,18 +15,13 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from node.knowledge.entity_names import MAX_NAME, UNKNOWN, refusal_of_name, strict_key
-from node.knowledge.proper_names import (
-    MAX_SENTENCE,
-    NAME,
-    Sentence,
-    read_sentence,
-    split_sentences,
-)
+from node.knowledge.proper_names import MAX_SENTENCE, NAME, Sentence, read_sentence
+from storage.text.sentences import split_sentences
 
 if TYPE_CHECKING:
     from node.knowledge.relations import Relation, RelationParser
 from storage.model import EPOCH, iso_time, to_ms
-from storage.words.dates import find_periods
+from storage.text.dates import find_periods
 
 MAX_OF_A_KIND: Final = 50
 """Maximum entities, maximum claims and maximum links per text."""

@@ -1,4 +1,4 @@
-"""Splits English text into sentences and finds the proper names in them, by capitalisation.
+"""Finds the proper names in an English sentence, by capitalisation.
 
 Each name is replaced by one private-use character, so that the patterns in `relations.py` are
 ordinary regular expressions. A statistical tagger would find more, but needs a model download.
@@ -20,8 +20,6 @@ MAX_SENTENCE: Final = 500
 MAX_WORDS: Final = 6
 
 _TITLES: Final = "Dr Mr Mrs Ms Mx Prof Professor Sir"
-_NO_END: Final = "".join(rf"(?<!\b{each}\.)" for each in (*_TITLES.split(), "St", "[A-Z]", r"e\.g"))
-_END: Final = re.compile(rf"(?<=[.!?]){_NO_END}\s+(?![a-z])|(?<=[!?])\s+|\n+")
 _WORD: Final = re.compile(
     r"(?<![\w/@.\\])(?:(?:St|[A-Z])\.(?= [A-Z])|&(?= )"
     r"|\w+(?:(?:[.-]|'(?!(?:s|m|re|ve|ll|d|t)\b))\w+)*[+#]*)"
@@ -66,11 +64,6 @@ class Sentence(NamedTuple):
     def unmasked(self, part: str) -> str:
         """A part of `masked` with its names."""
         return re.sub(NAME, lambda mark: self.name(mark[0]), part)
-
-
-def split_sentences(text: str) -> list[str]:
-    """The sentences and lines of a text."""
-    return [sentence for each in _END.split(text) if (sentence := each.strip())]
 
 
 def read_sentence(text: str) -> Sentence:

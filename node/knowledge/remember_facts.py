@@ -33,7 +33,7 @@ from storage.errors import InvalidInput, MnemeshError
 from storage.model import AgentProfile, Memory, find_id, id_text
 from storage.rows.knowledge import hints as hint_rows
 from storage.rows.knowledge.proposals import Proposal
-from storage.words.terms import query_words
+from storage.text.terms import query_words
 
 OPERATIONS: Final[Mapping[str, str]] = {
     "entities": "create_entity",

@@ -30,7 +30,7 @@ from storage.rows.knowledge.graph_walk import (
     WalkStart,
     walk,
 )
-from storage.words.terms import query_words
+from storage.text.terms import query_words
 
 FOLDERS: Final = 2
 """Number of trailing path components that are matched against project names."""

@@ -36,7 +36,7 @@ from storage.paths import is_folder
 from storage.postgres.pool import Database
 from storage.rows.deletion.scopes import OpenEpochs, ScopeKey, drop_epochs
 from storage.rows.memory import memories
-from storage.words.terms import clear_caches
+from storage.text.terms import clear_caches
 from storage.words.word_index import WordIndex
 
 SEARCHED_IDS: Final = 20

@@ -11,12 +11,12 @@ from typing import NamedTuple
 from node.memory.settings import MemorySettings
 from node.search.hits import RecallHit, Source
 from node.search.ranking.echoes import behind_answers
-from node.search.ranking.question import Question
+from node.search.ranking.folding import folds
 from node.search.ranking.recency import by_time
 from node.search.ranking.relevance import words_held
-from node.search.ranking.rewordings import folds
-from node.search.ranking.scripts import is_unread, is_vouched
 from storage.row_table import is_ordered
+from storage.text.question import Question
+from storage.text.scripts import is_unread, is_vouched
 
 
 class FinalHits(NamedTuple):

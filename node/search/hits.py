@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from node.search.ranking.relevance import relevance
 from storage.model import Memory, MemoryId, NodeId, Resident
-from storage.words.terms import text_terms
+from storage.text.terms import text_terms
 
 if TYPE_CHECKING:
     from storage.kernels.search import Scored

@@ -10,12 +10,12 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from node.search.ranking.question import NO_QUESTION, Question
 from storage.cold.parts import BESIDES_USERS
 from storage.filters import NO_FILTERS, Filters, passes, visible
 from storage.hot.access_mask import AccessMask, UserMask
 from storage.hot.residents import SOME_USER
 from storage.model import AgentId, MemoryKind, Resident, Viewer
+from storage.text.question import NO_QUESTION, Question
 from storage.users import UserView
 
 MAX_MASKS = 256

@@ -15,11 +15,11 @@ from node.memory.context import MemoryContext
 from node.search.prepared_query import (
     PreparedQuery,
 )
-from node.search.ranking.question import Question, among, understand
 from storage.content import collapse_space, normal_label
 from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile
+from storage.text.question import Question, among, understand
 
 MAX_LIMIT = 50
 MAX_QUERY_CHARACTERS = 16 * 1024

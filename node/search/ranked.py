@@ -15,7 +15,6 @@ from node.search import rows
 from node.search.finder import Finder, IndexFailed, Row
 from node.search.hits import RecallHit, Source, scored_hit
 from node.search.prepared_query import PreparedQuery
-from node.search.ranking.question import Question
 from node.search.ranking.reader import Reader, Weigh, candidates_for
 from node.search.stages import Stages
 from storage.errors import ungrouped
@@ -25,6 +24,7 @@ from storage.kernels.tables import Scope
 from storage.kernels.vectors import nearest
 from storage.model import Resident
 from storage.row_table import small_part
+from storage.text.question import Question
 
 ROUNDING: Final = 0.01
 """The largest error of a cosine from int8 codes."""

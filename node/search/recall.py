@@ -19,15 +19,15 @@ from node.search.hits import RecallHit
 from node.search.prepared_query import PreparedQuery
 from node.search.query import RecallQuery, degraded_searches, now_ms, prepare, read_question
 from node.search.ranked import Ranked, Search, by_vector
-from node.search.ranking.question import USERS, Question
 from node.search.ranking.recency import ranked_depth
 from node.search.reranking import rerank
 from node.search.stages import Stage, Stages
 from storage.errors import ungrouped
-from storage.hot.speakers import name_words
 from storage.row_table import is_ordered
 from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memory import memory_lists
+from storage.text.languages import name_words
+from storage.text.question import USERS, Question
 
 DEEPER: Final = 40
 """Further hits that are ranked when rewordings took the places of other facts."""

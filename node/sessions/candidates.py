@@ -16,8 +16,8 @@ from numpy.typing import NDArray
 from storage import row_table
 from storage.model import MemoryId, Resident, Viewer
 from storage.rows.memory.sessions import SessionKey
-from storage.statements.quotes import ANSWER, GAP, closing_question, is_short
-from storage.words.traits import LENGTH
+from storage.text.quotes import ANSWER, GAP, closing_question, is_short
+from storage.text.traits import LENGTH
 
 Floats: TypeAlias = NDArray[np.float32]
 Places: TypeAlias = NDArray[np.intp]

@@ -24,7 +24,7 @@ from storage.model import NO_DETAILS, MemoryId, Resident, Viewer, Visibility
 from storage.postgres.pool import Tx
 from storage.row_table import ANY_STANDING, LISTED, PINNED, SPOKEN, is_ordered
 from storage.rows.memory import memories, memory_lists, standing
-from storage.statements.finder import is_own_words
+from storage.text.standing import is_own_words
 
 NEAREST: Final = 1_500
 """Of a longer history, only so many memories are candidates: those nearest to the prompt."""

@@ -19,9 +19,10 @@ from storage.filters import Filters, in_repository, passes
 from storage.model import NO_DETAILS, Memory, MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists, standing
-from storage.statements.cues import Weight
-from storage.statements.finder import HALF_EXCHANGE, is_own_words, is_vital, statements_of
-from storage.statements.quotes import GAP, WHOLE, Span, in_frame
+from storage.text.cues import Weight
+from storage.text.quotes import GAP, WHOLE, in_frame
+from storage.text.sentences import Span
+from storage.text.standing import HALF_EXCHANGE, is_own_words, is_vital, statements_of
 
 USER_NAMES: Final = ("user", "the user", "me")
 """Names of the entity that stands for the user, besides the user's id."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from storage.statements.finder import plain
+from storage.text.languages import plain
 
 LONGEST: Final = 80
 """Characters of a pleasantry."""

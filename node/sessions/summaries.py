@@ -18,6 +18,7 @@ from storage.metadata import metadata_object
 from storage.model import Memory
 from storage.postgres.pool import Tx
 from storage.rows.memory import sessions
+from storage.text.sentences import sentence_breaks
 
 GIVEN: Final = "given"
 EXTRACTIVE: Final = "extractive"
@@ -25,7 +26,6 @@ QUOTED: Final = 4
 """Turns that an extractive summary quotes."""
 QUOTE: Final = 200
 """Characters of a quotation."""
-_SENTENCE_END: Final = re.compile(r"[.!?](?=\s)|[。！？]")
 _WORD: Final = re.compile(r"\w{4,}")
 
 
@@ -61,7 +61,7 @@ def quotation(text: str) -> str:
     line = " ".join(text[: 4 * QUOTE].split())
     if len(line) <= QUOTE and len(text) <= 4 * QUOTE:
         return line
-    ends = [found.end() for found in _SENTENCE_END.finditer(line, QUOTE // 4, QUOTE + 1)]
+    ends = [each.start for each in sentence_breaks(line, QUOTE // 4 + 1, QUOTE + 1)]
     space = line.rfind(" ", QUOTE // 2, QUOTE)
     return line[: ends[-1] if ends else space if space > 0 else QUOTE] + " …"
 

@@ -12,10 +12,10 @@ from typing import Final
 
 import numpy as np
 
-from node.search.ranking.question import ASSISTANTS, Question
 from node.search.recall import RecallResult
 from node.sessions.candidates import Candidates, Floats, Places
 from storage.model import NO_DETAILS, to_ms
+from storage.text.question import ASSISTANTS, Question
 
 NEIGHBOUR: Final = 0.25
 """The weight of the better neighbouring turn's match with the prompt; a memory's own has 1."""

@@ -15,7 +15,7 @@ from storage.postgres.pool import Database, Tx
 from storage.rows.local import node_state
 from storage.rows.memory import standing
 from storage.rows.memory.standing import Text
-from storage.statements.finder import VERSION, weight_of
+from storage.text.standing import VERSION, weight_of
 
 KEY: Final = "statement_scan"
 """Its value is the version of the rules, then the first bytes of the next id or DONE."""

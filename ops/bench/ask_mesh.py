@@ -36,7 +36,6 @@ from gossip.cores.round_trip import RoundTrips
 from node.memory.settings import MemorySettings
 from node.search.mesh.ranking import _part as merged_part
 from node.search.prepared_query import PreparedQuery
-from node.search.ranking.question import Question as RankedQuestion
 from node.search.ranking.reader import Reader, Weigh
 from ops.bench.synthetic import Vectors
 from storage.filters import NO_FILTERS
@@ -46,7 +45,8 @@ from storage.kernels.tables import Part, Scope
 from storage.kernels.words import Packed
 from storage.model import Details, MemoryKind, ReadPolicy, Resident, Viewer, Visibility
 from storage.row_table import small_part
-from storage.words.terms import query_words, text_terms
+from storage.text.question import Question as RankedQuestion
+from storage.text.terms import query_words, text_terms
 from storage.words.user_words import packed_terms
 from storage.words.word_index import LANGUAGE_SHARE
 

@@ -22,7 +22,7 @@ from storage.cold.segment import Segment, Sizes, key_of_id, keys_of_ids
 from storage.filters import Filters
 from storage.metadata import required_values, scalar_values
 from storage.model import AgentId, Details, MemoryId, MemoryKind, ProjectId, Resident, Visibility
-from storage.words import terms
+from storage.text import terms
 from storage.words.bm25 import MAX_WEIGHT, impacts
 
 GLOBAL, SUPERSEDED, EXPIRES, PERSONAL = 1, 2, 4, 8

@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Final
 
 from storage.model import Resident
+from storage.text.languages import name_words
 from storage.users import UserId
-
-_NAME_WORD: Final = re.compile(r"[^\W_]+")
-
-
-def name_words(text: str) -> list[str]:
-    """The words by which speakers are looked up."""
-    return _NAME_WORD.findall(text.casefold())
 
 
 class Speakers:

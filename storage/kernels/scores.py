@@ -16,7 +16,7 @@ from cython.cimports.libc.string import memset
 from cython.cimports.storage.kernels.loops import bit_count
 from cython.cimports.storage.kernels.tables import sort_key
 
-from storage.words import traits
+from storage.text import traits
 
 SUMMED = (
     *("meaning", "words", "neighbours", "session", "substance", "opening", "reply", "exact"),

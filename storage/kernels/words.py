@@ -20,8 +20,8 @@ from cython.cimports.storage.kernels.tables import (
 )
 
 from storage.hot.settings import MAX_CEILING
+from storage.text.terms import EXACT_WEIGHT, cached_key
 from storage.words import bm25
-from storage.words.terms import EXACT_WEIGHT, cached_key
 
 ROW_MASK = cython.declare(int64_t, MAX_CEILING - 1)
 K1 = cython.declare(cython.float, bm25.K1)

@@ -1,1 +1,1 @@
-"""The in-memory full-text index of the memories in the vector index (`storage/hot`)."""
+"""The full-text index: which rows have a search term, and how much it weighs."""

@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.words.terms import EXACT_WEIGHT
+from storage.text.terms import EXACT_WEIGHT
 
 K1: Final = 1.2
 B: Final = 0.75

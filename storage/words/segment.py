@@ -17,8 +17,8 @@ from numpy.typing import NDArray
 
 from storage.kernels import words as kernel
 from storage.model import ID_BYTES
+from storage.text.terms import TextTerms, key_of
 from storage.words.bm25 import MAX_WEIGHT, impacts
-from storage.words.terms import TextTerms, key_of
 
 
 class Postings(NamedTuple):

@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from storage.model import Memory, NodeId, Resident
-from storage.words import terms
+from storage.text import terms
 from storage.words.bm25 import MAX_WEIGHT
 
 _TERM: Final = Struct("<IB")

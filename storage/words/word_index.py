@@ -30,7 +30,8 @@ from storage.foreground import pause
 from storage.hot.lookup import ResidentLookup
 from storage.kernels import words as kernel
 from storage.model import ID_BYTES
-from storage.words import segment, terms
+from storage.text import terms
+from storage.words import segment
 from storage.words.bm25 import MAX_WEIGHT, impacts
 from storage.words.saved_words import SavedWords
 from storage.words.segment import IndexPart, Postings, Segment

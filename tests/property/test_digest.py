@@ -24,7 +24,7 @@ from gossip.cores.digest import (
 from storage.errors import InvalidInput
 from storage.identity import records
 from storage.identity.records import BadSignature, InvalidRecord, NonCanonical
-from storage.words.terms import main_stems, query_words
+from storage.text.terms import main_stems, query_words
 from tests.support.ask_cores import KEY, head, node, rows, sentences
 
 words = st.sampled_from([f"word{number}" for number in range(40)])

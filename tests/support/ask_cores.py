@@ -16,7 +16,7 @@ from gossip.cores.member_choice import KnownDigests, MemberBound, MemberChoice
 from gossip.cores.merge_hits import MemberHit
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile, ProfileEntry
-from storage.words.terms import query_words
+from storage.text.terms import query_words
 
 DIM = 64
 PROJECT = b"p" * 16

@@ -40,10 +40,10 @@ from node.memory.superseding.correction_index import CorrectionIndex
 from node.search.hits import RecallHit, Source
 from node.search.mesh.ranking import MeshRanking, rank, rank_checked
 from node.search.prepared_query import PreparedQuery
-from node.search.ranking.question import among, understand
 from storage.filters import NO_FILTERS
 from storage.identity.records import DiffMeta
 from storage.model import MemoryKind, ProjectId, ReadPolicy, Resident, Viewer, Visibility
+from storage.text.question import among, understand
 from tests.support.ask_cores import (
     ALPHA,
     KEY,

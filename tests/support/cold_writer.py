@@ -22,7 +22,7 @@ from storage.cold.entries import Entry
 from storage.cold.files import MIN_FREE, Progress
 from storage.cold.index import ColdIndex
 from storage.cold.segment import Damaged, key_of_id, keys_of_ids
-from storage.words.terms import key_of
+from storage.text.terms import key_of
 
 DIMENSION = 128
 BATCH = 20

@@ -26,10 +26,10 @@ from node.knowledge.model.prompt import Answer, Task, find_quote
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
 from storage.model import Memory, Resident, iso_time, to_ms
 from storage.rows.memory import memory_lists
-from storage.statements.finder import is_own_words
-from storage.statements.quotes import closing_question, is_short
-from storage.words.dates import find_periods
-from storage.words.terms import query_words, text_terms
+from storage.text.dates import find_periods
+from storage.text.quotes import closing_question, is_short
+from storage.text.standing import is_own_words
+from storage.text.terms import query_words, text_terms
 
 MAX_CHARACTERS: Final = 4_000
 """Of the texts in one request."""

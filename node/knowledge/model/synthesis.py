@@ -21,7 +21,7 @@ from node.knowledge.sourced_facts import SourcedFact, apply_fact
 from storage.model import AgentProfile, Memory, id_text
 from storage.rows.knowledge import model_inputs
 from storage.rows.knowledge.model_inputs import Statement
-from storage.words.terms import query_words, text_terms
+from storage.text.terms import query_words, text_terms
 
 MAX_CHARACTERS: Final = 8_000
 """Of the texts in one request."""

@@ -16,7 +16,7 @@ from itertools import pairwise
 from typing import Final, TypeAlias
 
 from storage.model import compose
-from storage.words.terms import UNSPACED
+from storage.text.terms import UNSPACED
 
 COMMON: Final = 3
 """A word or pair in more texts of a batch is part of a form, such as the name of a column."""
@@ -31,6 +31,7 @@ MAX_MARKS: Final = 40
 _WHOLE, _SENTENCE, _NEAR = b"w", b"s", b"n"
 _WORD: Final = re.compile(r"\w+(?:[.,'’]\w+)*")
 _SENTENCE_END: Final = re.compile(r"[.!?]\s|[\n。]")
+"""Stored marks depend on this and on `_WORD`, so neither may change."""
 
 _Features: TypeAlias = set[str | tuple[str, str]]
 

@@ -27,7 +27,7 @@ from storage.metadata import metadata_object
 from storage.model import AgentProfile, Memory, MemoryId, Visibility
 from storage.rows.memory import items
 from storage.rows.memory.items import FoundItem
-from storage.words.terms import query_words
+from storage.text.terms import query_words
 
 MAX_KEYS: Final = 500
 """Maximum items per call."""

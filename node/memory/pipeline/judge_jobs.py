@@ -15,7 +15,6 @@ from typing import Any, Final
 import trio
 
 from node.config.sections import PipelineSection
-from node.knowledge.corrections import corrects
 from node.memory.context import MemoryContext
 from node.memory.pipeline.decisions import publish_states, restore, supersede
 from node.memory.pipeline.judgement import (
@@ -39,6 +38,7 @@ from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import LeasedJob
 from storage.rows.memory import history, memories
 from storage.rows.memory.memories import StoredMemory
+from storage.text.compare.corrections import corrects
 
 log = logging.getLogger(__name__)
 

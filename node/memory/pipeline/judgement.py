@@ -11,11 +11,11 @@ from typing import Final, Literal
 
 import msgspec
 
-from node.knowledge.contradiction import contradiction_risk, is_likely_supersession
-from node.knowledge.corrections import corrects
 from storage.items.values import ITEM
 from storage.metadata import metadata_object
 from storage.model import Memory, MemoryKind, Visibility
+from storage.text.compare.contradiction import contradiction_risk, is_likely_supersession
+from storage.text.compare.corrections import corrects
 
 COMPARED: Final = 5
 """Number of nearest earlier memories to compare."""

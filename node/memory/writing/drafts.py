@@ -38,8 +38,8 @@ from storage.model import (
 from storage.rows.deletion.scopes import Epochs, ScopeKey
 from storage.rows.memory.new_memories import CHUNK, SourceState
 from storage.rows.privacy import suppressed_texts
+from storage.text.terms import TextTerms, long_text_terms
 from storage.users import UserId, check_user_id
-from storage.words.terms import TextTerms, long_text_terms
 
 INLINE_CHARACTERS = 1 << 16
 """Maximum characters normalised on the event loop (1 ms); more go to a thread."""

@@ -50,7 +50,7 @@ from storage.metadata import have_conflict, includes, metadata_object, metadata_
 from storage.model import ID_BYTES, Memory, MemoryId, id_text
 from storage.rows.memory import memories, new_memories
 from storage.rows.memory.new_memories import CHUNK
-from storage.words.terms import has_unspaced
+from storage.text.terms import has_unspaced
 
 MAX_BATCH = 500
 LONG_BATCH = 1 << 20

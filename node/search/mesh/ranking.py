@@ -22,15 +22,15 @@ from node.search.hits import HitOrigin, RecallHit, Source, scored_hit
 from node.search.mesh.corrected_hits import without_corrected
 from node.search.prepared_query import PreparedQuery
 from node.search.query import read_question
-from node.search.ranking.question import Question
+from node.search.ranking.folding import folds
 from node.search.ranking.reader import Reader
 from node.search.ranking.recency import depth
-from node.search.ranking.rewordings import folds
 from storage.errors import MnemeshError
 from storage.kernels.search import rank_given
 from storage.kernels.tables import Part, Scope
 from storage.model import MemoryId, NodeId, Resident
 from storage.row_table import small_part
+from storage.text.question import Question
 
 CONTEXT: Final = 4
 """The number of signals in the context of a turn."""

@@ -33,8 +33,8 @@ from node.search.recall import RecallResult, good_hits, recall, reranked
 from storage.errors import InvalidInput, MnemeshError
 from storage.filters import NO_FILTERS, readable_agents
 from storage.model import NodeId, ProjectId, Resident, Visibility
+from storage.text.terms import text_terms
 from storage.words.bm25 import term_weights
-from storage.words.terms import text_terms
 
 T = TypeVar("T")
 

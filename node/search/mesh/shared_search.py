@@ -11,10 +11,10 @@ from node.memory.context import MemoryContext
 from node.search.mesh.filter_pairs import read_filters, read_user
 from node.search.prepared_query import PreparedQuery
 from node.search.query import read_question
-from node.search.ranking.question import Question
 from node.search.recall import search_only
 from storage.errors import InvalidInput
 from storage.model import EPOCH, MemoryId, ProjectId, ReadPolicy, Viewer
+from storage.text.question import Question
 from storage.users import GENERAL, UserView
 
 NO_AGENT = bytes(16)

@@ -13,10 +13,12 @@ import re
 from collections.abc import Container, Sequence
 from typing import Final
 
-from node.search.ranking.question import ASSISTANTS, Question
-from node.search.ranking.recency import CORRECTION, STEP, Ranked
+from node.search.ranking.hits import Ranked
+from node.search.ranking.recency import CORRECTION, STEP
 from storage.model import NO_DETAILS
-from storage.words.terms import query_words, text_terms
+from storage.text.question import ASSISTANTS, Question
+from storage.text.sentences import split_sentences
+from storage.text.terms import query_words, text_terms
 
 LONGEST: Final = 400
 """Characters above which a text says something, even if all of it is put as questions."""
@@ -32,7 +34,6 @@ RESTATED_SHARE: Final = 0.5
 """An outdated reply has more than this share of a later memory's words."""
 _CODE: Final = re.compile(r"\S*\d\S*")
 _MARKS: Final = ("?", "\uff1f", "\u061f")
-_SENTENCES: Final = re.compile("(?<=[.!?\u061f])\\s+|(?<=[\u3002\uff01\uff1f])|\\n")
 _OPENS_QUESTION: Final = re.compile(
     r"(?:which|what|where|who|when|why|how)\b.*\b(?:do|does|did|is|are|was|were|can|should)\b",
     re.IGNORECASE,
@@ -51,7 +52,7 @@ def only_asks(text: str, *, is_prompt: bool = False) -> bool:
         return False
     if _TELLS_FIRST.match(text):
         return False
-    sentences = [each.strip() for each in _SENTENCES.split(text) if each.strip()]
+    sentences = split_sentences(text)
     if is_prompt and len(sentences) == 1 and text[-1].isalnum() and _OPENS_QUESTION.match(text):
         return True
     others = [each for each in sentences if not each.rstrip("!").endswith(_MARKS)]
@@ -96,15 +97,14 @@ def _outdated_replies(hits: Sequence[Ranked], question: Question) -> dict[int, f
 
 def _outdates(hit: Ranked, reply: Ranked, question: Question) -> bool:
     """A memory that replaces another needs only to bear on the question; others must be alike."""
-    if hit.memory.version < reply.memory.version or _share(hit, _asked(question)) < ANSWER_SHARE:
+    if (
+        hit.memory.version < reply.memory.version
+        or _share(hit, question.topic_words) < ANSWER_SHARE
+    ):
         return False
     if (hit.memory.details or NO_DETAILS).is_successor:
         return True
     return _share(reply, query_words(_CODE.sub("", hit.memory.content[:LONGEST]))) > RESTATED_SHARE
-
-
-def _asked(question: Question) -> Sequence[Sequence[str]]:
-    return question.words[: len(question.words) - question.aside]
 
 
 def _share(hit: Ranked, words: Sequence[Sequence[str]]) -> float:
@@ -122,7 +122,7 @@ def _repeated_questions(
     follows such a repetition in a conversation. A single one of this node stays before its own
     reply, since callers read the two together with `around`.
     """
-    words, first = _asked(question), 0
+    words, first = question.topic_words, 0
     while first in outdated:
         first += 1
     if not words or not hits or not is_stored_question(hits[first]):
@@ -133,7 +133,7 @@ def _repeated_questions(
         repeated = sum(not asked.isdisjoint(forms) for forms in own)
         return repeated >= REPEATED_SHARE * len(own) and _share(hit, words) >= ECHO_SHARE
 
-    asked = {term for forms in question.words for term in forms}
+    asked = question.terms
     if not is_echo(hits[first]):
         return {}
     asking = {at for at, hit in enumerate(hits) if is_stored_question(hit)}

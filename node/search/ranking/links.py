@@ -11,11 +11,11 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from node.search.ranking.question import Question, Words
 from storage.kernels.scores import RARE
 from storage.model import Resident
+from storage.text.question import Question, Words
+from storage.text.traits import READ_CHARACTERS
 from storage.words.bm25 import idf
-from storage.words.traits import READ_CHARACTERS
 
 LINKING: Final = range(2, RARE + 1)
 """How many texts may have a name for it to link them."""
@@ -36,7 +36,7 @@ def names_to_follow(
     if is_answered or question.language.capitalises_nouns or (best := read_best()) is None:
         return ()
     names = _NAME.findall(best.content, 1, READ_CHARACTERS)
-    asked = {term for forms in question.words for term in forms}
+    asked = question.terms
     new = [name for name in dict.fromkeys(map(str.lower, names)) if name not in asked]
     return tuple((name,) for name in new[:MOST_NAMES])
 

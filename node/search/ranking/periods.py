@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from datetime import UTC, timedelta, tzinfo
 from typing import Final
 
-from node.search.ranking.question import Question
 from storage.model import EPOCH, Resident
-from storage.words.dates import FOREVER, Mention, Period, find_periods
-from storage.words.terms import text_cache
-from storage.words.traits import READ_CHARACTERS
+from storage.text.dates import FOREVER, Mention, Period, find_periods
+from storage.text.question import Question
+from storage.text.terms import text_cache
+from storage.text.traits import READ_CHARACTERS
 
 DAY_MS: Final = 86_400_000
 

@@ -12,16 +12,16 @@ from node.memory.settings import MemorySettings
 from node.search.prepared_query import PreparedQuery
 from node.search.ranking.links import names_to_follow, weigh_names
 from node.search.ranking.periods import refers_to_period
-from node.search.ranking.question import ASSISTANTS, MAX_CHARACTERS, USERS, Words
 from storage.kernels.scores import Query
 from storage.kernels.tables import Part
 from storage.model import Resident
 from storage.row_table import speaker_label
 from storage.rows.search.full_text import WORD_POOL
+from storage.text.dates import Period
+from storage.text.languages import LANGUAGES
+from storage.text.question import ASSISTANTS, MAX_CHARACTERS, USERS, Words
+from storage.text.traits import signature
 from storage.words.bm25 import term_weights
-from storage.words.dates import Period
-from storage.words.languages import LANGUAGES
-from storage.words.traits import signature
 
 OVERFETCH: Final = 3
 """Candidates by vector, and by words, for each requested hit."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from node.search.ranking.question import Question
-from storage.words.terms import text_terms
+from storage.text.question import Question
+from storage.text.terms import text_terms
 
 MEANING_SHARE: Final = 0.8
 """The weight of the cosine in a hit's relevance; the coverage of the words has the rest."""

@@ -59,7 +59,7 @@ from node.sessions.tokens import tokenizer
 from storage.filters import Filters
 from storage.model import AgentProfile, Resident, id_text, iso_time
 from storage.rows.memory.sessions import Session
-from storage.words.terms import query_words
+from storage.text.terms import query_words
 
 MIN_TOKENS: Final = 50
 MAX_TOKENS: Final = 32_000

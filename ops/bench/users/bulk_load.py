@@ -43,7 +43,7 @@ from storage.rows.memory import new_memories
 from storage.rows.memory.new_memories import NewMemory
 from storage.rows.search import cold_rows
 from storage.settings import EmbeddedSettings
-from storage.words.terms import full_text_part
+from storage.text.terms import full_text_part
 
 BATCH: Final = 1_000
 """Fewer texts than the cache of terms holds."""

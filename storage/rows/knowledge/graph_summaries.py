@@ -12,7 +12,7 @@ from storage.postgres.queries import load
 from storage.rows.knowledge.entities import Entity
 from storage.rows.memory.memories import from_row
 from storage.rows.memory.sessions import Session
-from storage.words.terms import all_of
+from storage.text.terms import all_of
 
 SQL = load("graph_summaries")
 SUMMARY: Final = "summary"

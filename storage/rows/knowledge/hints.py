@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.words.terms import query_words
+from storage.text.terms import query_words
 
 SQL = load("hints")
 

@@ -12,7 +12,7 @@ from typing import Final
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.words.terms import all_of
+from storage.text.terms import all_of
 
 SQL = load("mentions")
 MAX_SAME_NAME: Final = 20  # most entities that are linked for one name

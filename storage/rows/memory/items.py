@@ -25,7 +25,7 @@ from storage.postgres.queries import load
 from storage.rows.deletion.scopes import ExpectedEpoch
 from storage.rows.memory.memories import from_row
 from storage.rows.memory.new_memories import NewMemory, are_short, statement_arguments
-from storage.words.terms import any_of
+from storage.text.terms import any_of
 
 SQL = load("items")
 ANY: Final = "*"

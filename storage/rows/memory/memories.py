@@ -33,9 +33,9 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
-from storage.statements.finder import weight_of
+from storage.text.standing import weight_of
+from storage.text.terms import INLINE_CHARACTERS, full_text_part, lexemes
 from storage.users import UserId
-from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
 SQL = load("memories")
 LOAD_ORDER_PAGE = 20_000

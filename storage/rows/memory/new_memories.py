@@ -26,8 +26,8 @@ from storage.postgres.queries import load
 from storage.postgres.vector_types import encode_halfvecs
 from storage.rows.deletion.scopes import ExpectedEpoch
 from storage.rows.mesh.diffs import DiffRow
-from storage.statements.finder import weight_of
-from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
+from storage.text.standing import weight_of
+from storage.text.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
 SQL = load("new_memories")
 CHUNK: Final = "chunk"

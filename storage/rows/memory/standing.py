@@ -13,8 +13,8 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import graphs
 from storage.rows.memory.memories import from_row, viewer_arguments
-from storage.statements.cues import Weight
-from storage.statements.finder import HALF_EXCHANGE
+from storage.text.cues import Weight
+from storage.text.standing import HALF_EXCHANGE
 
 SQL = load("standing")
 MOST: Final = 200

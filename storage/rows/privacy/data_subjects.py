@@ -17,7 +17,7 @@ from storage.model import AgentId, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.memory import memories
-from storage.words.terms import any_form_of
+from storage.text.terms import any_form_of
 
 SQL = load("data_subjects")
 SHOWN_CHARACTERS = 200

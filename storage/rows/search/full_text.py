@@ -21,7 +21,7 @@ from storage.postgres.queries import load
 from storage.rows.local import node_state
 from storage.rows.memory import memories
 from storage.rows.memory.memories import FoundRow, from_row, viewer_arguments
-from storage.words.terms import lexemes
+from storage.text.terms import lexemes
 
 SQL = load("full_text")
 

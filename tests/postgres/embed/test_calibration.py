@@ -16,9 +16,9 @@ from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import with_prefixes
 from node.embed.settings import EmbeddingSettings
-from node.search.ranking.scripts import OTHER, SAMPLED
 from storage.model import MemoryKind
 from storage.postgres.pool import Database
+from storage.text.scripts import OTHER, SAMPLED
 from tests.support.memory import FakeEmbedder, World, make_world
 from tests.support.services import bundled
 

@@ -22,7 +22,7 @@ from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database, Tx
 from storage.rows.memory import memories, memory_lists
 from storage.rows.search import cold_rows, full_text
-from storage.words.terms import bigrams
+from storage.text.terms import bigrams
 from tests.support.memory import World, lit, statement
 
 TEXT = "the harbour opens at dawn"

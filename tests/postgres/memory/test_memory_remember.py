@@ -26,7 +26,7 @@ from storage.model import Scope, ScopeKind, Visibility, make_memory_id
 from storage.postgres.pool import Tx
 from storage.rows.deletion import scopes
 from storage.rows.memory import new_memories
-from storage.words.terms import INLINE_CHARACTERS
+from storage.text.terms import INLINE_CHARACTERS
 from tests.support.memory import START, World, lit
 
 

@@ -28,7 +28,7 @@ from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
 from storage.rows.memory import new_memories
 from storage.rows.memory.new_memories import NewMemory
-from storage.words.terms import key_of
+from storage.text.terms import key_of
 from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import predicate, request

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from node.search.ranking.scripts import OTHER, SAMPLED
+from storage.text.scripts import OTHER, SAMPLED
 from tests.support.memory import START, make_world
 from tests.support.services import bundled
 

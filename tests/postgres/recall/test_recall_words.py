@@ -15,7 +15,7 @@ from storage.filters import Filters
 from storage.model import AgentProfile, Memory, selection_of
 from storage.rows.local import node_state
 from storage.rows.search import full_text
-from storage.words.terms import key_of
+from storage.text.terms import key_of
 from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import predicate, request

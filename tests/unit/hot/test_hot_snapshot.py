@@ -33,7 +33,7 @@ from storage.hot.snapshot import (
     SnapshotStamp,
 )
 from storage.model import Details, MemoryKind, Visibility
-from storage.words.terms import query_words
+from storage.text.terms import query_words
 from storage.words.word_index import Document, WordIndex
 from tests.support.hits import by_words
 

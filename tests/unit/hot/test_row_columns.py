@@ -13,7 +13,7 @@ from storage.filters import NO_FILTERS
 from storage.hot.access_mask import AccessMask, UserMask
 from storage.hot.snapshot import SnapshotFolder, SnapshotOwner, SnapshotStamp
 from storage.model import Details
-from storage.words import terms, traits
+from storage.text import terms, traits
 from storage.words.user_words import packed_terms
 from tests.support.hits import NOW, by_vector, by_words
 

@@ -14,7 +14,7 @@ from gossip.cores.merge_hits import MemberHit, MemberReply
 from gossip.questions.remote_hits import RemoteRecord
 from node.search.hits import RecallHit, Source
 from node.search.mesh.ranking import MeshRanking, rank, rank_checked
-from node.search.ranking.recency import COMPARED
+from node.search.ranking.updates import COMPARED
 from storage.model import Details, MemoryKind, Resident, Visibility
 from tests.support.ask_cores import node
 from tests.support.ask_mesh import CONTEXT, search_for

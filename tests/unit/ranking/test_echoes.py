@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from node.search.ranking.echoes import behind_answers, only_asks
-from node.search.ranking.question import Question
 from storage.model import Details
-from storage.words.terms import query_words
+from storage.text.question import Question
+from storage.text.terms import query_words
 
 ASKED = "Which port does staging use?"
 QUESTION = Question(words=tuple(query_words(ASKED)))

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from node.memory.settings import MemorySettings
 from node.search.hits import scored_hit
 from node.search.prepared_query import PreparedQuery
-from node.search.ranking.question import among, understand
 from node.search.ranking.reader import Reader
 from node.search.ranking.signals import SIGNALS, WEIGHTS
 from storage.filters import NO_FILTERS
@@ -18,6 +17,7 @@ from storage.kernels.search import rank
 from storage.kernels.tables import Scope
 from storage.model import Details, MemoryKind, ReadPolicy, Resident, Viewer, Visibility
 from storage.row_table import small_part
+from storage.text.question import among, understand
 
 NOW = datetime(2026, 12, 23, tzinfo=UTC)
 NOW_MS = int(NOW.timestamp() * 1000)

@@ -2,8 +2,8 @@
 
 import pytest
 
+from storage.text.terms import query_words
 from storage.words.bm25 import term_weights
-from storage.words.terms import query_words
 
 
 def test_a_word_with_marks_weighs_as_much_as_one_without():

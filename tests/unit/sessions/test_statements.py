@@ -7,9 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from storage.statements.cues import Weight
-from storage.statements.finder import find, statements_of
-from storage.statements.quotes import Span, closing_question, in_frame
+from storage.text.cues import Weight
+from storage.text.quotes import closing_question, in_frame
+from storage.text.sentences import Span
+from storage.text.standing import find, statements_of
 
 # The statements are in square brackets.
 MESSAGES = """

@@ -29,8 +29,8 @@ from storage.kernels.search import rank
 from storage.kernels.tables import Part, Scope
 from storage.kernels.vectors import nearest
 from storage.model import MemoryKind, Resident, Viewer, Visibility
+from storage.text.terms import key_of, query_words
 from storage.users import EVERYONE, GENERAL, UserView
-from storage.words.terms import key_of, query_words
 from tests.support import hits
 
 DIMENSION = 128

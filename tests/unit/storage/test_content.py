@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from storage.content import SLICE, SPACE, check_name, check_text, normal_label, normalize
 from storage.errors import ContentTooLarge, InvalidInput
 from storage.model import compose, name_key
-from storage.words.terms import query_words
+from storage.text.terms import query_words
 
 HELLO = "b94d27b9934d3e08a52e52d7da7dabfac484efe37a5380ee9088f7ace2efcde9"
 LINES = "e490ed577595f61675761642aa202c2f1f59ef292f58c24fe0b431b05eeb86ec"

@@ -13,8 +13,8 @@ from storage.hot.columns import Int8Codes
 from storage.kernels.tables import Part, Scope, count_seen
 from storage.kernels.vectors import cosines, mean_of_rows, nearest
 from storage.kernels.words import Forward, Lists, Packed
+from storage.text.terms import key_of, query_words, text_terms
 from storage.words import bm25
-from storage.words.terms import key_of, query_words, text_terms
 from storage.words.user_words import packed_terms
 from storage.words.word_index import Buffer
 from tests.support.hits import by_words, table_of

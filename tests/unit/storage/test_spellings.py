@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from gossip.wire.field_limits import Words
 from node.cli.highlight import word_pattern
-from storage.words.terms import main_stems, query_words, text_terms
+from storage.text.terms import main_stems, query_words, text_terms
 
 LANGUAGES = (
     "danish dutch finnish french german italian norwegian portuguese spanish swedish turkish"

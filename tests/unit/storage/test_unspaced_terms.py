@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from storage.words.terms import (
+from storage.text.terms import (
     FULL_TEXT_BYTES,
     bigrams,
     full_text_part,

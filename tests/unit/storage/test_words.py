@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from storage.kernels.tables import Part
-from storage.words.terms import (
+from storage.text.terms import (
     MAX_WORDS,
     SLICE,
     key_of,

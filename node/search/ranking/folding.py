@@ -1,9 +1,7 @@
 """Folds texts that say the same into one hit, so that they do not crowd out other facts.
 
-Embeddings cannot decide this: "I like tea" is nearer to "I like coffee" than to many of its
-rewordings. So the words decide, in two steps. A text with the same content words as a better hit is
-a rewording and always folds. A crowd of texts that merely seem to repeat one fact gives way only to
-hits that would otherwise be cut off. Texts that differ in a number, name or negation never fold.
+A rewording of a better hit always folds. A crowd of texts that merely seem to repeat one fact gives
+way only to hits that would otherwise be cut off.
 """
 
 from __future__ import annotations
@@ -11,43 +9,27 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from functools import cached_property
 from itertools import chain, combinations
 from typing import Final
 
 from node.search.ranking.hits import Ranked
 from node.search.ranking.periods import DAY_MS
-from node.search.ranking.question import Question
 from storage.filters import REPOSITORY
 from storage.items.values import ITEM
 from storage.kernels.scores import CROWD
 from storage.metadata import metadata_object
 from storage.model import NO_DETAILS, Resident
 from storage.row_table import is_ordered
-from storage.words import traits
-from storage.words.languages import FILLERS, LIKING, word_set
-from storage.words.terms import bigrams, stem, text_cache
-from storage.words.traits import LONGEST_REWORDED
+from storage.text import traits
+from storage.text.compare.rewordings import is_rewording, resembles
+from storage.text.question import Question
+from storage.text.statement import parse
+from storage.text.terms import text_cache
+from storage.text.traits import LONGEST_REWORDED
 
 ROOM_SHARE: Final = 0.25
 """A crowd gives way to hits with at least this share of its best score."""
 
-_NEGATIONS: Final = word_set(
-    "no not never none nothing nobody neither nor without cannot t dont doesnt isnt cant wont "
-    "nicht kein keine keinen nie ohne ne pas jamais sans non mai senza nunca sin nao sem niet "
-    "geen nooit zonder не нет никогда без δεν όχι 不 没 無 无"
-)
-_OTHER_TIMES: Final = word_set(
-    "was were had did will would formerly previously longer anymore stopped quit"
-)
-_NUMERALS: Final = word_set(
-    "zero one two three four five six seven eight nine ten eleven twelve twenty thirty forty "
-    "fifty hundred thousand million once twice half first second third"
-)
-_CONTRACTED: Final = {"m": "am", "re": "are", "ve": "have", "ll": "will"}
-_WORD: Final = re.compile(r"[^\s\"'’.,;:!?()\[\]{}。，！？、-]+")
-_NUMBER: Final = re.compile(r"[^\s(]*\d[^\s)]*|[^\w\s\"'’.,;:!?()。，！？、-]")
-"""A token with a digit, or a symbol such as the plus of "C++"."""
 _DIGITS: Final = re.compile(r"\d+")
 _RELATIVE_TIME: Final = re.compile(
     r"\b(?:today|tonight|yesterday|tomorrow|ago|just|this|last|next|heute|gestern|morgen)\b",
@@ -57,89 +39,7 @@ _RELATIVE_TIME: Final = re.compile(
 _COUNTS: Final = re.compile(r"\bhow (?:many times|often)\b", re.IGNORECASE)
 
 
-class _Text:
-    """What decides whether two texts say the same."""
-
-    def __init__(self, text: str) -> None:
-        self.text = text
-        written = _WORD.findall(text)
-        self.words = [_CONTRACTED.get(word := each.lower(), word) for each in written]
-        self.capitals = {
-            word.removesuffix("s")
-            for word, each in zip(self.words[1:], written[1:], strict=True)
-            if not each.islower() and word != each and word not in FILLERS
-        }
-
-    @cached_property
-    def _marks(self) -> tuple[object, ...]:
-        words, numbers = self.words, _NUMBER.findall(self.text.lower())
-        return (
-            [each.rstrip(".,;:!?") for each in numbers],
-            [each for each in words if each in _NUMERALS],
-            sum(each in _NEGATIONS for each in (*words, *bigrams(self.text))),
-            _OTHER_TIMES.intersection(words) | {"used to" in self.text},
-            "?" in self.text,
-        )
-
-    @cached_property
-    def stems(self) -> list[str]:
-        """The stems of its content words, in order."""
-        content = (each for each in self.words if each not in FILLERS)
-        return ["like" if each in LIKING else stem(each, "english") for each in content]
-
-    def contradicts(self, other: _Text) -> bool:
-        """Whether they differ in a number, name, negation or tense, or in one part of a pattern."""
-        if self._marks != other._marks:
-            return True
-        names = self.capitals | other.capitals
-        own, theirs = (
-            [y for x in z.words if (y := x.removesuffix("s")) in names] for z in (self, other)
-        )
-        if own != theirs:
-            return True
-        # "The key is in the box" and "The key is on the box", or "... in the car".
-        left, right = self._without_common_ends(other), other._without_common_ends(self)
-        if not (left and right) or LIKING.issuperset((*left, *right)):
-            return False
-        is_swap = len(left) == len(right) > 1 and left[1:-1] == right[1:-1]
-        return is_swap or max(len(left), len(right)) <= 2 < len(self.words)
-
-    def _without_common_ends(self, other: _Text) -> list[str]:
-        words, start, end = self.words, 0, 0
-        most = min(len(words), len(other.words))
-        while start < most and words[start] == other.words[start]:
-            start += 1
-        while end < most - start and words[-1 - end] == other.words[-1 - end]:
-            end += 1
-        return words[start : len(words) - end]
-
-    def rewords(self, other: _Text) -> bool:
-        """See `is_rewording`."""
-        if self.words == other.words:
-            return self._marks == other._marks
-        content = {*self.stems}
-        return len(content) > 1 and content == {*other.stems} and not self.contradicts(other)
-
-    def resembles(self, other: _Text, asked: set[str]) -> bool:
-        """Whether they share half of what they add to the words of the question."""
-        if any(name not in other.text.lower() for name in self.capitals):  # saves the stems
-            return False
-        own, theirs = {*self.stems} - asked, {*other.stems} - asked
-        is_alike = 2 * len(own & theirs) >= max(min(len(own), len(theirs)), 1) or not (
-            own and theirs
-        )
-        return is_alike and not self.contradicts(other)
-
-
-_short_text: Final = text_cache(_Text)
 _prefixes: Final = text_cache(traits.prefixes)
-
-
-def is_rewording(one: str, other: str) -> bool:
-    """Whether two texts say the same: they differ only in word order, endings and filler words."""
-    if one == other or max(len(one), len(other)) > LONGEST_REWORDED:
-        return one == other
-    return _Text(one).rewords(_Text(other))
 
 
 def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[int, int], bool]:
@@ -155,10 +55,6 @@ def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[
         for each in memories
     ]
 
-    def text(at: int) -> _Text:
-        content = memories[at].content
-        return _short_text(content) if len(content) <= LONGEST_REWORDED else _Text(content)
-
     into: dict[int, int] = {}
     alike: dict[frozenset[str], list[int]] = {}
     for at, each in enumerate(prefixes):
@@ -169,20 +65,20 @@ def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[
             if (
                 into.keys().isdisjoint((better, at))
                 and _may_fold(one, other, question)
-                and (one.content == other.content or text(better).rewords(text(at)))
+                and is_rewording(parse(one.content), parse(other.content))
             ):
                 into[at] = better
     repeats: dict[int, int] = {}
     for better, others in _crowds(memories, prefixes, question) if len(hits) >= limit else ():
         if better in into:
             continue
-        asked = {term for forms in question.words for term in forms}
+        asked, first = question.terms, parse(memories[better].content)
         members = [
             at
             for at in others
             if into.get(at) == better
             or (
-                text(better).resembles(text(at), asked)
+                resembles(first, parse(memories[at].content), asked)
                 and _may_fold(memories[better], memories[at], question)
             )
         ]

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from node.search.ranking.question import among, understand
-from node.search.ranking.successors import OldStatement
+from storage.text.compare.successors import OldStatement
+from storage.text.question import among, understand
 
 ASIDE = " Could you also suggest a few quick recipes for the evenings of a busy week?" * 3
 CASES = [  # a question, its old answer, what replaces that, and what does not

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from storage.statements.finder import plain
-from storage.words.terms import text_cache
+from storage.text.languages import plain
+from storage.text.terms import text_cache
 
 
 class Subject(NamedTuple):

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.search.ranking.rewordings import is_rewording
+from storage.text.compare.rewordings import is_rewording
+from storage.text.statement import parse
 
 
 @pytest.mark.parametrize(
@@ -19,8 +20,8 @@ from node.search.ranking.rewordings import is_rewording
     ],
 )
 def test_word_order_endings_and_filler_words_do_not_matter(one, other):
-    assert is_rewording(one, other)
-    assert is_rewording(other, one)
+    assert is_rewording(parse(one), parse(other))
+    assert is_rewording(parse(other), parse(one))
 
 
 @pytest.mark.parametrize(
@@ -45,5 +46,5 @@ def test_word_order_endings_and_filler_words_do_not_matter(one, other):
     ],
 )
 def test_another_number_name_negation_tense_or_value_is_another_fact(one, other):
-    assert not is_rewording(one, other)
-    assert not is_rewording(other, one)
+    assert not is_rewording(parse(one), parse(other))
+    assert not is_rewording(parse(other), parse(one))

@@ -11,15 +11,25 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from node.search.ranking.long_queries import identifiers_in, is_machine_made, question_in
-from node.search.ranking.scripts import content_words
-from storage.hot.speakers import name_words
-from storage.words.dates import Mention, Period, find_periods, language_of, words_of
-from storage.words.languages import ENGLISH, Language, fold, phrases
-from storage.words.terms import MAX_FORMS, query_words, text_cache
+from storage.text.dates import Mention, Period, find_periods, language_of
+from storage.text.languages import (
+    ENGLISH,
+    Language,
+    fold,
+    has_phrase,
+    name_words,
+    phrase_pattern,
+    phrases,
+    words_of,
+)
+from storage.text.long_queries import identifiers_in, is_machine_made, question_in
+from storage.text.scripts import content_words
+from storage.text.terms import MAX_FORMS, query_words, text_cache
 
 MAX_CHARACTERS: Final = 500
 """A longer query is a text to find others like, unless it begins or ends with a question."""
+OPENING: Final = 12
+"""Characters within which the words that open a question begin."""
 BACKGROUND_OF_LOG: Final = 0.3
 BACKGROUND_OF_PROSE: Final = 0.7
 YEAR_MS: Final = 31_557_600_000
@@ -99,6 +109,16 @@ class Question(msgspec.Struct, frozen=True):
     """The weight of the whole text beside the topic in the vector, for a long query."""
 
     @property
+    def topic_words(self) -> Words:
+        """Its `words` without those that are `aside`."""
+        return self.words[: len(self.words) - self.aside]
+
+    @property
+    def terms(self) -> set[str]:
+        """Every form of each of its `words`."""
+        return {term for forms in self.words for term in forms}
+
+    @property
     def is_plain(self) -> bool:
         """Whether only its topic matters."""
         return not (self.speakers or self.names or self.periods or self.asks_when)
@@ -166,9 +186,9 @@ def understand(
         words = [(*forms, *_IRREGULAR.get(forms[0], ()))[:MAX_FORMS] for forms in words]
     aside = [] if topic is text else _aside(text, name_spans, dates, languages)
     aside = [forms for forms in aside if forms not in words]
-    plain = f" {' '.join(said if topic is text else words_of(topic))} "
+    about = said if topic is text else words_of(topic)
     if not named and not known.isdisjoint(USERS):
-        named = _role(f" {' '.join(said)} ", language)
+        named = _role(said, language)
     return Question(
         text,
         topic,
@@ -178,8 +198,8 @@ def understand(
         frozenset(named),
         tuple(each.period for each in dates),
         tuple(each.literal for each in dates if each.literal),
-        has_phrase(language.asks_when, plain[: plain.find(" ", 12) + 1] or plain),
-        _wanted(plain, language),
+        _asks_when(about, language),
+        _wanted(about, language),
         language,
         now,
         all(each.is_yearly for each in dates),
@@ -209,16 +229,6 @@ def among(known: Iterable[str | None]) -> Speakers:
     """`Speakers` for these values of `who`."""
     listed = {each for each in known if each}
     return lambda words: [each for each in listed if not {*name_words(each)}.isdisjoint(words)]
-
-
-def has_phrase(alternatives: str, padded: str) -> bool:
-    """Whether one of the alternatives of a `Language` field is among words between spaces."""
-    return _pattern(alternatives).search(padded) is not None
-
-
-@cache
-def _pattern(alternatives: str) -> re.Pattern[str]:
-    return re.compile(f" (?:{'|'.join(phrases(alternatives))}) ")
 
 
 @cache
@@ -261,11 +271,15 @@ def _named(text: str, known: Collection[str]) -> tuple[Collection[str], list[tup
     return named, [matches[at].span() for at in sorted(frozenset[int]().union(*found.values()))]
 
 
-def _role(padded: str, language: Language) -> frozenset[str]:
+def _role(words: Sequence[str], language: Language) -> frozenset[str]:
     """In a chat with an assistant, "you said" names the assistant and "I" the user."""
-    if _YOU_SAID.search(padded) if language is ENGLISH else has_phrase(language.you_said, padded):
+    if (
+        _YOU_SAID.search(" ".join(words))
+        if language is ENGLISH
+        else has_phrase(language.you_said, words)
+    ):
         return ASSISTANTS
-    return USERS if has_phrase(language.first_person, padded) else frozenset()
+    return USERS if has_phrase(language.first_person, words) else frozenset()
 
 
 def _without(text: str, spans: Sequence[tuple[int, int]]) -> str:
@@ -291,20 +305,25 @@ def _aside(
     return query_words(" ".join(parts), languages) if parts else []
 
 
-def _wanted(padded: str, language: Language) -> Wanted:
+def _asks_when(words: Sequence[str], language: Language) -> bool:
+    """Only the opening words count: "what do I say when asked?" does not ask for a time."""
+    padded = f" {' '.join(words)} "
+    opening = padded[: padded.find(" ", OPENING) + 1] or padded
+    return phrase_pattern(language.asks_when).search(opening) is not None
+
+
+def _wanted(words: Sequence[str], language: Language) -> Wanted:
     """ "Where did she work before?" asks for an earlier state, "what do I run before a release?"
     does not: the word counts at the end of a question, or in one in the past tense."""
-    if not (
-        has_phrase(language.asks_earlier, padded) or has_phrase(language.asks_earliest, padded)
-    ):
+    if not (has_phrase(language.asks_earlier, words) or has_phrase(language.asks_earliest, words)):
         return Wanted.LATEST
-    last_words = f" {' '.join(padded.split()[-3:])} "
-    is_past = has_phrase(language.past_tense, padded)
+    is_past = has_phrase(language.past_tense, words)
+    padded = f" {' '.join(words if is_past else words[-3:])} "
     for wanted, marks in (
         (Wanted.EARLIEST, language.asks_earliest),
         (Wanted.EARLIER, language.asks_earlier),
     ):
-        found = _pattern(marks).search(padded if is_past else last_words)
-        if found and (is_past or found.end() == len(last_words)):
+        found = phrase_pattern(marks).search(padded)
+        if found and (is_past or found.end() == len(padded)):
             return wanted
     return Wanted.LATEST

@@ -1,4 +1,4 @@
-"""Whether an edited text still supports a fact that was derived from it. Pure functions.
+"""Whether an edited text still supports a fact that was derived from it.
 
 The evidence of a fact is the sentence that shares most words with it. A fact survives edits of
 other sentences, and edits of its own that keep its words and cast no doubt on them.
@@ -10,19 +10,14 @@ import re
 from difflib import get_close_matches
 from typing import Final, TypeAlias
 
-from node.knowledge.contradiction import NEGATIONS
+from storage.text.lexicon import DOUBTS, NEGATIONS
+from storage.text.sentences import split_sentences
 
 Words: TypeAlias = frozenset[str]
 
-_SENTENCE_END: Final = re.compile(r"(?<=[.!?])\s+|[\n\u3002]+")
 _WORD: Final = re.compile(r"\w+")
 _APOSTROPHE: Final = re.compile("['\u2019]s\\b|['\u2019]")
 _FILLERS: Final = frozenset({"a", "an", "the", "is", "are", "in", "at", "on", "of", "to", "and"})
-_DOUBTS: Final = NEGATIONS | {
-    *("formerly", "former", "previously", "once", "used", "until", "instead", "anymore"),
-    *("was", "were", "left", "from", "now", "maybe", "perhaps", "might"),
-}
-"""Words that, added to a sentence, may end or deny what it said."""
 SPELLING: Final = 0.8
 """Similarity from which a changed word counts as a corrected spelling."""
 
@@ -47,7 +42,7 @@ class TextEdit:
     def _survives(self, old: Words, said: Words, fact: Words) -> bool:
         new = max(self._new.values(), key=lambda words: len(old & words), default=frozenset[str]())
         added, removed = new - old, old - new
-        if removed & fact or (added - said) & _DOUBTS or removed & NEGATIONS:
+        if removed & fact or (added - said) & DOUBTS or removed & NEGATIONS:
             return False
         if said and said <= old:
             return True
@@ -62,4 +57,4 @@ def _words(text: str) -> Words:
 
 
 def _sentences(text: str) -> dict[str, Words]:
-    return {each: words for each in _SENTENCE_END.split(text) if (words := _words(each))}
+    return {each: words for each in split_sentences(text) if (words := _words(each))}

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from storage.words.dates import words_of
-from storage.words.languages import word_set
-from storage.words.terms import query_words
+from storage.text.languages import word_set, words_of
+from storage.text.sentences import split_sentences
+from storage.text.terms import query_words
 
 LONGEST: Final = 240
 """Characters of the longest question at either end."""
@@ -22,7 +22,6 @@ _OPENERS: Final = (
 _OPENS: Final = re.compile(rf"(?:{_OPENERS})\b", re.IGNORECASE)
 _OPENS_WITHIN: Final = re.compile(rf"(?<!\S)(?=[A-Z])(?i:{_OPENERS})\b")
 _MARK: Final = re.compile("[?؟](?![\\w/&])|？")
-_SENTENCE_END: Final = re.compile(r"[.!?:]\s+|[。！？]")
 _ENDS_PART: Final = re.compile(r"[.!?,] $")
 """What precedes a question in this way is the writer's own introduction to it."""
 _MACHINE_MADE: Final = re.compile(r"(?<!\S)\S*(?:[=\[\]{}|<>]|\d\d:\d\d:\d\d|```)\S*")
@@ -72,7 +71,7 @@ def _at_end(text: str) -> str | None:
     if not marks:
         return line.strip() if is_own_line and prose == line and _OPENS.match(line) else None
     if not is_own_line or prose != line:
-        prose = _SENTENCE_END.split(prose[:-1])[-1] + prose[-1:]
+        prose = split_sentences(prose)[-1].rpartition(": ")[2] if prose.strip() else ""
     if opener := _OPENS_WITHIN.search(prose):
         prose = prose[opener.start() :] if not _ENDS_PART.search(prose[: opener.start()]) else prose
     return prose.strip()

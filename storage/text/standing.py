@@ -11,7 +11,6 @@ Each row records the weight of its weightiest statement, so that a profile reads
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import cache
@@ -19,9 +18,11 @@ from itertools import islice
 from typing import Final, NamedTuple, Protocol
 
 from storage.metadata import metadata_object
-from storage.statements.cues import GRAMMARS, Cue, Grammar, Weight
-from storage.statements.quotes import closing_question, is_short
-from storage.words.terms import on_clear_caches
+from storage.text.cues import GRAMMARS, Cue, Grammar, Weight
+from storage.text.languages import plain
+from storage.text.quotes import closing_question, is_short
+from storage.text.sentences import sentence_breaks
+from storage.text.terms import on_clear_caches
 
 VERSION: Final = 4
 """Raising it makes each node read its stored memories again, in the background."""
@@ -40,9 +41,6 @@ ROLES: Final = USER_ROLES | {"assistant"}
 NOT_SAID: Final = frozenset({"chunk", "store-item", "session-summary"})
 """The source types of memories that are nobody's own words."""
 
-_PLAIN: Final = {
-    code: unicodedata.normalize("NFD", chr(code).lower())[0] for code in range(0x41, 0x180)
-} | {0x2019: "'", 0xB4: "'", 0xA0: " "}
 _WORD: Final = re.compile(r"[a-zß]+")
 _QUOTED: Final = re.compile(
     r"```.*?(?:```|\Z)|^(?:[ \t]*>|\t| {4})[^\n]*|<(\w[\w-]*)[^<>\n]*>[^<]*</\1>"
@@ -50,10 +48,7 @@ _QUOTED: Final = re.compile(
     r"|^(?:-{2,} ?(?:original|forwarded)|from: |dear \w).*",
     re.DOTALL | re.MULTILINE,
 )
-_SENTENCE: Final = re.compile(
-    r"\w(?:[^.!?\n\0]|[.!?](?=[^\s.!?\0])|(?:(?<=\b[a-z])|(?<=\b(?:dr|mr|ms|st|nr|vs))"
-    r"|(?<=\b(?:mrs|str))|(?<=str))\.|(?<=\b\d)\.(?= [a-z]+ \d)|(?<=\b\d\d)\.(?= [a-z]+ \d))*[.!?]*"
-)
+_FROM_FIRST_WORD: Final = re.compile(r"\w.*")
 _CODE: Final = re.compile(r"[{}]|[=!]=|\w\(\)|\w = |=>|^\d+:\d\d|\d{4}-\d\d-\d\d[t ]\d")
 _PAUSE: Final = r"[,;:(¿]|\s[-–—]\s|[–—]"
 _PASTES: Final = re.compile(
@@ -66,7 +61,7 @@ _HERE: Final = re.compile(
 )
 
 
-class Statement(NamedTuple):
+class StandingStatement(NamedTuple):
     """A clause or sentence of a text, without a request that follows it."""
 
     start: int
@@ -76,7 +71,7 @@ class Statement(NamedTuple):
     """Whether it is about the person in general, and so holds in every repository."""
 
 
-_found: dict[int, tuple[Statement, ...]] = {}
+_found: dict[int, tuple[StandingStatement, ...]] = {}
 """By the hash of a text, so that no text outlives its memory here."""
 on_clear_caches(_found.clear)
 
@@ -134,11 +129,6 @@ _FIRST_WORDS: Final = {
 }
 
 
-def plain(text: str) -> str:
-    """A text in lower case and without accents, with every character in its place."""
-    return text.lower() if text.isascii() else text.translate(_PLAIN)
-
-
 def is_own_words(memory: Said) -> bool:
     """Whether a memory is a user's turn or a note, and not an answer or a part of a document."""
     if memory.source_type in NOT_SAID:
@@ -164,7 +154,7 @@ def weight_of(memory: Said, text: str) -> int | None:
     return weight or None
 
 
-def statements_of(memory: Said, text: str) -> tuple[Statement, ...]:
+def statements_of(memory: Said, text: str) -> tuple[StandingStatement, ...]:
     """The standing statements in a memory's text, in their order."""
     if not is_own_words(memory):
         return ()
@@ -175,7 +165,7 @@ def statements_of(memory: Said, text: str) -> tuple[Statement, ...]:
     return tuple(each for each in found if each.weight is not Weight.POSSIBLE)
 
 
-def _cached_find(text: str, is_note: bool) -> tuple[Statement, ...]:
+def _cached_find(text: str, is_note: bool) -> tuple[StandingStatement, ...]:
     key = hash((text, is_note))
     if (found := _found.get(key)) is None:  # another thread may clear the cache at any time
         if len(_found) >= CACHED:
@@ -184,12 +174,12 @@ def _cached_find(text: str, is_note: bool) -> tuple[Statement, ...]:
     return found
 
 
-def find(text: str, is_note: bool = False) -> tuple[Statement, ...]:
+def find(text: str, is_note: bool = False) -> tuple[StandingStatement, ...]:
     """The standing statements in a user's text; a note may speak of them in the third person."""
     return tuple(_find(text, is_note))
 
 
-def _find(text: str, is_note: bool) -> Iterator[Statement]:
+def _find(text: str, is_note: bool) -> Iterator[StandingStatement]:
     if len(text) <= 2 * EXAMINED:
         yield from _in_part(plain(text), 0, is_note)
         return
@@ -198,14 +188,14 @@ def _find(text: str, is_note: bool) -> Iterator[Statement]:
         yield from _in_part(plain(text[last:]), last, is_note)
 
 
-def _in_part(text: str, offset: int, is_note: bool) -> Iterator[Statement]:
+def _in_part(text: str, offset: int, is_note: bool) -> Iterator[StandingStatement]:
     first_words = _FIRST_WORDS[is_note]
     if first_words.isdisjoint(_WORD.findall(text)):
         return
     text = _QUOTED.sub(lambda found: "\0" * len(found[0]), text)
     if ":" in text:
         text = _without_paste(text)
-    for sentence in _SENTENCE.finditer(text):
+    for sentence in _sentences(text):
         words = frozenset(_WORD.findall(sentence[0]))
         if first_words.isdisjoint(words) or _CODE.search(sentence[0]):
             continue
@@ -219,6 +209,15 @@ def _in_part(text: str, offset: int, is_note: bool) -> Iterator[Statement]:
                 break
 
 
+def _sentences(text: str) -> Iterator[re.Match[str]]:
+    """Each sentence from its first word on."""
+    start = 0
+    for end, after in (*sentence_breaks(text, 0, len(text)), (len(text), 0)):
+        if found := _FROM_FIRST_WORD.search(text, start, end):
+            yield found
+        start = after
+
+
 def _without_paste(text: str) -> str:
     """The text up to a phrase such as "translate this:"."""
     for found in _PASTES.finditer(text):
@@ -230,9 +229,9 @@ def _without_paste(text: str) -> str:
     return text
 
 
-def _in_sentence(sentence: str, language: _Language, is_note: bool) -> Iterator[Statement]:
+def _in_sentence(sentence: str, language: _Language, is_note: bool) -> Iterator[StandingStatement]:
     """The statements of one sentence, which may also contain questions."""
-    last: Statement | None = None
+    last: StandingStatement | None = None
     first_words = (each for each in _WORD.finditer(sentence) if each[0] in language.cues)
     for word in islice(first_words, TRIED):
         for cue, rest in language.cues[word[0]]:
@@ -254,7 +253,7 @@ def _in_sentence(sentence: str, language: _Language, is_note: bool) -> Iterator[
         yield last
 
 
-def _around(sentence: str, at: int, cue: Cue, language: _Language) -> Statement | None:
+def _around(sentence: str, at: int, cue: Cue, language: _Language) -> StandingStatement | None:
     """The statement whose cue is at this index, unless the cue is part of a question."""
     boundaries = [each.end() for each in language.boundary.finditer(sentence, max(at - 400, 0), at)]
     clause = boundaries[-1] if boundaries else 0
@@ -293,7 +292,7 @@ def _around(sentence: str, at: int, cue: Cue, language: _Language) -> Statement 
     weight = Weight.VITAL if language.vital.search(sentence, at, end) else cue.weight
     is_personal = cue.is_personal or bool(language.style.search(quote))
     is_personal = is_personal and weight is not Weight.POSSIBLE and not _HERE.search(quote)
-    return Statement(start, start + len(quote), weight, is_personal)
+    return StandingStatement(start, start + len(quote), weight, is_personal)
 
 
 def is_vital(text: str) -> bool:

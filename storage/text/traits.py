@@ -8,9 +8,10 @@ from collections.abc import Iterable
 from typing import Final
 from zlib import crc32
 
-from storage.words import dates
-from storage.words.languages import FILLERS, LANGUAGES, LIKING, phrases
-from storage.words.terms import text_cache
+from storage.text import dates
+from storage.text.languages import LANGUAGES, phrases, words_of
+from storage.text.lexicon import FILLERS, LIKING
+from storage.text.terms import text_cache
 
 LENGTH: Final = 0xFFFF
 """The low bits have the number of characters, up to this many."""
@@ -60,7 +61,7 @@ def traits_of(text: str) -> tuple[int, int]:
 @text_cache  # the hot graph and the cold index read a new text in turn
 def _read(text: str) -> tuple[int, int]:
     traits = 0
-    for word in _BY_WORD.keys() & dates.words_of(text):
+    for word in _BY_WORD.keys() & words_of(text):
         traits |= _BY_WORD[word]
     if dates.HAS_YEAR.search(text):
         traits |= MAY_NAME_DATE

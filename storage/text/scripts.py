@@ -13,8 +13,8 @@ from collections.abc import Collection, Sequence
 from itertools import compress
 from typing import Final
 
-from storage.words.languages import word_set
-from storage.words.terms import has_unspaced
+from storage.text.languages import word_set
+from storage.text.terms import has_unspaced
 
 LATIN: Final = "latin"
 OTHER: Final = "other"

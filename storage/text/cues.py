@@ -2,7 +2,7 @@
 
 A cue is a first word and a regular expression for what follows it. Both are written in lower case
 and without accents. Cues are looked up by their first word, so most texts match none at no cost.
-After changing them, raise `storage.statements.finder.VERSION`.
+After changing them, raise `storage.text.standing.VERSION`.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
 from storage.model import EPOCH, to_ms
-from storage.words.languages import ENGLISH, LANGUAGES, Language, fold, phrases
+from storage.text.languages import ENGLISH, LANGUAGES, Language, fold, phrases, words_of
 
 HOUR, DAY, WEEKEND, WEEK, MONTH, QUARTER, YEAR = range(7)
 FOREVER: Final = 1 << 60
@@ -144,12 +144,6 @@ class _Lexicon:
 
 _LEXICONS: Final = [_Lexicon(language) for language in LANGUAGES]
 TRIGGERS: Final = frozenset[str]().union(*(each.triggers for each in _LEXICONS))
-_LETTERS: Final = re.compile(r"[^\W_]+")
-
-
-def words_of(text: str) -> list[str]:
-    """The folded words of a text."""
-    return _LETTERS.findall(fold(text))
 
 
 def language_of(words: Sequence[str]) -> Language:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.knowledge.evidence import TextEdit
+from storage.text.compare.evidence import TextEdit
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.knowledge.corrections import corrects
+from storage.text.compare.corrections import corrects
 
 
 @pytest.mark.parametrize(

@@ -9,17 +9,16 @@ texts must be the same sentence except for one of these:
   "now lives in Graz", but not "speaks French", "now speaks German";
 - a value that the new text rules out by name: "drinks coffee", "drinks tea instead of coffee".
 
-The rules know English only; other texts are left alone. Pure functions.
+The rules know English only; other texts are left alone.
 """
 
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
-from node.knowledge.contradiction import ANTONYMS, NUMBERS
-
-Words: TypeAlias = tuple[str, ...]
+from storage.text.lexicon import ANTONYMS, NUMBERS
+from storage.text.statement import Words, difference
 
 MAX_CHARACTERS: Final = 500
 """Longer texts are not single statements."""
@@ -98,7 +97,9 @@ _ONE_VALUED: Final = _ADJECTIVES | _stems(
 """Names of properties that have one value at a time, and adjectives that make one of any name."""
 
 
-class _Statement(NamedTuple):
+class _Clause(NamedTuple):
+    """A statement or a part of one, after `_REWRITES`."""
+
     words: Words
     """Stems, without articles, negations and the word for a change."""
     is_negated: bool
@@ -145,7 +146,7 @@ def _rewritten(text: str, subject: str) -> str:
     return text
 
 
-def _parse(text: str) -> _Statement:
+def _parse(text: str) -> _Clause:
     words: list[str] = []
     negations, change_at = 0, None
     for word in _WORD.findall(text):
@@ -154,32 +155,14 @@ def _parse(text: str) -> _Statement:
             change_at = len(words)
         if word not in _SKIPPED and (words or word not in _PRONOUNS):
             words.append(_stem(word))
-    return _Statement(tuple(words), negations > 0, change_at)
-
-
-def _difference(new: Words, old: Words) -> tuple[Words, Words, Words, Words]:
-    """The common beginning, the differing middle of each, and the common end."""
-    start = _shared(new, old)
-    end = _shared(new[start:][::-1], old[start:][::-1])
-    return (
-        new[:start],
-        new[start : len(new) - end],
-        old[start : len(old) - end],
-        new[len(new) - end :],
-    )
-
-
-def _shared(one: Words, other: Words) -> int:
-    """The length of the common beginning."""
-    pairs = enumerate(zip(one, other, strict=False))
-    return next((at for at, (left, right) in pairs if left != right), min(len(one), len(other)))
+    return _Clause(tuple(words), negations > 0, change_at)
 
 
 def _rules_out(new: Words, old: Words) -> bool:
     """Whether `new` names the value of `old` as the one that was given up."""
     if "@instead" in new:
         at = new.index("@instead")
-        before, _, former, _ = _difference(new[:at], old)
+        before, _, former, _ = difference(new[:at], old)
         return bool(former) and former == new[at + 1 :] and bool(before or former == old)
     if "@from" in new and "to" in new[new.index("@from") :]:
         at = new.index("@from")
@@ -189,14 +172,14 @@ def _rules_out(new: Words, old: Words) -> bool:
     return False
 
 
-def _has_new_value(new: _Statement, old: Words, *, is_one_valued: bool) -> bool:
+def _has_new_value(new: _Clause, old: Words, *, is_one_valued: bool) -> bool:
     """Whether two affirmative statements differ in just a value that excludes the other."""
     words = new.words
     if not words:
         return False
     if is_one_valued and words[0].startswith("@") and _is_value(old) and len(old) < len(words):
         old = (words[0], *old)  # "now lives in Graz" after the bare "Nantes"
-    before, value, former, after = _difference(words, old)
+    before, value, former, after = difference(words, old)
     if not (_is_value(value) and _is_value(former)):
         return False
     is_announced = new.change_at is not None and (new.change_at <= len(before) or not after)

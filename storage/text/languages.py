@@ -8,11 +8,16 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cache
 from typing import Final
 
 _MARKS: Final = re.compile("[\u0300-\u036f]")
+_WORD: Final = re.compile(r"[^\W_]+")
+_PLAIN: Final = {
+    code: unicodedata.normalize("NFD", chr(code).lower())[0] for code in range(0x41, 0x180)
+} | {0x2019: "'", 0xB4: "'", 0xA0: " "}
 
 
 def fold(word: str) -> str:
@@ -22,24 +27,24 @@ def fold(word: str) -> str:
     return _MARKS.sub("", unicodedata.normalize("NFD", word.casefold()))
 
 
+def plain(text: str) -> str:
+    """A text in lower case and without accents, with every character in its place."""
+    return text.lower() if text.isascii() else text.translate(_PLAIN)
+
+
+def words_of(text: str) -> list[str]:
+    """The folded words of a text."""
+    return _WORD.findall(fold(text))
+
+
+def name_words(text: str) -> list[str]:
+    """The words by which speakers are looked up; accents tell two names apart."""
+    return _WORD.findall(text.casefold())
+
+
 def word_set(words: str) -> frozenset[str]:
     """The words between spaces, as they are written."""
     return frozenset(words.split())
-
-
-FILLERS: Final = word_set(
-    "a an the is are am be being been do does have has s d it its that which there of "
-    "at on in for to as by with and i my me mine we our us user users really very just always "
-    "every each please note remember reminder fyi actually happen happens occur occurs held "
-    "take takes place go goes out when where what use uses used using der die das den dem des "
-    "ein eine einen ist sind ich mein meine wir am im le la les un une est je mon el los las "
-    "es mi il lo het een ik mijn"
-)
-"""Words that do not change what a text says."""
-LIKING: Final = word_set(
-    "like likes liked love loves prefer prefers preferred preference enjoy enjoys favourite "
-    "favorite favours favors fond fan"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -353,3 +358,14 @@ def phrases(alternatives: str) -> list[str]:
 def phrase_set(alternatives: str) -> frozenset[str]:
     """`phrases` as a set."""
     return frozenset(phrases(alternatives))
+
+
+@cache
+def phrase_pattern(alternatives: str) -> re.Pattern[str]:
+    """Finds one of `phrases` in folded words that each have a space on both sides."""
+    return re.compile(f" (?:{'|'.join(phrases(alternatives))}) ")
+
+
+def has_phrase(alternatives: str, words: Iterable[str]) -> bool:
+    """Whether folded words contain one of `phrases`."""
+    return phrase_pattern(alternatives).search(f" {' '.join(words)} ") is not None

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.search.ranking.long_queries import question_in
-from node.search.ranking.question import among, understand
+from storage.text.long_queries import question_in
+from storage.text.question import among, understand
 from tests.support.memory import START
 
 LOG = "\n".join(f"2026-08-01 12:00:{n:02} WARN pool=main GET /a?n={n} timed out" for n in range(20))

@@ -12,35 +12,32 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
-from node.search.ranking.question import Question, has_phrase
-from node.search.ranking.subjects import MENTIONS, NAME, REPLACES, asked_subjects
-from storage.statements.finder import plain
-from storage.words.dates import words_of
-from storage.words.languages import Language, phrase_set, word_set
-from storage.words.terms import main_stems, text_cache, text_terms
+from storage.text.languages import Language, has_phrase, phrase_set, plain, words_of
+from storage.text.lexicon import (
+    AMOUNTS,
+    EVENTS,
+    FAINT_CHANGES,
+    GROUPS,
+    NEUTRAL,
+    RELATIVES,
+    SPEAKERS,
+    THIRD_PERSONS,
+)
+from storage.text.question import Question
+from storage.text.sentences import split_sentences
+from storage.text.statement import SHORT, Statement, parse
+from storage.text.subjects import MENTIONS, NAME, REPLACES, asked_subjects
+from storage.text.terms import main_stems, text_cache, text_terms
 
-SHORT: Final = 200
-"""Characters of the longest text that counts as one statement."""
 READ: Final = 1_500
 """Characters of a message in which an update is looked for."""
 PREFIX: Final = 5
 """Words that begin with the same five letters are taken to be one, as "retro" and its long form."""
 
-SENTENCE_END: Final = re.compile(r"(?<=[.!?])(?<!\b[DMS][rst]\.)\s+")
-AMOUNT: Final = re.compile(
-    r"\d[\d,.:]*\d|\d|\b(?:two|three|four|five|six|seven|eight|nine|ten|eleven|twelve|twice|third"
-    r"|fourth|fifth|sixth)\b"
-)
+AMOUNT: Final = re.compile(rf"\d[\d,.:]*\d|\d|\b(?:{'|'.join(sorted(AMOUNTS))})\b")
 INNER_NAME: Final = re.compile(r"(?<=[^.!?] )(?!I\b)[a-z]?[A-ZÀ-Þ]\w+")
 
-_MORE_CHANGES: Final = re.compile(
-    r"\b(?:got rid of|(?:went|gone) (?:up|down|over)|pushed|taken over|replaces|hired|settled|"
-    r"opened|first day|resigned|retired|went|gone|turned|since)\b"
-)
-"""They count only beside a tie other than the meaning."""
 _TO_VALUE: Final = re.compile(r"\b(?:up to|down to|pushed|rid of)\b")
-_EVENTS: Final = word_set("new started bought joined updated left currently sold")
-"""Words of `Language.changes` that just as often report something additional."""
 _NO_FACT: Final = re.compile(
     r"\?|\b(?:if|might|maybe|perhaps|would|could|should|wish|hop(?:e|ing)|consider(?:ing|ed)|"
     r"think(?:ing)? (?:of|about)|plan(?:ning)? to|wants? to|appl(?:y|ied|ying)|looking|almost|"
@@ -48,23 +45,6 @@ _NO_FACT: Final = re.compile(
     r"(?:\bnot|n['’]t|\bnever) (?:\w+ )?(?:\w+ed|to)\b",
     re.IGNORECASE,
 )
-_SPEAKER: Final = word_set("i we ich wir je j nous yo io eu ik wij")
-_PRONOUNS: Final = word_set("he she they his her their")
-_GROUPS: Final = word_set("company team office project")
-_OTHERS: Final = word_set(
-    "wife husband partner girlfriend boyfriend sister brother mother mum mom father dad parents "
-    "son daughter kids aunt uncle cousin grandma grandpa friend friends colleague neighbour "
-    "neighbor roommate cat dog"
-)
-_NEUTRAL: Final = word_set(
-    "now nowadays these days today yesterday last this next week month year recently actually so "
-    "well update by the way btw oh and but since then as of from on in jetzt inzwischen also just "
-    "finally please it its them that everything a an my our me us is are was were be been has have "
-    "had ve s m re to at for with over up down back out off all old one every each no longer "
-    "got get went gone go use using see meet together take place signed registered picked write "
-    "send call reach rid pushed rose fee price"
-)
-"""Words that give a sentence no topic of its own."""
 _VALUES: Final = [
     re.compile(pattern, re.IGNORECASE)
     for pattern in (
@@ -99,18 +79,14 @@ _NEW_THING: Final = re.compile(
 
 
 @text_cache
-def _reports(text: str, language: Language) -> tuple[str, ...]:
+def _reports(text: str, language: Language) -> tuple[Statement, ...]:
     """The sentences of a text that state a change as a fact."""
     return tuple(
-        sentence
-        for sentence in (SENTENCE_END.split(text) if len(text) > SHORT else (text,))
-        if (_has_change(words_of(sentence), language) or _MORE_CHANGES.search(sentence.lower()))
-        and not _NO_FACT.search(sentence)
+        each
+        for each in map(Statement, split_sentences(text) if len(text) > SHORT else (text,))
+        if (each.has(language.changes) or each.has(FAINT_CHANGES))
+        and not _NO_FACT.search(each.text)
     )
-
-
-def _has_change(words: list[str], language: Language) -> bool:
-    return has_phrase(language.changes, f" {' '.join(words)} ")
 
 
 def _topic_words(text: str, language: Language) -> set[str]:
@@ -119,7 +95,7 @@ def _topic_words(text: str, language: Language) -> set[str]:
         text = pattern.sub("\0", text)
     text = _REST_OF_VALUE.sub(" ", text)
     changes = {word for phrase in phrase_set(language.changes) for word in phrase.split()}
-    words = {*words_of(text)} - _NEUTRAL - _SPEAKER - _PRONOUNS - changes
+    words = {*words_of(text)} - NEUTRAL - SPEAKERS - THIRD_PERSONS - changes
     return {each[:PREFIX] for each in words if len(each) > 1}
 
 
@@ -149,7 +125,7 @@ class OldStatement:
                 or self._has_next_value(new, is_close)
                 or (is_close and self._reads_as_change(new, is_sure))
             )
-            and not is_about_another(self._sentence, new, self._question)
+            and not is_about_another(parse(self._sentence), new, self._question)
             for new in _reports(text[:READ], self._question.language)
             if self._sentence
         )
@@ -160,7 +136,7 @@ class OldStatement:
 
     @cached_property
     def _asked(self) -> set[str]:
-        return {term for forms in self._question.words for term in forms}
+        return self._question.terms
 
     @cached_property
     def _sentence(self) -> str:
@@ -172,7 +148,7 @@ class OldStatement:
 
         if len(self._text) <= SHORT:
             return self._text if fit(self._text) or self._subjects else ""
-        best = max(SENTENCE_END.split(self._text), key=fit)
+        best = max(split_sentences(self._text), key=fit, default="")
         return best if 2 * fit(best) >= len(self._question.words) and len(best) <= SHORT else ""
 
     @property
@@ -185,79 +161,79 @@ class OldStatement:
     def _mentioned(self, sentence: str) -> list[str]:
         return [each for each in self._subjects if MENTIONS[each].search(plain(sentence))]
 
-    def _has_same_person(self, new: str) -> bool:
-        question, words = self._question, words_of(new)
-        asked, terms = words_of(question.text), text_terms(new).weights
-        first = next((each for each in words if each not in _NEUTRAL), "")
+    def _has_same_person(self, new: Statement) -> bool:
+        question, words = self._question, new.words
+        asked, terms = words_of(question.text), text_terms(new.text).weights
+        first = next((each for each in words if each not in NEUTRAL), "")
         if names := question.marked():
             is_personal = not phrase_set(question.language.first_person).isdisjoint(asked)
-            return all(each in terms for each in names) and (is_personal or first not in _SPEAKER)
-        theirs = _OTHERS.intersection(asked)
-        if first in _PRONOUNS:
+            return all(each in terms for each in names) and (is_personal or first not in SPEAKERS)
+        theirs = RELATIVES.intersection(asked)
+        if first in THIRD_PERSONS:
             return bool(theirs)
-        return theirs == _OTHERS.intersection(words[:4])
+        return theirs == RELATIVES.intersection(words[:4])
 
-    def _is_own(self, new: str) -> bool:
+    def _is_own(self, new: Statement) -> bool:
         """Whether a sentence is about the speaker, or about the one whom the old one is about."""
-        opening = words_of(new)[:6]
-        personal = phrase_set(self._question.language.first_person) | _SPEAKER
+        opening = new.words[:6]
+        personal = phrase_set(self._question.language.first_person) | SPEAKERS
         if not personal.isdisjoint(opening):
             earlier = words_of(f"{self._question.text} {self._sentence}")
-            return not (personal | _GROUPS).isdisjoint(earlier)
-        first = next((each for each in opening if each not in _NEUTRAL), "")
-        return first in (*words_of(self._sentence)[:3], *_GROUPS, *_PRONOUNS)
+            return not (personal | GROUPS).isdisjoint(earlier)
+        first = next((each for each in opening if each not in NEUTRAL), "")
+        return first in (*words_of(self._sentence)[:3], *GROUPS, *THIRD_PERSONS)
 
-    def _is_tied_to(self, new: str) -> bool:
+    def _is_tied_to(self, new: Statement) -> bool:
         """Whether a sentence changes a subject of the question, or gives up the old value."""
         old = self._sentence
         for subject in self._subjects:
-            is_replaced = subject in REPLACES and REPLACES[subject].search(new)
+            is_replaced = subject in REPLACES and REPLACES[subject].search(new.text)
             if is_replaced and (subject == "lead" or self._is_own(new)):
                 return True
-        for word in _LEFT_VALUE.findall(new):
+        for word in _LEFT_VALUE.findall(new.text):
             if not word.islower() and word in old and word.lower() not in self._asked:
                 return True
-        for word in _NEW_THING.findall(new):
+        for word in _NEW_THING.findall(new.text):
             is_asked = word.lower().removesuffix("s") in self._asked
             is_synonym = any(each in asked_subjects(word) for each in self._subjects)
             if (is_asked or is_synonym) and self._is_own(new) and self._has_like_value(new):
                 return True
         return False
 
-    def _has_next_value(self, new: str, is_close: bool) -> bool:
+    def _has_next_value(self, new: Statement, is_close: bool) -> bool:
         """Whether a sentence has another value of the same kind, and no other topic."""
         old, question = self._sentence, self._question
-        before, after = _value(old), _value(new)
+        before, after = _value(old), _value(new.text)
         if not (before and after) or before[0] != after[0] or after[1] <= before[1]:
             return False
-        if not (_has_change(words_of(new), question.language) or _TO_VALUE.search(new)):
+        if not (new.has(question.language.changes) or _TO_VALUE.search(new.text)):
             return False
-        if is_close and " it to " in new:
+        if is_close and " it to " in new.text:
             return True
-        topic = _topic_words(new, question.language)
+        topic = _topic_words(new.text, question.language)
         known = _topic_words(f"{old} {question.text.lower()}", question.language)
         if not topic:  # it could be the new value of anything
             return is_close or (after[0] != _NUMBER and self._asks_for_value)
-        return bool(self._mentioned(new)) or 2 * len(topic & known) >= len(topic)
+        return bool(self._mentioned(new.text)) or 2 * len(topic & known) >= len(topic)
 
-    def _reads_as_change(self, new: str, is_sure: bool) -> bool:
+    def _reads_as_change(self, new: Statement, is_sure: bool) -> bool:
         """Whether a sentence on the topic changes the thing itself, to a value of the same kind."""
-        words = words_of(new)
-        reported = words if is_sure else [each for each in words if each not in _EVENTS]
-        if not (_has_change(reported, self._question.language) and self._is_own(new)):
+        words = new.words
+        reported = words if is_sure else [each for each in words if each not in EVENTS]
+        if not (has_phrase(self._question.language.changes, reported) and self._is_own(new)):
             return False
         before = words_of(self._sentence)
         for at, word in enumerate(words):
             if word in self._asked:  # "a case for my phone", "my phone plan"
                 following = words[at + 1 : at + 2]
-                is_part = following and following[0] not in {*before, *_NEUTRAL, *self._asked}
+                is_part = following and following[0] not in {*before, *NEUTRAL, *self._asked}
                 if "for" in words[max(at - 2, 0) : at] or (is_part and words[at - 1] == "my"):
                     return False
         return self._has_like_value(new)
 
-    def _has_like_value(self, new: str) -> bool:
+    def _has_like_value(self, new: Statement) -> bool:
         question = self._question
-        return bool(_value_kind(self._sentence, question) & _value_kind(new, question))
+        return bool(_value_kind(self._sentence, question) & _value_kind(new.text, question))
 
 
 def _value_kind(text: str, question: Question) -> set[str]:
@@ -272,10 +248,10 @@ def _value_kind(text: str, question: Question) -> set[str]:
     return kinds or {"words"}
 
 
-def is_about_another(old: str, new: str, question: Question) -> bool:
+def is_about_another(old: Statement, new: Statement, question: Question) -> bool:
     """Whether the new text qualifies a word of the question otherwise: "work phone", not "home
     phone"."""
-    asked, before, after = words_of(question.topic), words_of(old), words_of(new)
+    asked, before, after = words_of(question.topic), old.words, new.words
     content = {forms[0] for forms in question.words}
     for first, second in pairwise(asked):
         if first in content and second in content and first in before and first not in after:

@@ -27,7 +27,7 @@ from weakref import WeakValueDictionary
 import Stemmer
 
 from storage.model import compose
-from storage.words.spellings import bases, fold, with_digraphs, without_loose_marks
+from storage.text.spellings import bases, fold, with_digraphs, without_loose_marks
 
 P = ParamSpec("P")
 T = TypeVar("T")

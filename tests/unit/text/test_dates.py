@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from storage.words.dates import FOREVER, find_periods
+from storage.text.dates import FOREVER, find_periods
 
 NOW = datetime(2026, 12, 23, 15, tzinfo=UTC)  # a Wednesday
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.knowledge.contradiction import Risk, contradiction_risk, is_likely_supersession
+from storage.text.compare.contradiction import Risk, contradiction_risk, is_likely_supersession
 
 NEGATED, ANTONYM = "negation_mismatch", "antonym_conflict"
 

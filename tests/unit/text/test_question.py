@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from node.search.ranking.question import ASSISTANTS, USERS, Wanted, among, understand
+from storage.text.question import ASSISTANTS, USERS, Wanted, among, understand
 
 NOW = datetime(2026, 12, 23, tzinfo=UTC)
 KNOWN = among(["Ann Lee", "Ann Roy", "Will", "elise", "build bot", "April", "user"])

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
+
+from storage.text.sentences import Span, sentence_breaks
 
 WHOLE: Final = 300
 """Characters up to which a message is quoted whole."""
@@ -20,15 +22,7 @@ AFTER_QUESTION: Final = 60
 """Characters that may follow the question that ends a turn, as in "Any allergies? Let me know."."""
 GAP: Final = "…"
 
-_SENTENCE_END: Final = re.compile(r"[.!?؟]+\s+|[。！？\n]\s*")
 _QUESTION_MARK: Final = re.compile(r"[?？؟](?![\w=])")
-
-
-class Span(NamedTuple):
-    """A part of a text."""
-
-    start: int
-    end: int
 
 
 def closing_question(text: str) -> Span | None:
@@ -38,8 +32,8 @@ def closing_question(text: str) -> Span | None:
         return None
     mark = marks[-1].start()
     first = max(mark - WHOLE, 0)
-    starts = [first, *(each.end() for each in _SENTENCE_END.finditer(text, first, mark))]
-    return Span(starts[-1], mark + 1)
+    breaks = sentence_breaks(text, first, mark)
+    return Span(breaks[-1].end if breaks else first, mark + 1)
 
 
 def is_short(text: str) -> bool:
@@ -64,8 +58,8 @@ def in_frame(text: str, parts: Iterable[Span]) -> str:
 
 def _widened(text: str, part: Span) -> Span:
     first, last = max(part.start - MARGIN, 0), min(part.end + MARGIN, len(text))
-    starts = [each.end() for each in _SENTENCE_END.finditer(text, first, part.start)]
-    ends = [each.end() for each in _SENTENCE_END.finditer(text, part.end - 1, last)]
+    starts = [each.end for each in sentence_breaks(text, first, part.start)]
+    ends = [each.end for each in sentence_breaks(text, part.end, last)]
     if len(starts) > 1:
         first = starts[-2]
     elif first:  # the margin ends inside a sentence, and must not end inside a word

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+import trio
+
 from erasure.erasure_context import ErasureContext
 from erasure.physical_schedule import PhysicalSchedule
 from gossip.gossip_context import GossipContext
@@ -19,10 +21,11 @@ from node.config.reload import Reloader
 from node.config.reloads import Reloads
 from node.embed.calibration import Calibration
 from node.embed.embedder_health import MonitoredEmbedder
+from node.index.context import IndexContext
 from node.index.eviction import Eviction
 from node.index.snapshot_schedule import Snapshots
 from node.knowledge.model.worker import ModelWorker
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.delivery.local import LocalDelivery
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
@@ -31,6 +34,7 @@ from node.process.barrier import Barrier
 from node.process.clock_reserve import ClockReserveKeeper
 from node.process.lifecycle import Lifecycle
 from node.process.workspace import Workspace
+from node.search.context import SearchContext
 from node.search.recall_log import RecallLog
 from node.sessions.spool import Spool
 from node.sessions.store import Sessions
@@ -94,7 +98,9 @@ class Services:
     interests: AgentInterests  # vectors of the agents' topics
     projects: ProjectDirectory
     tickets: Tickets
-    memory: MemoryContext
+    index: IndexContext
+    search: SearchContext
+    writing: WriteContext
     erasure: ErasureContext
     mesh: GossipContext
     metrics: Metrics
@@ -110,6 +116,8 @@ class Services:
     """The keys and files in the database; None without a cluster key."""
     approvals: Approvals = field(default_factory=Approvals)
     """Erasures of projects that wait for a second credential."""
+    detections: trio.Lock = field(default_factory=trio.Lock)
+    """Held while the communities of a knowledge graph are detected."""
     problems: ProblemList = field(default_factory=ProblemList)
     call_clock: CallClock = field(default_factory=CallClock)
     readers: ReaderTies = field(default_factory=ReaderTies)
@@ -121,7 +129,7 @@ class Services:
 
     async def update_recipients(self) -> None:
         """Update which local agents are sent new memories that match their interests."""
-        await update_recipients(self.interests, self.memory.deliveries, self.mesh)
+        await update_recipients(self.interests, self.writing.deliveries, self.mesh)
 
 
 async def update_recipients(

@@ -186,8 +186,8 @@ search:                             # [hot]
   reach: local                      # default for recalls; mesh also asks other nodes, auto only if local results are
                                     # weak, project only if this node does not keep everything. `mnemesh init` writes
                                     # project
-  index: auto                       # how vectors in RAM are searched: graph (HNSW), scan, or auto, which scans from
-                                    # 4,000
+  index: auto                       # how vectors in RAM are searched: graph (HNSW), scan, or auto, which chooses the
+                                    # faster one
   weights: {}                       # overrides of the ranking signals' weights, such as {recency: 0}
 
 reranker:                           # [cold] a cross-encoder that rescores the best hits; needs onnxruntime

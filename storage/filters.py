@@ -1,8 +1,8 @@
 """Which memories a query may return: those visible to the viewer that match the filters.
 
-Both rules exist twice, here for memories in the hot graph and in SQL for rows: `visible` is the
-function `memory_visible` of the schema, `passes` the functions `memory_passes` and
-`in_repository`.
+This module decides for memories in RAM. Two others have the same rules and must change with it:
+the schema's functions `memory_visible`, `memory_passes` and `in_repository` for rows, and
+`storage/cold/parts.py` for the columns of the cold index.
 """
 
 from __future__ import annotations

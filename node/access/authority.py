@@ -9,19 +9,18 @@ from __future__ import annotations
 
 import hmac
 import secrets
-import threading
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final, Literal, NamedTuple, Protocol, TypeAlias
 
 from node.access import tokens
 from node.access.open_watches import OpenWatches
-from node.access.refusals import AccessDenied, TooManyRequests, Unauthenticated
+from node.access.rate_limits import RateLimiter
+from node.access.refusals import AccessDenied, Unauthenticated
 from node.access.tokens import ALL, ROLES, Claims, Permission, TokenScope, TokenSecret
 from node.config.field_types import is_loopback
-from node.config.sections import AuthSection, RateLimit, VolumeLimit
-from node.config.units import format_duration
+from node.config.sections import AuthSection
 from node.validation import not_allowed, one_of
 from storage.errors import InvalidInput
 from storage.model import AgentId, ProjectId, Scope, ScopeKind
@@ -132,52 +131,10 @@ def authorize(
 
 TRUSTED_LOCAL: Final = Credential("local", "admin", ROLES["admin"], ALL)
 NO_CREDENTIAL: Final = Credential("", "none", frozenset(), None)
-MAX_COUNTERS: Final = 10_000
-"""Maximum number of rate counters; the oldest is evicted first. A restart resets all."""
 ALWAYS_LIMITED: Final = frozenset({"remember", "recall"})
 """Rate limits that also apply to the node's OS user in mode `local`."""
 SCRAPER: Final = Credential("scraper", "admin", frozenset({Permission.DIAGNOSTICS}), ALL)
 """A reader of metrics without a token, where `auth.open_metrics` allows it."""
-
-
-class RateLimiter:
-    """Counts calls per actor and operation, from any thread.
-
-    `wall` is the wall clock. The class shares this module with `Authority` because an in-memory
-    recall uses both, and each further module on that hot path costs time.
-    """
-
-    def __init__(self, wall: Callable[[], datetime]) -> None:
-        self._wall = wall
-        self._lock = threading.Lock()
-        self._counts: dict[tuple[Hashable, str], tuple[int, int, int]] = {}
-        """By actor and operation: start of the fixed window in ms, calls and bytes in it."""
-
-    def spend(
-        self, actor: Hashable, operation: str, limit: RateLimit, calls: int = 1, size: int = 0
-    ) -> None:
-        """Count calls, or add bytes to calls that were already counted.
-
-        Raises TooManyRequests if the window is already at a limit. A call may overshoot the limit,
-        so it is never refused for its own size.
-        """
-        now = int(self._wall().timestamp() * 1000)
-        start = now - now % limit.window
-        key = (actor, operation)
-        most = limit.bytes if isinstance(limit, VolumeLimit) else None
-        with self._lock:
-            started, used, used_bytes = self._counts.get(key, (start, 0, 0))
-            if started != start:
-                used = used_bytes = 0
-            is_full = most is not None and used_bytes >= most
-            if not is_full and (used < limit.max or not calls):
-                if key not in self._counts and len(self._counts) >= MAX_COUNTERS:
-                    self._counts.pop(next(iter(self._counts)))
-                self._counts[key] = (start, used + calls, used_bytes + size)
-                return
-        allowed = f"{most} bytes" if is_full else f"{limit.max} calls"
-        window = format_duration(limit.window)
-        raise TooManyRequests(operation, f"{allowed} in {window}", start + limit.window, now)
 
 
 class Authority:

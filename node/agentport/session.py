@@ -145,7 +145,7 @@ class AgentSession:
             agent: AgentProfile = await call.run(ConnectInput(agent_id=hello.agent))
             self._agent_id = agent.id
             self._buffer.limit = messages.MAX_FRAME
-            context = self._services.memory
+            context = self._services.search
             await self._send(
                 encode(
                     messages.Welcome(

@@ -11,16 +11,16 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Final, NamedTuple
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from gossip.cores.affinity import quantise
+from gossip.cores.affinity import Quantised, quantise
 from gossip.cores.profile import MAX_ENTRIES, ProfileCandidate
 from gossip.hooks import LocalInterests
 from node.agents.directory import AgentDirectory
-from node.memory.delivery.local import LocalAgent
 from storage.local_node import LocalNode
-from storage.model import AgentId, AgentProfile, MemoryId, ProjectId, Scope, ScopeKind
+from storage.model import AgentId, AgentProfile, MemoryId, ProjectId, Scope, ScopeKind, Viewer
 from storage.postgres.pool import Database, Tx
 from storage.rows.deletion import scopes
 from storage.rows.memory import memories
@@ -42,6 +42,14 @@ class Interest(NamedTuple):
     id: MemoryId
     vector: NDArray[np.float32]
     is_mean: bool
+
+
+class LocalAgent(msgspec.Struct, frozen=True, eq=False):
+    """The interest vector and the read rights of an agent of this node."""
+
+    interests: Quantised
+    viewer: Viewer
+    is_mean: bool = False  # of its memories; else the vector is of its description
 
 
 class AgentInterests:

@@ -301,7 +301,7 @@ def up(
     gc.disable()  # until `run_node` has imported the node, which saves a tenth of that time
     from node.process.roles import Role
     from node.readers.workspace import BesideWorkspace, ReaderWorkspace
-    from node.runtime.start import run_node
+    from node.serving.start import run_node
 
     root, again = workspace.root, None if standby or reader else _options_for_hooks()
 

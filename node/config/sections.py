@@ -502,7 +502,7 @@ class SearchSection(Section):
     # default for recalls; mesh also asks other nodes, auto only if local results are weak, project
     # only if this node does not keep everything. `mnemesh init` writes project
     reach: Literal["local", "auto", "mesh", "project"] = "local"
-    # how vectors in RAM are searched: graph (HNSW), scan, or auto, which scans from 4,000
+    # how vectors in RAM are searched: graph (HNSW), scan, or auto, which chooses the faster one
     index: IndexChoice = "auto"
     # overrides of the ranking signals' weights, such as {recency: 0}
     weights: dict[str, Annotated[float, Field(ge=0, le=100)]] = Field(default_factory=dict)

@@ -15,7 +15,6 @@ import trio
 
 from node.embed.embedder import Embedder, EmbeddingFailed, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import for_queries
-from node.search.ranking.relevance import relevance
 from storage.postgres.pool import Database
 from storage.rows.local import node_state
 from storage.text.scripts import script_of
@@ -45,6 +44,14 @@ ALPHAS: Final = (0.3, 0.9)
 WANTED: Final = 0.7
 """Fraction of a subject's texts that must reach `tau` for an agent's interest in that subject."""
 TIMEOUT_S: Final = 20.0
+MEANING_SHARE: Final = 0.8
+"""The weight of the cosine in a hit's relevance; the coverage of the words has the rest."""
+
+
+def relevance(cosine: float, coverage: float = 0.0) -> float:
+    """How well a text matches, from 0 to 1, whatever else was found; unlike a score, that
+    compares between questions."""
+    return MEANING_SHARE * cosine + (1 - MEANING_SHARE) * coverage
 
 
 class Calibration(msgspec.Struct, frozen=True):

@@ -250,7 +250,7 @@ async def links(call: Call, given: Nothing) -> Reply[ApiLinks]:
 @operation(AUTHENTICATED, Route("GET", "/openapi.json"), reach="within", immediate=True)
 async def describe(call: Call, given: Nothing) -> JsonObject:
     """The OpenAPI description of this API."""
-    return schema(VERSION, call.services.memory.embedder.dimension)
+    return schema(VERSION, call.services.index.embedder.dimension)
 
 
 @operation(AUTHENTICATED, Route("GET", "/docs", answers=(HTML,)), reach="within", immediate=True)

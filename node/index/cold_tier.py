@@ -261,10 +261,10 @@ class ColdTier:
         """Remove the rows that were deleted, and queue those that were written."""
         writes, self._imported = self._db.writes, 0
         found = await self._changes()
-        while self._seen is not None and found.is_whole and found.server != self._seen.server:
+        while self._seen is not None and found.is_complete and found.server != self._seen.server:
             await self._return_to_files(found.server)
             found = await self._changes()
-        if not found.is_whole:
+        if not found.is_complete:
             raise Damaged("the database was restored or replaced")
         if len(found.deleted):
             await self._apply(found.deleted, ())
@@ -275,7 +275,7 @@ class ColdTier:
         self._polled_writes, self._polled_at = writes, time.monotonic()
         self._note_progress()
 
-    async def _changes(self) -> cold_rows.Changes:
+    async def _changes(self) -> cold_rows.RowChanges:
         seen, saved = self._seen, self.index.saved
         since, mark = seen.snapshot if seen else None, saved.mark if saved else None
         return await self._db.read_committed(cold_rows.changes, since, mark)

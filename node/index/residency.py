@@ -18,9 +18,9 @@ import trio
 from numpy.typing import NDArray
 
 from gossip.questions.own_digests import OwnDigests
+from node.index.correction_index import CorrectionIndex
+from node.index.map_cache import MapCache
 from node.index.state import IndexState
-from node.memory.maps.cache import MapCache
-from node.memory.superseding.correction_index import CorrectionIndex
 from storage.errors import MnemeshError
 from storage.hot.graph import HotGraph
 from storage.hot.image import Image
@@ -55,6 +55,8 @@ MAX_WANTED = 1_000
 """Maximum cold memories queued for loading."""
 LOADED_AT_ONCE = 32
 """Cold memories that one call of `load_wanted` loads; each takes up to 3 ms."""
+READMIT_S = 2.0
+"""How long a change waits for a restored memory to become resident; after that it stays cold."""
 IMPORT_GAP_S = 3.0
 """Seconds without a deferred batch after which an import counts as ended."""
 MAX_REMOVED = 20_000
@@ -322,7 +324,9 @@ class Residency:
         except MnemeshError as error:
             log.warning("%d memories stay cold: %s", len(ids), error)
 
-    async def readmit(self, db: Database, memory_id: MemoryId, deadline_s: float) -> None:
+    async def readmit(
+        self, db: Database, memory_id: MemoryId, deadline_s: float = READMIT_S
+    ) -> None:
         """`warm` for an undeleted memory, which may have been removed before."""
         self._removed.pop(memory_id, None)
         self.state.mark_cold()

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from node.knowledge.entity_names import canonical, stored_name
 from node.knowledge.ontology_change import OntologyChange, choose_aspect
 from node.knowledge.payload import Names, Payload, Share
 from storage.errors import Conflict, InvalidInput
 from storage.model import id_text
 from storage.rows.knowledge import claims, entity_links
 from storage.rows.knowledge.entities import Aspect
+from storage.text.entity_names import canonical, stored_name
 
 
 class CreateAspect(Payload, kw_only=True):

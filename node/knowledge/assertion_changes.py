@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any, Literal, TypeAlias
 
 from node.knowledge.claim_changes import find_claim
-from node.knowledge.entity_names import stored_name
 from node.knowledge.labels import Labels
 from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Moment, Payload, Share  # Share: a number from 0 to 1
@@ -14,6 +13,7 @@ from storage.model import MAX_AHEAD, MemoryId, find_id, id_text
 from storage.rows.knowledge import assertions
 from storage.rows.knowledge.assertions import Assertion
 from storage.rows.memory import memories
+from storage.text.entity_names import stored_name
 
 Predicate: TypeAlias = Literal[
     "claims", "believes", "observed", "decided", "prefers", "denies", "questions"

@@ -13,9 +13,8 @@ from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Final
 
-from node.knowledge.entity_names import canonical, key_form
+from node.index.context import IndexContext
 from node.knowledge.payload import Payload
-from node.memory.context import MemoryContext
 from node.memory.soft_delete import supersede_rows
 from node.memory.writing.writer import insert_rows
 from storage.model import MemoryId
@@ -27,6 +26,7 @@ from storage.rows.knowledge.entity_links import EntityLink, LinkKey
 from storage.rows.knowledge.graphs import OpenGraphs
 from storage.rows.memory import memories
 from storage.rows.memory.new_memories import NewMemory
+from storage.text.entity_names import canonical, key_form
 
 ENDS: Final = ("source_entity", "target_entity")
 NAMES: Final = (*ENDS, "entity", "name", "interface")
@@ -60,7 +60,7 @@ class BatchRows:
     """
 
     tx: Tx
-    context: MemoryContext
+    context: IndexContext
     graphs: OpenGraphs
     payloads: Sequence[Payload] = ()
     _entities: dict[bytes, Entity] = field(default_factory=dict)

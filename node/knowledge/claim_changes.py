@@ -14,7 +14,6 @@ from typing import Annotated, Any, Literal, TypeAlias
 import msgspec
 
 from node.knowledge.entity_changes import EntityType
-from node.knowledge.entity_names import GENERAL, UNKNOWN, canonical, slot_key
 from node.knowledge.labels import Labels
 from node.knowledge.ontology_change import MAX_CLAIMS, OntologyChange
 from node.knowledge.payload import Moment, Payload, Share
@@ -25,6 +24,7 @@ from storage.rows.knowledge.claims import ACTIVE, CLAIM, Claim, NewContradiction
 from storage.rows.knowledge.entities import Aspect, Entity
 from storage.text.compare.contradiction import contradiction_risk
 from storage.text.compare.corrections import corrects
+from storage.text.entity_names import GENERAL, UNKNOWN, canonical, slot_key
 
 Kind: TypeAlias = Literal["attribute", "constraint"]
 ATTRIBUTE, CONSTRAINT = "attribute", "constraint"

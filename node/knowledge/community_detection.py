@@ -13,8 +13,8 @@ from typing import Final
 
 import trio
 
+from node.index.context import IndexContext
 from node.knowledge.navigation import read_graph
-from node.memory.context import MemoryContext
 from storage.model import AgentProfile
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import communities, graphs
@@ -28,18 +28,19 @@ DEADLINE_S: Final = 30.0
 
 
 async def list_communities(
-    context: MemoryContext, agent: AgentProfile, limit: int, offset: int
+    context: IndexContext, agent: AgentProfile, limit: int, offset: int, detections: trio.Lock
 ) -> list[Community]:
-    """The communities of an agent's graphs, the largest first."""
-    async with context.detections:  # one process at a time
+    """The communities of an agent's graphs, the largest first.
+
+    `detections` lets one process at a time detect them.
+    """
+    async with detections:
         for graph, fingerprint in (await read_graph(context, agent, communities.changed)).items():
             await _detect(context, agent, graph, fingerprint)
     return await read_graph(context, agent, communities.page, limit, offset)
 
 
-async def _detect(
-    context: MemoryContext, agent: AgentProfile, graph: int, fingerprint: str
-) -> None:
+async def _detect(context: IndexContext, agent: AgentProfile, graph: int, fingerprint: str) -> None:
     pairs = await context.db.read(communities.pairs, graph)
     found = await _louvain(pairs) if pairs else {}
     if found is None:

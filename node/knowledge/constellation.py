@@ -14,7 +14,7 @@ from typing import Final, Self
 
 import msgspec
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
 from storage.errors import NotFound
 from storage.model import AgentId, AgentProfile, ReadPolicy, Viewer
 from storage.postgres.pool import Tx
@@ -78,7 +78,7 @@ class GraphViewer(msgspec.Struct, frozen=True):
     shared: Sequence[AgentId]
 
     @classmethod
-    def of(cls, context: MemoryContext, agent: AgentProfile, *, is_operator: bool) -> Self:
+    def of(cls, context: IndexContext, agent: AgentProfile, *, is_operator: bool) -> Self:
         """The viewer for an agent; an operator sees all shared graphs."""
         viewer = context.agents.viewer(agent)
         if is_operator:
@@ -101,7 +101,7 @@ class GraphViewer(msgspec.Struct, frozen=True):
 
 
 async def draw(
-    context: MemoryContext, agent: AgentProfile, limits: SubgraphLimits, *, is_operator: bool
+    context: IndexContext, agent: AgentProfile, limits: SubgraphLimits, *, is_operator: bool
 ) -> Constellation:
     """Read a subgraph of the agent's own and shared graphs; an operator sees all shared graphs.
 
@@ -150,7 +150,7 @@ class Network(msgspec.Struct, frozen=True):
 
 
 async def read_network(
-    context: MemoryContext, agent: AgentProfile, entities: int, links: int, *, is_operator: bool
+    context: IndexContext, agent: AgentProfile, entities: int, links: int, *, is_operator: bool
 ) -> Network:
     """A limited number of entities and links from the same graphs as `draw`."""
     viewer = GraphViewer.of(context, agent, is_operator=is_operator)

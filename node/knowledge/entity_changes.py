@@ -7,15 +7,15 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import Meta
 
-from node.knowledge.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored_name
 from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Payload
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text, iso_time
 from storage.rows.knowledge import claims, entities
 from storage.rows.knowledge.entities import Entity
+from storage.text.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored_name
 
 EntityType: TypeAlias = Literal[ENTITY_TYPES]  # type: ignore[valid-type]
 MAX_DESCRIPTION = 2_000  # characters
@@ -62,7 +62,7 @@ class ArchiveAlias(Payload, kw_only=True):
     alias_id: str
 
 
-def check_entity_type(context: MemoryContext, name: str, field: str) -> None:
+def check_entity_type(context: WriteContext, name: str, field: str) -> None:
     """Raises InvalidInput unless a type is built in, or one of `language_model.entity_types`."""
     known = (*ENTITY_TYPES, *context.settings.entity_types)
     if name not in known:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from node.knowledge.entity_names import MAX_NAME, UNKNOWN, refusal_of_name, strict_key
 from node.knowledge.proper_names import MAX_SENTENCE, NAME, Sentence, read_sentence
+from storage.text.entity_names import MAX_NAME, UNKNOWN, refusal_of_name, strict_key
 from storage.text.sentences import split_sentences
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from typing import Final, Literal, TypeAlias
 
 from node.config.sections import FeedbackSection
 from node.knowledge.graph_transaction import GraphTransaction
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from storage.errors import ScopeErased
 from storage.postgres.pool import Tx
 from storage.rows.deletion.user_scopes import UserRestricted
@@ -29,7 +29,7 @@ STABLE: Final = 0.1
 
 
 async def learn_from(
-    context: MemoryContext, settings: Callable[[], FeedbackSection], session: Session
+    context: WriteContext, settings: Callable[[], FeedbackSection], session: Session
 ) -> None:
     """Feed back the contexts that a session received since it last ended, and decay if due."""
     given, owner = settings(), context.agents.get(session.agent_id)

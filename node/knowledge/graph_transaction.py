@@ -15,7 +15,7 @@ from node.knowledge.batch_rows import BatchRows
 from node.knowledge.change_table import BATCHABLE, CHANGES
 from node.knowledge.ontology_change import OntologyChange, TouchedMemories
 from node.knowledge.payload import Payload
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.writing.drafts import PreparedDraft
 from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
 from storage.model import AgentProfile, Memory, MemoryId, find_id
@@ -52,7 +52,7 @@ class GraphTransaction:
     """A transaction that holds the write lock on an agent's graphs, one per project and epoch."""
 
     tx: Tx
-    context: MemoryContext
+    context: WriteContext
     agent: AgentProfile
     epochs: Epochs  # current generations of the agent and its project; an erasure ends one
     graphs: OpenGraphs
@@ -61,7 +61,7 @@ class GraphTransaction:
     """Locked source memories of the changes; None for those of other agents."""
 
     @classmethod
-    async def begin(cls, tx: Tx, context: MemoryContext, agent: AgentProfile) -> Self:
+    async def begin(cls, tx: Tx, context: WriteContext, agent: AgentProfile) -> Self:
         """Lock the graphs.
 
         Raises ScopeErased for an erased agent or project, NotHome if another node hosts the agent.

@@ -6,8 +6,6 @@ from collections.abc import Iterable
 
 import msgspec
 
-from node.memory.writing.drafts import MAX_TAG_BYTES
-from storage.identity.records import MAX_TAGS
 from storage.metadata import includes, metadata_object, metadata_text
 from storage.model import Memory
 from storage.rows.knowledge.claims import Claim
@@ -39,11 +37,3 @@ def shared_labels(row: Memory) -> Labels:
         name: value for name, value in metadata_object(row.metadata).items() if name != "role"
     }
     return Labels(row.scope_label, metadata_text(dict(sorted(shared.items()))) if shared else None)
-
-
-def with_source_tags(own: Iterable[str], source: Iterable[str]) -> tuple[str, ...]:
-    """The tags of a derived memory: its own, then as many of its source's as a memory can have."""
-    tags = [*dict.fromkeys((*own, *source))][:MAX_TAGS]
-    while sum(len(each.encode()) for each in tags) > MAX_TAG_BYTES:
-        tags.pop()
-    return tuple(tags)

@@ -6,13 +6,13 @@ from dataclasses import replace
 from typing import Any, Literal, TypeAlias
 
 from node.knowledge.entity_changes import EntityType
-from node.knowledge.entity_names import LINK_TYPES, UNKNOWN
 from node.knowledge.ontology_change import OntologyChange, choose_aspect
 from node.knowledge.payload import Payload, Share  # Share: a number from 0 to 1
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text
 from storage.rows.knowledge import entity_links
 from storage.rows.knowledge.entity_links import EntityLink
+from storage.text.entity_names import LINK_TYPES, UNKNOWN
 
 LinkType: TypeAlias = Literal[LINK_TYPES]  # type: ignore[valid-type]
 RELATED: str = "related_to"

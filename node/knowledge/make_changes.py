@@ -13,9 +13,9 @@ from typing import Any, Final, TypeVar
 
 import trio
 
+from node.index.context import IndexContext
 from node.knowledge.batch_rows import NAMES
 from node.knowledge.change_table import PAYLOADS, known_operation
-from node.knowledge.entity_names import stored_name
 from node.knowledge.graph_transaction import (
     MEMORY,
     GraphTransaction,
@@ -28,7 +28,7 @@ from node.knowledge.graph_transaction import (
 from node.knowledge.navigation import read_graph
 from node.knowledge.ontology_change import TouchedMemories
 from node.knowledge.payload import Payload, parse_payload
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.writing.drafts import Draft, normal_content, prepare
 from storage.content import check_text
 from storage.errors import InvalidInput, MnemeshError
@@ -36,6 +36,7 @@ from storage.model import AgentProfile, MemoryId, default_visibility, find_id
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import proposals
 from storage.rows.knowledge.proposals import FAILED, PENDING, REJECTED, Proposal
+from storage.text.entity_names import stored_name
 
 T = TypeVar("T")
 
@@ -73,7 +74,7 @@ class _DryRun(MnemeshError):
 
 
 async def apply_all(
-    context: MemoryContext, agent: AgentProfile, given: Sequence[ChangeRequest]
+    context: WriteContext, agent: AgentProfile, given: Sequence[ChangeRequest]
 ) -> list[Proposal]:
     """Apply 1 to 500 operations in one transaction; returns their log rows.
 
@@ -86,7 +87,7 @@ async def apply_all(
 
 
 async def try_all(
-    context: MemoryContext, agent: AgentProfile, given: Sequence[ChangeRequest]
+    context: WriteContext, agent: AgentProfile, given: Sequence[ChangeRequest]
 ) -> list[Outcome]:
     """Dry run of `apply_all`: returns the result or error of each operation, and rolls back."""
     found = await prepare_changes(context, agent, new_proposals(context, given))
@@ -102,7 +103,7 @@ async def try_all(
 
 
 async def propose_all(
-    context: MemoryContext, agent: AgentProfile, given: Sequence[ChangeRequest]
+    context: WriteContext, agent: AgentProfile, given: Sequence[ChangeRequest]
 ) -> list[Proposal]:
     """Store operations as pending proposals; payloads are not yet checked against their types."""
     pending = new_proposals(context, given)
@@ -115,7 +116,7 @@ async def propose_all(
 
 
 async def apply_proposal(
-    context: MemoryContext, agent: AgentProfile, proposal_id: bytes, actor: str
+    context: WriteContext, agent: AgentProfile, proposal_id: bytes, actor: str
 ) -> Proposal:
     """Apply a pending proposal. One that is not valid becomes `failed`.
 
@@ -134,7 +135,7 @@ async def apply_proposal(
 
 
 async def reject_proposal(
-    context: MemoryContext, agent: AgentProfile, proposal_id: bytes, reason: str, actor: str
+    context: WriteContext, agent: AgentProfile, proposal_id: bytes, reason: str, actor: str
 ) -> Proposal:
     """Reject a pending proposal. Raises NotFound, Conflict."""
     proposal = await _pending(context, agent, proposal_id)
@@ -144,14 +145,14 @@ async def reject_proposal(
     return rejected
 
 
-async def _pending(context: MemoryContext, agent: AgentProfile, proposal_id: bytes) -> Proposal:
+async def _pending(context: IndexContext, agent: AgentProfile, proposal_id: bytes) -> Proposal:
     async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Proposal | None:
         return await proposals.by_id(tx, graph_ids, proposal_id)
 
     return check_pending(await read_graph(context, agent, find))
 
 
-async def _settle(context: MemoryContext, agent: AgentProfile, proposal: Proposal) -> None:
+async def _settle(context: WriteContext, agent: AgentProfile, proposal: Proposal) -> None:
     """Store the final status and the result of a pending proposal."""
 
     async def work(tx: Tx) -> None:
@@ -162,7 +163,7 @@ async def _settle(context: MemoryContext, agent: AgentProfile, proposal: Proposa
     await context.db.transact(work)
 
 
-def new_proposals(context: MemoryContext, given: Sequence[ChangeRequest]) -> list[Proposal]:
+def new_proposals(context: IndexContext, given: Sequence[ChangeRequest]) -> list[Proposal]:
     """Build pending proposals from requests, validating their strings. Raises InvalidInput."""
     if not given:
         raise InvalidInput("operations are required")
@@ -216,7 +217,7 @@ def _check_texts(value: object, field: str) -> None:
             left += [(each, level + 1) for each in parts]
 
 
-def check_payload(context: MemoryContext, operation: str, given: Mapping[str, Any]) -> None:
+def check_payload(context: WriteContext, operation: str, given: Mapping[str, Any]) -> None:
     """Raises InvalidInput for a payload that no state of the graph could accept."""
     payload = parse_payload(PAYLOADS[known_operation(operation)], given)
     if payload.statement is not None:
@@ -228,7 +229,7 @@ def check_payload(context: MemoryContext, operation: str, given: Mapping[str, An
 
 
 async def prepare_changes(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     given: Sequence[Proposal],
     *,
@@ -271,7 +272,7 @@ def _draft(agent: AgentProfile, text: str, actor: str) -> Draft:
 
 
 async def _apply(
-    context: MemoryContext, agent: AgentProfile, found: Sequence[PreparedChange | MnemeshError]
+    context: WriteContext, agent: AgentProfile, found: Sequence[PreparedChange | MnemeshError]
 ) -> list[Proposal]:
     numbers = range(1, len(found) + 1)
     places = [f"operation {number}: " if len(found) > 1 else "" for number in numbers]
@@ -284,7 +285,7 @@ async def _apply(
 
 
 async def change_graph(
-    context: MemoryContext, agent: AgentProfile, work: Callable[[GraphTransaction], Awaitable[T]]
+    context: WriteContext, agent: AgentProfile, work: Callable[[GraphTransaction], Awaitable[T]]
 ) -> T:
     """Run `work` in a graph transaction, update the vector index and peers; returns its result."""
     attempts: list[TouchedMemories] = []

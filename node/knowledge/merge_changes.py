@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from node.knowledge.entity_names import canonical
 from node.knowledge.ontology_change import OntologyChange, unarchived
 from node.knowledge.payload import Names, Payload
 from storage.errors import Conflict, InvalidInput, NotFound
@@ -19,6 +18,7 @@ from storage.rows.knowledge import assertions, claims, entities, entity_links, m
 from storage.rows.knowledge.entities import Entity
 from storage.rows.knowledge.entity_links import EntityLink
 from storage.rows.knowledge.proposals import APPLIED
+from storage.text.entity_names import canonical
 
 MERGED = "Merged into"
 

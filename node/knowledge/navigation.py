@@ -14,10 +14,9 @@ from typing import Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
+from node.index.context import IndexContext
 from node.knowledge.entity_context import EntityContext
-from node.knowledge.entity_names import canonical, refusal_of_name, slot_key
 from node.knowledge.ontology_change import choose_aspect
-from node.memory.context import MemoryContext
 from storage.errors import NotFound
 from storage.model import AgentProfile, find_id
 from storage.postgres.pool import Tx
@@ -35,6 +34,7 @@ from storage.rows.knowledge.entities import Alias, Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink, LinkEvent
 from storage.rows.knowledge.outlines import EntitySummary, NamedLink, SameName, SlotSummary
 from storage.rows.knowledge.proposals import Proposal
+from storage.text.entity_names import canonical, refusal_of_name, slot_key
 
 CHARACTERS: Final = 4
 """Estimated characters per language model token."""
@@ -105,7 +105,7 @@ class LinkRecord(msgspec.Struct, frozen=True):
 
 
 async def read_graph(
-    context: MemoryContext,
+    context: IndexContext,
     agent: AgentProfile,
     work: Callable[Concatenate[Tx, tuple[int, ...], P], Awaitable[T]],
     *args: P.args,

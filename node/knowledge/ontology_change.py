@@ -14,13 +14,12 @@ from typing import Any, TypeVar
 
 from gossip.hooks import Announced
 from node.knowledge.batch_rows import BatchRows
-from node.knowledge.entity_names import UNKNOWN, canonical, stored_name
-from node.knowledge.labels import Labels, with_source_tags
-from node.memory.context import MemoryContext
+from node.knowledge.labels import Labels
+from node.memory.context import WriteContext
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.superseding.marks import Marked
 from node.memory.superseding.replacement import release
-from node.memory.writing.drafts import PreparedDraft
+from node.memory.writing.drafts import PreparedDraft, with_source_tags
 from node.memory.writing.versions import revise
 from node.memory.writing.writer import (
     CommittedBatch,
@@ -39,6 +38,7 @@ from storage.rows.knowledge.graph_summaries import SUMMARY
 from storage.rows.knowledge.graphs import OpenGraphs
 from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
+from storage.text.entity_names import UNKNOWN, canonical, stored_name
 
 MAX_ASPECTS = 20
 """Maximum active aspects (topics) per entity."""
@@ -69,13 +69,13 @@ class TouchedMemories:
         new = {memory.id for memory, _ in self.written.inserted}
         return new | self.replaced | self.deleted | self.restored | {*self.written.replaced}
 
-    async def deliver(self, tx: Tx, context: MemoryContext) -> None:
+    async def deliver(self, tx: Tx, context: WriteContext) -> None:
         """Deliver new current memories to local agents, by topic. Call last in the transaction."""
         gone = self.replaced | self.deleted
         new = [each for key, each in self.announced.items() if key not in gone]
         self.recipients |= await context.deliveries.deliver(tx, new)
 
-    async def publish(self, context: MemoryContext) -> None:
+    async def publish(self, context: WriteContext) -> None:
         """Update the hot graph, the mesh and subscribers after the commit."""
         gone = self.replaced | self.deleted
         written = self.written
@@ -86,9 +86,7 @@ class TouchedMemories:
             await context.residency.hide(sorted(self.deleted))  # `residency` manages the hot graph
         restored = sorted(self.restored - gone)
         for memory_id in restored:
-            await context.residency.readmit(
-                context.db, memory_id, context.settings.recall_deadline_s
-            )
+            await context.residency.readmit(context.db, memory_id)
         changed = [*sorted(self.replaced - self.deleted), *restored]
         if changed:
             await context.residency.refresh(context.db, changed)
@@ -101,7 +99,7 @@ class OntologyChange:
     """A running operation. `texts` collects the memories whose text its payload may quote."""
 
     tx: Tx
-    context: MemoryContext
+    context: WriteContext
     agent: AgentProfile
     graphs: OpenGraphs
     rows: BatchRows

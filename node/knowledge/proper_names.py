@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from node.knowledge.entity_names import MAX_NAME, refusal_of_name
+from storage.text.entity_names import MAX_NAME, refusal_of_name
 
 NAME: Final = "[\ue000-\ue0ff]"
 """Matches the placeholder of a name."""

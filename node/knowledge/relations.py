@@ -11,8 +11,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from node.knowledge.entity_names import UNKNOWN
 from node.knowledge.proper_names import NAME, Sentence
+from storage.text.entity_names import UNKNOWN
 
 PERSON, ORGANIZATION, PLACE = "person", "organization", "place"
 

@@ -24,7 +24,7 @@ from node.knowledge.make_changes import (
     new_proposals,
     prepare_changes,
 )
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.writing.drafts import Draft, prepare
 from node.memory.writing.remember import long_text_lock, merge_equal
 from node.memory.writing.writer import RememberResult, store_batch
@@ -58,7 +58,7 @@ def check_hints(hints: Sequence[str]) -> None:
             raise InvalidInput(f"hints[{number}] has no word")
 
 
-async def restore_hints(context: MemoryContext, memory: Memory, hints: Sequence[str]) -> None:
+async def restore_hints(context: WriteContext, memory: Memory, hints: Sequence[str]) -> None:
     """Give a memory that an import has just stored the hints of its line."""
     agent = context.agents.get(memory.agent_id)
     if agent is None:  # removed meanwhile, with its memories
@@ -71,7 +71,7 @@ async def restore_hints(context: MemoryContext, memory: Memory, hints: Sequence[
 
 
 async def remember_facts(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     draft: Draft,
     facts: Mapping[str, Sequence[Mapping[str, Any]]],
@@ -145,7 +145,7 @@ def _request(operation: str, payload: Mapping[str, Any], draft: Draft) -> Change
     )
 
 
-def _check(context: MemoryContext, pending: Sequence[Proposal], prefixes: Sequence[str]) -> None:
+def _check(context: WriteContext, pending: Sequence[Proposal], prefixes: Sequence[str]) -> None:
     """Raises InvalidInput for a payload that can never be applied."""
     for each, prefix in zip(pending, prefixes, strict=True):
         try:

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from node.knowledge.entity_names import GENERAL, UNKNOWN, canonical, key_form
+from node.index.context import IndexContext
 from node.knowledge.make_changes import ChangeRequest, propose_all
 from node.knowledge.model.extraction import extract_texts
 from node.knowledge.model.gateway import LanguageModel
@@ -27,13 +27,14 @@ from node.knowledge.sourced_facts import (
     without_known_entities,
 )
 from node.memory import reads
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from storage.errors import NotFound
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, find_id, id_text
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import graphs, outlines, proposals
 from storage.rows.knowledge.proposals import PENDING, Proposal
+from storage.text.entity_names import GENERAL, UNKNOWN, canonical, key_form
 
 MAX_TEXTS: Final = 100
 """Maximum memories read per source, newest first."""
@@ -85,7 +86,7 @@ class Review(msgspec.Struct, frozen=True):
 
 
 async def extract(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     source: str,
     limit: int,
@@ -117,7 +118,7 @@ async def extract(
     return Extracted(len(texts), len(sent), facts, made)
 
 
-async def _texts(context: MemoryContext, agent: AgentProfile, source: str) -> list[Memory]:
+async def _texts(context: IndexContext, agent: AgentProfile, source: str) -> list[Memory]:
     """The memories of a source; if there are none, retried without a known prefix."""
     try:
         return await _memories_of_source(context, agent, source)
@@ -132,7 +133,7 @@ async def _texts(context: MemoryContext, agent: AgentProfile, source: str) -> li
 
 
 async def _memories_of_source(
-    context: MemoryContext, agent: AgentProfile, source: str
+    context: IndexContext, agent: AgentProfile, source: str
 ) -> list[Memory]:
     memory_id = find_id(source)
     if memory_id is not None:
@@ -148,9 +149,7 @@ async def _memories_of_source(
     return own
 
 
-async def quotes_of(
-    context: MemoryContext, agent: AgentProfile, proposal: Proposal
-) -> list[Quoted]:
+async def quotes_of(context: IndexContext, agent: AgentProfile, proposal: Proposal) -> list[Quoted]:
     """Excerpts for a proposal's evidence; without evidence, the start of its source text."""
     source = proposal.source_id or proposal.source_path
     texts: Sequence[Memory] = ()
@@ -171,7 +170,7 @@ def _around(text: str, quote: str) -> str:
 
 
 async def consolidate(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     limit: int,
     *,

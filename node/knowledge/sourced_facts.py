@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mnemesh.scrub import without_private
-from node.knowledge.entity_names import UNKNOWN, canonical
 from node.knowledge.fact_rules import FoundFact, find_facts
 from node.knowledge.graph_transaction import MEMORY, GraphTransaction, all_ready
 from node.knowledge.make_changes import (
@@ -22,13 +21,14 @@ from node.knowledge.make_changes import (
     new_proposals,
     prepare_changes,
 )
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import AgentProfile, Memory, id_text
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import entities, proposals
 from storage.rows.knowledge.proposals import PENDING, Proposal
 from storage.rows.memory import memories
+from storage.text.entity_names import UNKNOWN, canonical
 
 THE_USER: Final = "The user"
 """The entity of a speaker who is known only by the role `user`. Each user has their own graph."""
@@ -107,7 +107,7 @@ async def without_known_entities(
 
 
 async def propose_facts(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     facts: Sequence[SourcedFact],
     actor: str,
@@ -142,7 +142,7 @@ async def propose_facts(
 
 
 async def apply_each(
-    context: MemoryContext, agent: AgentProfile, made: Sequence[Proposal], actor: str
+    context: WriteContext, agent: AgentProfile, made: Sequence[Proposal], actor: str
 ) -> None:
     """Apply pending proposals; one that the graph refuses stays for a reviewer, or fails."""
     for each in made:
@@ -154,7 +154,7 @@ async def apply_each(
 
 
 async def apply_fact(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     fact: SourcedFact,
     quotes: Sequence[str],

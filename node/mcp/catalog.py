@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from node.knowledge.entity_names import LINK_TYPES
+from storage.text.entity_names import LINK_TYPES
 
 HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11-25"}
 """Headers of the requests from `mnemesh mcp` to the node, which need no prior handshake."""

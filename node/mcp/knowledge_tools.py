@@ -67,7 +67,7 @@ async def propose_fact(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     for name in ("entity", "aspect", "claim", "value"):
         if not isinstance(given.get(name), str) or not given[name].strip():
             raise InvalidInput(f"{name} is required")
-    check_payload(call.services.memory, "add_claim_value", given)
+    check_payload(call.services.writing, "add_claim_value", given)
     wanted: dict[str, Any] = {"operation": "add_claim_value", "payload": given, "propose": True}
     if quote is not None:
         wanted["evidence"] = [{"quote": quote}]

@@ -15,7 +15,8 @@ from numpy.typing import NDArray
 
 from erasure import tombstone
 from erasure.tombstone import ForgetResult
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
 from node.memory.imports.decisions import marks_to_keep
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.superseding import corrections
@@ -36,7 +37,7 @@ MAX_IDS = 500
 
 
 async def forget(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     ids: Sequence[MemoryId],
     *,
@@ -53,7 +54,7 @@ async def forget(
 
 
 async def soft_delete(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     ids: Sequence[MemoryId],
     *,
@@ -70,7 +71,7 @@ async def soft_delete(
 
 
 async def recover(
-    context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, *, actor: str = "api"
+    context: WriteContext, agent: AgentProfile, memory_id: MemoryId, *, actor: str = "api"
 ) -> Memory:
     """Undo a soft delete within its retention period; peers that had a copy get it again.
 
@@ -78,7 +79,7 @@ async def recover(
     """
     work = partial(_recover, context=context, agent=agent, memory_id=memory_id, actor=actor)
     memory, recipients = await context.residency.change(context.db, [memory_id], work)
-    await context.residency.readmit(context.db, memory.id, context.settings.recall_deadline_s)
+    await context.residency.readmit(context.db, memory.id)
     context.residency.corrections.stored([memory])  # even if it has stayed cold
     context.deliveries.notify(recipients)
     context.notify_mesh()
@@ -87,7 +88,7 @@ async def recover(
 
 
 async def soft_delete_matching(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     filters: Filters,
     *,
@@ -108,7 +109,7 @@ async def soft_delete_matching(
 
 
 async def forget_matching(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     filters: Filters,
     *,
@@ -128,7 +129,7 @@ async def forget_matching(
     return await _for_matching(context, agent, filters, remove, check, deleted=True)
 
 
-async def forget_all(context: MemoryContext, agent: AgentProfile, *, actor: str) -> int:
+async def forget_all(context: WriteContext, agent: AgentProfile, *, actor: str) -> int:
     """`forget` all of the agent's memories; returns the count, without those under legal hold."""
     total, after, agent = 0, b"", replace(agent, users=EVERYONE)
     while ids := await context.db.read(memory_lists.ids_of_agent, agent.id, MAX_IDS, after=after):
@@ -138,7 +139,7 @@ async def forget_all(context: MemoryContext, agent: AgentProfile, *, actor: str)
 
 
 async def count_matching(
-    context: MemoryContext, agent: AgentProfile, filters: Filters, limit: int, *, deleted: bool
+    context: IndexContext, agent: AgentProfile, filters: Filters, limit: int, *, deleted: bool
 ) -> int:
     """The number of matching memories, at most `limit`; `deleted` ones only if asked for.
 
@@ -152,7 +153,7 @@ async def count_matching(
 
 
 async def _for_matching(
-    context: MemoryContext,
+    context: IndexContext,
     agent: AgentProfile,
     filters: Filters,
     delete: Callable[[Sequence[MemoryId]], Awaitable[int]],
@@ -197,7 +198,7 @@ def _check_count(ids: Sequence[MemoryId]) -> None:
 
 
 async def _forget_ids(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     ids: Sequence[MemoryId],
     actor: str,
@@ -249,7 +250,7 @@ async def _forget_ids(
 
 
 async def _soft_delete_ids(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     ids: Sequence[MemoryId],
     actor: str,
@@ -275,7 +276,7 @@ async def _soft_delete_ids(
 
 
 async def missing(
-    tx: Tx, context: MemoryContext, agent: AgentProfile, ids: Sequence[MemoryId]
+    tx: Tx, context: IndexContext, agent: AgentProfile, ids: Sequence[MemoryId]
 ) -> NotFound | NotHome:
     """The error for ids that the agent does not own.
 
@@ -302,7 +303,7 @@ async def _own_rows(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> lis
 
 
 async def _check_forgotten(
-    tx: Tx, context: MemoryContext, agent: AgentProfile, ids: Sequence[MemoryId]
+    tx: Tx, context: IndexContext, agent: AgentProfile, ids: Sequence[MemoryId]
 ) -> None:
     """Raises NotFound unless all were memories of the agent and have their tombstone."""
     if not ids:
@@ -315,7 +316,7 @@ async def _check_forgotten(
 
 
 async def _recover(
-    tx: Tx, context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, actor: str
+    tx: Tx, context: WriteContext, agent: AgentProfile, memory_id: MemoryId, actor: str
 ) -> tuple[Memory, set[AgentId]]:
     rows = await _own_rows(tx, agent, [memory_id])
     stone = await tombstones.get(tx, memory_id)
@@ -335,7 +336,7 @@ async def _recover(
 
 
 async def _under_new_id(
-    tx: Tx, context: MemoryContext, old: Memory, vector: NDArray[np.float32]
+    tx: Tx, context: IndexContext, old: Memory, vector: NDArray[np.float32]
 ) -> Memory:
     """The row of a deleted memory under a new id.
 
@@ -350,7 +351,7 @@ async def _under_new_id(
     return new
 
 
-async def _check_recoverable(tx: Tx, context: MemoryContext, row: Memory) -> None:
+async def _check_recoverable(tx: Tx, context: WriteContext, row: Memory) -> None:
     now = context.now()
     is_expired = row.expires_at is not None and row.expires_at <= now
     if row.deleted_at is None and not is_expired:

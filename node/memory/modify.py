@@ -18,9 +18,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from node.knowledge.edited_sources import withdraw_unsupported
-from node.knowledge.labels import with_source_tags
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
+from node.memory.derived.edited_sources import withdraw_unsupported
 from node.memory.forget import checked_filters, missing
 from node.memory.imports.earlier_imports import Earlier, key_of
 from node.memory.soft_delete import expire_rows
@@ -37,6 +37,7 @@ from node.memory.writing.drafts import (
     field_digest,
     normal_content,
     pop_suppressed,
+    with_source_tags,
 )
 from node.memory.writing.versions import revise
 from node.memory.writing.writer import CommittedBatch, RememberResult, publish
@@ -149,7 +150,7 @@ class Changed:
 
 
 async def modify(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     memory_id: MemoryId,
     changes: Changes,
@@ -178,7 +179,7 @@ async def modify(
 
 
 async def _commit(
-    context: MemoryContext,
+    context: WriteContext,
     agent_id: AgentId,
     user_id: UserId | None,
     ids: Sequence[MemoryId],
@@ -215,7 +216,7 @@ async def _commit(
 
 
 async def _pass_on(
-    tx: Tx, context: MemoryContext, old: Memory, new: Memory, actor: str
+    tx: Tx, context: WriteContext, old: Memory, new: Memory, actor: str
 ) -> list[Changed]:
     """Give derived memories the new expiry, time, tags and metadata of their source.
 
@@ -255,7 +256,7 @@ def _check(changes: Changes) -> None:
 
 
 async def merge(
-    context: MemoryContext,
+    context: WriteContext,
     found: Memory,
     draft: PreparedDraft,
     last_digest: bytes | None = None,
@@ -298,7 +299,7 @@ async def merge(
     return RememberResult(new, deduped=True, merged=merged)
 
 
-async def rename_sources(context: MemoryContext, found: Sequence[Earlier]) -> None:
+async def rename_sources(context: WriteContext, found: Sequence[Earlier]) -> None:
     """Give imported memories the identity of their drafts, which can then be merged into them.
 
     Raises as `modify`.
@@ -333,7 +334,7 @@ async def rename_sources(context: MemoryContext, found: Sequence[Earlier]) -> No
 
 
 async def change_items(
-    context: MemoryContext, found: Sequence[tuple[Memory, PreparedDraft]]
+    context: WriteContext, found: Sequence[tuple[Memory, PreparedDraft]]
 ) -> None:
     """Give stored key-value items of an agent new values, 200 in a transaction.
 
@@ -358,7 +359,7 @@ async def change_items(
 
 
 def changes_from(
-    context: MemoryContext, old: Memory, draft: PreparedDraft, last_digest: bytes | None = None
+    context: IndexContext, old: Memory, draft: PreparedDraft, last_digest: bytes | None = None
 ) -> Changes:
     """What `merge` changes in a memory that equals a draft."""
     given, text, digest = draft.draft, draft.content, draft.source_digest
@@ -436,7 +437,7 @@ def _newer(old: T | None, given: T | None, has_source: bool) -> T | None:
 
 
 async def modify_matching(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     filters: Filters,
     changes: Changes,
@@ -478,7 +479,7 @@ async def modify_matching(
     return total
 
 
-async def archive_all(context: MemoryContext, agent: AgentProfile, *, actor: str) -> int:
+async def archive_all(context: WriteContext, agent: AgentProfile, *, actor: str) -> int:
     """Archive all memories of the agent, 200 in a transaction; returns the count."""
     total = 0
     archived = Changes(visibility=Visibility.ARCHIVED)
@@ -501,14 +502,14 @@ async def archive_all(context: MemoryContext, agent: AgentProfile, *, actor: str
     return total
 
 
-async def _embed(context: MemoryContext, text: str) -> _Text:
+async def _embed(context: WriteContext, text: str) -> _Text:
     content = normal_content(context, text)
     if refused := await pop_suppressed(context, {0: content}):  # a text blocked after an erasure
         raise refused[0]
     return _Text(content, as_stored(await context.embedder.embed([content.storage]))[0])
 
 
-async def publish_changes(context: MemoryContext, batch: Sequence[Changed]) -> None:
+async def publish_changes(context: WriteContext, batch: Sequence[Changed]) -> None:
     """Update the hot graph, peers (the mesh) and subscribers after a commit."""
     written = CommittedBatch([])
     graph = context.residency.graph  # residency: the manager of the hot graph
@@ -527,7 +528,7 @@ async def publish_changes(context: MemoryContext, batch: Sequence[Changed]) -> N
 
 
 async def _modifiable(
-    tx: Tx, context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, changes: Changes
+    tx: Tx, context: IndexContext, agent: AgentProfile, memory_id: MemoryId, changes: Changes
 ) -> Memory:
     """Lock and return a row that the agent may modify.
 
@@ -556,7 +557,7 @@ async def _modifiable(
 
 async def _change(
     tx: Tx,
-    context: MemoryContext,
+    context: WriteContext,
     old: Memory,
     changes: Changes,
     text: _Text | None,
@@ -624,7 +625,7 @@ def _apply(old: Memory, changes: Changes, text: _Text | None) -> Memory:
 
 
 async def _expire_duplicate(
-    tx: Tx, context: MemoryContext, new: Memory, now: datetime, actor: str
+    tx: Tx, context: IndexContext, new: Memory, now: datetime, actor: str
 ) -> list[MemoryId]:
     """Soft-delete an expired memory with the new text; returns its id.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
 from node.memory.superseding.correction_history import correction_events
 from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
@@ -18,7 +18,7 @@ MAX_PAGE = 200
 EXPORT_PAGE = 500
 
 
-async def get(context: MemoryContext, agent: AgentProfile, memory_id: MemoryId) -> Memory:
+async def get(context: IndexContext, agent: AgentProfile, memory_id: MemoryId) -> Memory:
     """A memory by id; a cold one becomes resident. Raises NotFound, also for an invisible one."""
     rows = await context.db.read_committed(
         memory_lists.visible_by_ids, [memory_id], context.agents.viewer(agent), context.now()
@@ -30,7 +30,7 @@ async def get(context: MemoryContext, agent: AgentProfile, memory_id: MemoryId) 
 
 
 async def get_many(
-    context: MemoryContext, agent: AgentProfile, memory_ids: Sequence[MemoryId]
+    context: IndexContext, agent: AgentProfile, memory_ids: Sequence[MemoryId]
 ) -> dict[MemoryId, Memory]:
     """The memories of these ids that the agent may see; cold ones become resident.
 
@@ -46,7 +46,7 @@ async def get_many(
 
 
 async def page(
-    context: MemoryContext,
+    context: IndexContext,
     agent: AgentProfile,
     *,
     limit: int = 50,
@@ -75,7 +75,7 @@ async def page(
     return rows[:limit], len(rows) > limit
 
 
-async def events(context: MemoryContext, agent: AgentProfile, memory_id: MemoryId) -> list[Event]:
+async def events(context: IndexContext, agent: AgentProfile, memory_id: MemoryId) -> list[Event]:
     """The history of a memory of the agent, also of a deleted one.
 
     Raises NotFound, also for a memory of another agent.
@@ -87,7 +87,7 @@ async def events(context: MemoryContext, agent: AgentProfile, memory_id: MemoryI
 
 
 async def events_page(
-    context: MemoryContext,
+    context: IndexContext,
     agent: AgentProfile,
     memory_id: MemoryId,
     *,
@@ -115,7 +115,7 @@ async def events_page(
     return found[:limit], len(found) > limit
 
 
-async def export(context: MemoryContext, agent: AgentProfile) -> AsyncIterator[list[Memory]]:
+async def export(context: IndexContext, agent: AgentProfile) -> AsyncIterator[list[Memory]]:
     """All visible memories of the agent, oldest first, in pages of up to 500."""
     after: SortKey | None = None
     while True:

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
 from node.memory.modify import BATCH_ROWS, Changed, publish_changes
 from node.memory.writing.versions import revise
 from storage.model import AgentId, MemoryId, ProjectId
@@ -16,7 +17,7 @@ from storage.rows.memory import earlier_memories, history, memories
 
 
 async def unshared(
-    context: MemoryContext, agent_id: AgentId, project_id: ProjectId
+    context: IndexContext, agent_id: AgentId, project_id: ProjectId
 ) -> list[MemoryId]:
     """The memories that `share_earlier` would share."""
     model, now = context.embedder.model_id, context.now()
@@ -24,7 +25,7 @@ async def unshared(
 
 
 async def share_earlier(
-    context: MemoryContext, agent_id: AgentId, project_id: ProjectId, *, actor: str
+    context: WriteContext, agent_id: AgentId, project_id: ProjectId, *, actor: str
 ) -> int:
     """Move them into the project, 200 in a transaction; returns their number.
 
@@ -46,7 +47,7 @@ async def share_earlier(
 
 async def _move(
     tx: Tx,
-    context: MemoryContext,
+    context: WriteContext,
     agent_id: AgentId,
     project_id: ProjectId,
     ids: Sequence[MemoryId],

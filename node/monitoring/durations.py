@@ -23,6 +23,6 @@ def record_durations(services: Services) -> None:
     for embedder in services.embedders:
         embedder.on_call = embedded
     services.db.on_transaction = transacted
-    services.memory.residency.graph.report_durations(
+    services.index.residency.graph.report_durations(
         search=hot.search_seconds.observe, rebuild=hot.rebuild_seconds.observe
     )

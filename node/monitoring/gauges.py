@@ -23,7 +23,7 @@ MAX_REQUESTS: Final = 10_000
 async def measure(services: Services) -> None:
     """Set all gauges once; called every few seconds."""
     await check_problems(services)
-    metrics, mesh, residency = services.metrics, services.mesh, services.memory.residency
+    metrics, mesh, residency = services.metrics, services.mesh, services.index.residency
     stats = residency.graph.stats()
     metrics.hot.residents.set(stats.resident)  # entries of the index
     metrics.hot.exempt.set(stats.exempt)  # entries that are never evicted

@@ -175,7 +175,7 @@ async def keyring_problems(services: Services) -> AsyncIterator[NodeProblem]:
 
 def graph_problems(services: Services) -> Iterator[NodeProblem]:
     """An in-memory vector index that is not loaded."""
-    degraded = services.memory.residency.state.degraded
+    degraded = services.index.residency.state.degraded
     if degraded is not None:
         todo = "wait; until then, recalls search the database, which is slower"
         yield NodeProblem("graph_incomplete", degraded, todo)

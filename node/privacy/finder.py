@@ -17,9 +17,8 @@ import msgspec
 
 from gossip.wire.messages import SubjectAsk
 from node.agents.directory import AgentDirectory
-from node.knowledge.entity_names import canonical
-from node.memory.context import MemoryContext
 from node.privacy.viewers import find_viewers
+from node.search.context import SearchContext
 from node.search.query import embed_queries
 from node.search.recall_log import RecallLog
 from node.sessions.spool import Spool
@@ -32,6 +31,7 @@ from storage.rows.deletion import holdings
 from storage.rows.deletion.holdings import Inventory
 from storage.rows.privacy import data_subjects
 from storage.rows.privacy.data_subjects import SearchedPart, SubjectMatch, SubjectTraces
+from storage.text.entity_names import canonical
 
 MAX_WHOLE: Final = 50  # maximum memories per page when full texts are requested
 MAX_TEXTS: Final = 4 << 20
@@ -76,7 +76,7 @@ class SubjectHoldings:
 class SubjectFinder(msgspec.Struct, frozen=True):
     """Data subject searches on this node. `retention` returns the retention periods."""
 
-    memory: MemoryContext
+    context: SearchContext
     recall_log: RecallLog
     spool: Spool
     retention: Callable[[], list[dict[str, str]]]
@@ -98,10 +98,10 @@ class SubjectFinder(msgspec.Struct, frozen=True):
         await self.recall_log.store()
         await self.spool.catch_up()
         limit = min(limit, MAX_WHOLE) if whole else limit
-        found = await self.memory.db.read(
+        found = await self.context.db.read(
             data_subjects.search,
             await self._prepare_conditions(given),
-            self.memory.embedder.model_id,
+            self.context.embedder.model_id,
             part,
             after=after or b"",
             limit=limit,
@@ -109,18 +109,18 @@ class SubjectFinder(msgspec.Struct, frozen=True):
         )
         rows = _fitting(found)
         is_last = len(found) < limit and len(rows) == len(found)
-        names = _names(self.memory.agents, (row.agent_id for row in rows))
+        names = _names(self.context.agents, (row.agent_id for row in rows))
         return SubjectPage(rows, None if is_last else rows[-1].id, names)
 
     async def report(self, given: Conditions, part: SearchedPart) -> SubjectHoldings:
         """How much this node has about the person, where, since when, and who may read it."""
         await self.recall_log.store()
         await self.spool.catch_up()
-        conditions, now = await self._prepare_conditions(given), self.memory.now()
-        found, reasons = await self.memory.db.read(
-            _read, conditions, self.memory.embedder.model_id, part, now
+        conditions, now = await self._prepare_conditions(given), self.context.now()
+        found, reasons = await self.context.db.read(
+            _read, conditions, self.context.embedder.model_id, part, now
         )
-        agents = self.memory.agents
+        agents = self.context.agents
         return SubjectHoldings(
             at=now,
             reasons=reasons,
@@ -143,8 +143,8 @@ class SubjectFinder(msgspec.Struct, frozen=True):
             entity=asked.entity,
             metadata=parse_conditions(asked.metadata or "{}") or None,
         )
-        part = SearchedPart(home=self.memory.node.node_id, within=within)
-        others = 0 if asked.project else len(self.memory.access.current.project_ids - {*within})
+        part = SearchedPart(home=self.context.node.node_id, within=within)
+        others = 0 if asked.project else len(self.context.access.current.project_ids - {*within})
         found: SubjectPage | SubjectHoldings
         if asked.counted:  # counts instead of a list
             found = await self.report(given, part)
@@ -158,7 +158,7 @@ class SubjectFinder(msgspec.Struct, frozen=True):
         if not (given.who or given.words or given.near or given.entity or given.metadata):
             raise InvalidInput("one of who, words, near, entity or metadata is required")
         texts = _checked(given.near, "near")
-        vectors = await embed_queries(self.memory, texts) if texts else ()
+        vectors = await embed_queries(self.context, texts) if texts else ()
         return SubjectTraces(
             who=_checked(given.who, "who"),
             texts=_checked(given.words, "words"),

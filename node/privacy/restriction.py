@@ -12,7 +12,7 @@ from functools import partial
 
 import msgspec
 
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.writing.versions import revise
 from storage.errors import NotFound
@@ -34,7 +34,7 @@ class Restricted(msgspec.Struct, frozen=True):
     """Copies of other nodes' memories, with the node that can restrict them."""
 
 
-async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -> Restricted:
+async def restrict(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) -> Restricted:
     """Restrict up to 500 memories of this node's agents, and the claims derived from them.
 
     Claims are statements in the knowledge graph. Peers delete their copies. Idempotent. Raises
@@ -64,7 +64,7 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
     return result
 
 
-async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -> list[MemoryId]:
+async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) -> list[MemoryId]:
     """Lift restrictions; returns the memories that are readable and shared again.
 
     A memory stays deleted if it was deleted before the restriction, has expired, was erased under a
@@ -77,16 +77,14 @@ async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -
         recipients = await context.residency.change(context.db, [memory_id], work)
         if recipients is not None:
             restored.append(memory_id)
-            await context.residency.readmit(
-                context.db, memory_id, context.settings.recall_deadline_s
-            )
+            await context.residency.readmit(context.db, memory_id)
             context.deliveries.notify(recipients)
     context.notify_mesh()
     return restored
 
 
 async def _lift(
-    tx: Tx, context: MemoryContext, memory_id: MemoryId, actor: str
+    tx: Tx, context: WriteContext, memory_id: MemoryId, actor: str
 ) -> set[AgentId] | None:
     """Lift one restriction; returns the local agents to notify, None if it stays deleted."""
     if not await restrictions.lift(tx, memory_id):

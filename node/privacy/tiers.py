@@ -21,11 +21,11 @@ from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from node.agents.directory import AgentDirectory
 from node.index.cold_tier import ColdTier
+from node.index.map_cache import MapCache
 from node.index.residency import Residency
 from node.index.snapshot_schedule import Snapshots
-from node.knowledge.walk_report import WalkReport
-from node.memory.maps.cache import MapCache
 from node.process.workspace import Workspace
+from node.search.walk_report import WalkReport
 from node.workers.memory_summary import SummaryFile
 from storage.cold.files import SUFFIX, count_keys
 from storage.cold.segment import Damaged, key_of_id

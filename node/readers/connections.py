@@ -11,6 +11,7 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 import asyncpg
 import trio
 
+from node.process.roles import READER_READS, READER_WRITES
 from storage.errors import StartRefused
 from storage.postgres.asyncio_thread import AsyncioThread, AsyncioThreadClosed
 from storage.postgres.connector import (
@@ -33,11 +34,6 @@ T = TypeVar("T")
 
 TIMEOUT_S: Final = 2.0
 """Seconds after which a primary that does not answer is given up."""
-READS: Final = DatabaseSettings(pool_min=0, pool_max=4)
-WRITES: Final = DatabaseSettings(pool_min=0, pool_max=1, idle_in_transaction_timeout=3.0)
-"""A paused reader must not hold its locks for long."""
-CONNECTIONS: Final = READS.pool_max + WRITES.pool_max + 2
-"""Of one reader, with its two sessions."""
 _SESSION: Final = (
     "SET application_name = 'mnemesh follower'; SET lock_timeout = '2s'; "
     "SET client_connection_check_interval = 1000"
@@ -72,7 +68,7 @@ class Session:
             raise NotConnected(f"{place_of(self._target)}: {cause}", is_transient=True)
 
     async def _connect(self) -> asyncpg.Connection:
-        self._connection = connection = await dial(self._target, READS)
+        self._connection = connection = await dial(self._target, READER_READS)
         await connection.execute(_SESSION)
         await set_search_path(connection, None)
         if (woken := self._woken) is not None:
@@ -96,7 +92,7 @@ class ReaderDatabase(Database):
     def __init__(
         self, asyncio_thread: AsyncioThread, pool: asyncpg.Pool, primary: Database
     ) -> None:
-        super().__init__(asyncio_thread, pool, READS)
+        super().__init__(asyncio_thread, pool, READER_READS)
         self._primary = primary
         self.last_beat: tuple[bytes, int] | None = None
         self.has_lease: Callable[[], bool] = lambda: False
@@ -154,15 +150,17 @@ async def open_reader_database(
         )
 
     call = asyncio_thread.call
-    writes = await call(new_pool, primary, WRITES, "read-write")
-    reads = await call(new_pool, replica or primary, READS, "any" if replica else "read-write")
-    db = ReaderDatabase(asyncio_thread, reads, Database(asyncio_thread, writes, WRITES))
+    writes = await call(new_pool, primary, READER_WRITES, "read-write")
+    reads = await call(
+        new_pool, replica or primary, READER_READS, "any" if replica else "read-write"
+    )
+    db = ReaderDatabase(asyncio_thread, reads, Database(asyncio_thread, writes, READER_WRITES))
     try:
         yield db
     finally:
         with trio.CancelScope(shield=True), suppress(AsyncioThreadClosed):
             for pool in (reads, writes):
-                await call(close_pool, pool, READS.close_grace)
+                await call(close_pool, pool, READER_READS.close_grace)
 
 
 async def _keep_session(_connection: asyncpg.Connection) -> None:
@@ -170,7 +168,7 @@ async def _keep_session(_connection: asyncpg.Connection) -> None:
 
 
 async def _vector_schema(primary: Target) -> str:
-    connection = await dial(primary, READS)
+    connection = await dial(primary, READER_READS)
     try:
         schema = (await read_server(connection)).vector_schema
     except DRIVER_ERRORS:

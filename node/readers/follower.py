@@ -189,7 +189,7 @@ class Follower:
 
     def _commit_marks(self, commit: Callable[[], Awaitable[Mark]] | None) -> None:
         """Choose how the saved indexes get their marks; a standby's own connections only read."""
-        self.services.workers.snapshots.marks.commit = self.services.memory.cold.marks.commit = (
+        self.services.workers.snapshots.marks.commit = self.services.index.cold.marks.commit = (
             commit
         )
 
@@ -210,7 +210,7 @@ class Follower:
     async def run(self) -> None:
         """Follow until cancelled. Raises StartAgain if the indexes may differ from the rows."""
         services = self.services
-        memory, repeat = services.memory, partial(every, health=services.local.health)
+        memory, repeat = services.search, partial(every, health=services.local.health)
         work = {
             "words": (1.0, memory.residency.keep_words),
             "cold memories": (1.0, self._mirror.fill),
@@ -371,7 +371,7 @@ class Follower:
         stamp = await snapshots.stamp()
         for _ in range(2):  # the first may have begun before the stamp
             await self._renewed.event.wait()
-        if snapshots.is_due(is_quiet=True) and not self.services.memory.residency.can_fill:
+        if snapshots.is_due(is_quiet=True) and not self.services.index.residency.can_fill:
             check = trio.from_thread.check_cancelled
             await trio.to_thread.run_sync(partial(snapshots.write_now, check=check, stamp=stamp))
 

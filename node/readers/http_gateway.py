@@ -12,7 +12,7 @@ from starlette.types import Message, Receive, Scope, Send
 from node.access.refusals import Unauthenticated
 from node.api.problems import BodyTooLarge
 from node.api.route import MAX_BODY
-from node.http.application import Application
+from node.asgi.application import Application
 from node.http.endpoint import ClientGone, announced_size, identify, read_raw, refusal, until_gone
 from node.http.openapi import ALL_ROUTES
 from node.http.routes import ServedRoute

@@ -13,7 +13,7 @@ from starlette.types import Message
 
 from gossip.drivers.tls import open_context
 from node.agentport.session import AgentSession
-from node.http.application import Application
+from node.asgi.application import Application
 from node.readers import link
 from node.readers.link import Accesses, Greeting, HttpPart, HttpRequest
 from node.search.query import now_ms
@@ -79,7 +79,7 @@ class LinkServer:
             last = await self._services.asyncio_thread.call(self._respond, stream, request)
             await stream.send_all(link.frame(last))
             return
-        memory = self._services.memory
+        memory = self._services.search
         memory.residency.graph.touch([*request.counts], now_ms(memory))  # counts one each
         more = {key: count - 1 for key, count in request.counts.items() if count > 1}
         memory.residency.restore_accesses(more)

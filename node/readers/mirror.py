@@ -51,7 +51,7 @@ class Mirror:
 
     def __init__(self, services: Services, run: bytes) -> None:
         self._services, self._run = services, run
-        self._residency = services.memory.residency
+        self._residency = services.index.residency
         self.lock = trio.StrictFIFOLock()
         """Held from reading rows until they are in the graph."""
         self._snapshot: str | None = None
@@ -101,7 +101,7 @@ class Mirror:
         services = self._services
         async with self.lock:
             state, found = await services.db.read_committed(self._read)
-            if not found.is_whole:
+            if not found.is_complete:
                 raise StartAgain("the database no longer has all changes since the last pass")
             self._generation = self._generation or found.newest_mark
             is_late = time.monotonic() - self._passed_at > TOPICS_S
@@ -117,7 +117,7 @@ class Mirror:
             self._passes += 1
         return state.beat or 0
 
-    async def _read(self, tx: Tx) -> tuple[followers.Followed, cold_rows.Changes]:
+    async def _read(self, tx: Tx) -> tuple[followers.Followed, cold_rows.RowChanges]:
         """Both from one server, and the changes last, so that they include the beat."""
         state = await followers.followed(tx, self._run, self._topics_snapshot)
         return state, await cold_rows.changes(tx, self._snapshot, self._generation, state.snapshot)
@@ -134,7 +134,7 @@ class Mirror:
         if "agents" in stale:
             await services.registry.read()
         if "graphs" in stale:
-            services.memory.graph_owners |= await db.read(graphs.owners)
+            services.index.graph_owners |= await db.read(graphs.owners)
         if "hidden" in stale:
             hidden = await db.read(_hidden, services.local)
             await self._forget(hidden - self._hidden)
@@ -230,7 +230,7 @@ async def clear_erasure(services: Services, erasure_id: str) -> None:
     Uses the tiers of the active node's own erasures. Raises ResidueFound and OSError.
     """
     target, rebuilds = await services.db.read(_target, erasure_id)
-    residency, snapshots = services.memory.residency, services.workers.snapshots
+    residency, snapshots = services.index.residency, services.workers.snapshots
     graph, check = residency.graph, trio.from_thread.check_cancelled
 
     def clear() -> None:
@@ -244,7 +244,7 @@ async def clear_erasure(services: Services, erasure_id: str) -> None:
         if graph.occupants(target.ids) or any(each in graph for each in target.ids):
             raise ResidueFound("erased records are still found: hot graph")
 
-    services.memory.last_walks.clear()
+    services.search.last_walks.clear()
     await trio.to_thread.run_sync(clear)
 
 
@@ -258,7 +258,7 @@ async def _target(tx: Tx, erasure_id: str) -> tuple[Target, bool]:
     if not reached(row.state, State.VERIFIED):
         ids.update(await erasure_items.memories(tx, erasure_id, ID_PAGE))
     scope = row.user or (Scope(ScopeKind(row.kind), row.ext_id) if row.ext_id else None)
-    is_whole = row.open_epoch is None and await erasures.is_newest(tx, row)
-    if row.user is not None and not is_whole:
+    is_still_closed = row.open_epoch is None and await erasures.is_newest(tx, row)
+    if row.user is not None and not is_still_closed:
         scope = None  # the user has returned
-    return Target(scope, tuple(sorted(ids)), is_whole), row.config["graph"] == "rebuild"
+    return Target(scope, tuple(sorted(ids)), is_still_closed), row.config["graph"] == "rebuild"

@@ -17,12 +17,12 @@ import trio
 
 from node.access.cluster_keys import open_shared
 from node.agentport import listener
+from node.asgi import server
 from node.config.reload import Reloader
 from node.embed.calibration import Calibration, stored_calibration
 from node.embed.embedder import Embedder
 from node.embed.embedder_health import PROBE_INTERVAL_S
 from node.embed.reranker import load_reranker
-from node.http import server
 from node.monitoring.durations import record_durations
 from node.process.periodic import every
 from node.process.workspace import Workspace
@@ -146,8 +146,8 @@ async def open_reader(
         follower = await stack.enter_async_context(open_follower(services, primary))
         services.lifecycle.follow(lambda: follower.refusal)
         db.has_lease = lambda: follower.has_lease
-        services.memory.is_catching_up = lambda _: follower.active.is_catching_up
-        services.memory.lacks_copies = lambda _: follower.active.lacks_copies
+        services.search.is_catching_up = lambda _: follower.active.is_catching_up
+        services.search.lacks_copies = lambda _: follower.active.lacks_copies
         await follower.load()
         yield follower
 
@@ -214,7 +214,7 @@ async def _flush(services: Services, accesses: _Accesses) -> None:
 
 async def _restart_when_outdated(services: Services) -> None:
     """Raise StartAgain once something has changed that a process reads only when it starts."""
-    node, model = services.local, services.memory.embedder.model_id
+    node, model = services.local, services.index.embedder.model_id
     while True:
         await trio.sleep(CHECK_S)
         with suppress(Unavailable):  # which the follower reports
@@ -230,7 +230,7 @@ class _Accesses:
 
     def __init__(self, follower: Follower) -> None:
         self._follower = follower
-        self._residency = follower.services.memory.residency
+        self._residency = follower.services.index.residency
         self._connection: link.Connection | None = None
         self._waiting: Counter[bytes] = Counter()
 

@@ -74,7 +74,7 @@ def place_of(services: Services, name: str, options: Options) -> Place:
         return Place.EITHER
     placement = operation.placement
     if placement == "by_reach":
-        may_ask = options.fast is not True and may_ask_by_default(services.memory)
+        may_ask = options.fast is not True and may_ask_by_default(services.search)
         usual = "mesh" if may_ask else "local"
         return Place.READER if (options.reach or usual) == "local" else Place.EITHER
     if placement == "by_refresh":

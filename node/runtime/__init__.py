@@ -1,1 +1,1 @@
-"""Starts, composes and stops a node."""
+"""Opens a node: composes its parts, and repairs what a crash or a failover has left."""

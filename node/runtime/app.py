@@ -19,7 +19,6 @@ import trio
 
 from node.access.cluster_keys import missing_key
 from node.admin import keyring_start
-from node.agents.moving import follow_cards
 from node.agents.projects import use_invitation
 from node.config.load import Config
 from node.config.reload import Reloader
@@ -28,10 +27,11 @@ from node.embed.calibration import Calibration, stored_calibration
 from node.embed.choose import for_stored, open_embedder
 from node.embed.embedder import Embedder
 from node.embed.reranker import load_reranker
+from node.memory.agent_moves import follow_cards
 from node.monitoring.durations import record_durations
 from node.process.roles import Role
 from node.process.workspace import Workspace
-from node.runtime.composition import compose, memory_settings
+from node.runtime.composition import compose, search_settings, write_settings
 from node.runtime.failover import accept_rollback, mark_if_behind, open_failover
 from node.runtime.failover_start import Candidate, FailoverStart, note_active, place_of
 from node.runtime.future_stamps import replace_future_stamps
@@ -241,7 +241,7 @@ async def load_state(services: Services) -> None:
     await services.access.reload(services.db)
     if services.lifecycle.role is not Role.ACTIVE:
         await services.registry.read()
-    services.memory.graph_owners |= await services.db.read(graphs.owners)
+    services.index.graph_owners |= await services.db.read(graphs.owners)
 
 
 async def settle_state(services: Services) -> None:
@@ -249,8 +249,8 @@ async def settle_state(services: Services) -> None:
     await services.registry.load()
     await services.workers.model_switch.load()
     # Stops hosting agents whose card (signed record of their host node) shows that they have moved.
-    await follow_cards(services.memory)
-    if await replace_future_stamps(services.memory):  # timestamps of a clock that ran ahead
+    await follow_cards(services.writing)
+    if await replace_future_stamps(services.writing):  # timestamps of a clock that ran ahead
         await services.workers.clock_reserve.lower()
     if not await sync_roster(services):  # such as a name whose interrupted erasure resumes first
         services.reloads.roster_due.set()
@@ -261,9 +261,9 @@ async def load_indexes(services: Services) -> None:
     """Load the search indexes and the clusters; writes nothing to the database."""
     with ungrouped():
         async with trio.open_nursery() as nursery:  # they wait for the database and for files
-            model = services.memory.embedder.model_id
-            nursery.start_soon(services.memory.clusters.refresh, services.db, model)
-            nursery.start_soon(services.memory.cold.open)
+            model = services.index.embedder.model_id
+            nursery.start_soon(services.writing.clusters.refresh, services.db, model)
+            nursery.start_soon(services.index.cold.open)
             await services.workers.snapshots.load()
 
 
@@ -297,8 +297,9 @@ async def sync_roster(services: Services) -> bool:
 
 def apply_config(services: Services, config: Config) -> None:
     """Apply the reloadable part of a configuration; raises MnemeshError to reject it."""
-    services.memory.residency.set_limits(config.eviction.settings(config.search.index))
-    services.memory.settings = memory_settings(config, services.calibration)
+    services.index.residency.set_limits(config.eviction.settings(config.search.index))
+    services.search.settings = search_settings(config, services.calibration)
+    services.writing.settings = write_settings(config)
     services.erasure.settings = config.erasure.settings()
     kept = config.retention
     # A diff is a signed version of a memory; `ask` configures the queries to peers.

@@ -25,7 +25,6 @@ from node.access.authority import Authority
 from node.access.tokens import TokenSecret
 from node.agents.directory import DEFAULT_AGENT, AgentDirectory
 from node.agents.interests import AgentInterests
-from node.agents.moving import follow_cards
 from node.agents.projects import ProjectDirectory
 from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
@@ -38,6 +37,7 @@ from node.embed.embedder_health import MonitoredEmbedder
 from node.embed.prefixes import for_queries
 from node.embed.reranker import Reranker
 from node.index.cold_tier import ColdTier
+from node.index.context import IndexContext
 from node.index.eviction import Eviction
 from node.index.next_cold_index import NextColdIndex
 from node.index.residency import Residency
@@ -45,13 +45,13 @@ from node.index.snapshot_schedule import Snapshots
 from node.knowledge.feedback import learn_from
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.worker import ModelWorker
-from node.knowledge.walk_report import WalkReport
+from node.memory.agent_moves import follow_cards
 from node.memory.clusters import Clusters
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.delivery.local import LocalDelivery
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
-from node.memory.settings import MemorySettings, Quotas
+from node.memory.settings import Quotas, WriteSettings
 from node.memory.superseding import corrections
 from node.memory.writing.drafts import as_stored
 from node.monitoring.alert_series import create_alert_series
@@ -61,9 +61,12 @@ from node.process.clock_reserve import ClockReserveKeeper
 from node.process.lifecycle import Lifecycle
 from node.process.roles import Role
 from node.process.workspace import Workspace
+from node.search.context import SearchContext
 from node.search.mesh.shared_search import search_shared
 from node.search.ranking.signals import WEIGHTS
 from node.search.recall_log import RecallLog
+from node.search.settings import SearchSettings
+from node.search.walk_report import WalkReport
 from node.services import Services, Workers, update_recipients
 from node.sessions.spool import Spool, spool_tier
 from node.sessions.store import Sessions
@@ -112,9 +115,9 @@ def compose(
     parts.shared, parts.shared_tiers = shared, shared_tiers
     if shared is not None:
         parts.mesh.links.may_serve = lambda: shared.is_active
-    model = LanguageModel(parts.memory, lambda: reloader.current.language_model, workspace.secrets)
+    model = LanguageModel(parts.writing, lambda: reloader.current.language_model, workspace.secrets)
     model_worker = ModelWorker(model)
-    feedback = partial(learn_from, parts.memory, lambda: reloader.current.knowledge.feedback)
+    feedback = partial(learn_from, parts.writing, lambda: reloader.current.knowledge.feedback)
     parts.sessions.on_end += [feedback, model_worker.session_ended]
     workers = Workers(
         clock_reserve=ClockReserveKeeper(db, node, workspace.ledger, clock_start),
@@ -137,11 +140,11 @@ def compose(
             k_min=lambda: parts.erasure.settings.k_min,  # minimum memories in a cluster summary
         ),
         # The pipeline detects superseded memories; maps are 2D or 3D plots of their vectors.
-        pipeline=Pipeline(parts.memory, lambda: reloader.current.pipeline),
+        pipeline=Pipeline(parts.writing, parts.search, lambda: reloader.current.pipeline),
         model_worker=model_worker,
         model_switch=ModelSwitch(db, node, workspace, reloader, embedder, parts.next_cold),
-        maps=MapMaker(parts.memory, parts.residency.maps, workspace.daemon / "numba"),
-        summary=MemorySummary(parts.memory, parts.summary_file),
+        maps=MapMaker(parts.index, parts.residency.maps, workspace.daemon / "numba"),
+        summary=MemorySummary(parts.index, parts.summary_file),
     )
     lifecycle = Lifecycle(node.wall(), partial(_publish_role, parts.metrics))
     return Services(
@@ -159,7 +162,9 @@ def compose(
         interests=parts.interests,
         projects=parts.projects,
         tickets=parts.tickets,
-        memory=parts.memory,
+        index=parts.index,
+        search=parts.search,
+        writing=parts.writing,
         erasure=parts.erasure,
         mesh=parts.mesh,
         metrics=parts.metrics,
@@ -295,7 +300,7 @@ class _Parts:
     async def _drop_user(self) -> None:
         """Refuse the revoked tokens of a user whose erasure has begun, and recount their quota."""
         self.authority.revoke(await self.db.read(issued_tokens.revoked, self.node.wall()))
-        self.memory.usages.recount_users()
+        self.writing.usages.recount_users()
 
     @cached_property
     def interests(self) -> AgentInterests:
@@ -368,38 +373,52 @@ class _Parts:
         )
 
     @cached_property
-    def memory(self) -> MemoryContext:
-        return MemoryContext(
+    def index(self) -> IndexContext:
+        return IndexContext(
             node=self.node,
             now=self.node.wall,
             db=self.db,
             residency=self.residency,
             cold=self.cold,
-            clusters=self.clusters,
             embedder=self.embedder,
-            query_embedder=self.query_embedder,
             agents=self.agents,
-            registry=self.registry,
             access=self.access,
-            deliveries=self.deliveries,
-            settings=memory_settings(self.config, self.calibration),
-            walk_energy=self.mesh.audience.walk_energy,  # forwarding budget of a new memory
-            notify_mesh=self.mesh.wake,
-            walk_tombstones=self.mesh.tombstone_walks.start,
+            graph_owners=set(),
+        )
+
+    @cached_property
+    def search(self) -> SearchContext:
+        return SearchContext(
+            **vars(self.index),
+            settings=search_settings(self.config, self.calibration),
+            query_embedder=self.query_embedder,
+            reranker=self.reranker,
             is_catching_up=self.mesh.replica.quarantines.is_catching_up,
             lacks_copies=self.mesh.lacks_copies,
-            reranker=self.reranker,
-            epochs=self.epochs,
             last_walks=self.last_walks,
         )
 
     @cached_property
+    def writing(self) -> WriteContext:
+        return WriteContext(
+            **vars(self.index),
+            settings=write_settings(self.config),
+            registry=self.registry,
+            clusters=self.clusters,
+            deliveries=self.deliveries,
+            walk_energy=self.mesh.audience.walk_energy,
+            notify_mesh=self.mesh.wake,
+            walk_tombstones=self.mesh.tombstone_walks.start,
+            epochs=self.epochs,
+        )
+
+    @cached_property
     def sessions(self) -> Sessions:
-        return Sessions(self.memory)
+        return Sessions(self.writing)
 
     @cached_property
     def spool(self) -> Spool:
-        return Spool(self.workspace.spool, self.memory, self.sessions, self._own_agent)
+        return Spool(self.workspace.spool, self.writing, self.sessions, self._own_agent)
 
     def _own_agent(self) -> str:
         return self.reloader.current.agent.name
@@ -416,7 +435,7 @@ class _Parts:
     @cached_property
     def subjects(self) -> SubjectFinder:
         return SubjectFinder(
-            self.memory,
+            self.search,
             self.recall_log,
             self.spool,
             lambda: retention_periods(self.reloader.current),
@@ -425,26 +444,26 @@ class _Parts:
     async def _forgotten(self, ids: Sequence[MemoryId]) -> None:
         """Callback: a peer's deletions were committed."""
         await self.residency.forget(ids)
-        await corrections.settle(self.memory)
+        await corrections.settle(self.writing)
 
     async def _stored(self, rows: Sequence[StoredMemory]) -> None:
         """Callback: memories from a peer were committed."""
         await self.residency.receive(self.db, rows)
-        await corrections.settle(self.memory)
+        await corrections.settle(self.writing)
         self.deliveries.notify_stored(rows)
 
     async def _embed(self, texts: Mapping[int, str]) -> Mapping[int, Vectors]:
         """Callback: a peer sent memories that are signed for another model."""
-        vectors, _ = await embed_each(self.memory.embedder, texts)
+        vectors, _ = await embed_each(self.embedder, texts)
         return {at: as_stored(vector) for at, vector in vectors.items()}
 
     async def _agents_taken(self) -> None:
         """Callback: local agents may have moved to another node, as their signed cards state."""
-        await follow_cards(self.memory)
+        await follow_cards(self.writing)
 
     async def _search(self, asked: Ask) -> Mapping[MemoryId, Sequence[float]]:
         """Callback: a project member sent a search query."""
-        return await search_shared(self.memory, asked)
+        return await search_shared(self.search, asked)
 
     async def _find_subject(self, asked: SubjectAsk, within: Collection[ProjectId | None]) -> bytes:
         """Callback: another node sent a data subject search."""
@@ -461,10 +480,10 @@ class _Parts:
         self.residency.corrections.review()  # they hold only for authors that can read them
 
 
-def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
-    """The settings of the memory use cases with this embedding model."""
+def search_settings(config: Config, calibration: Calibration) -> SearchSettings:
+    """The settings of recalls with this embedding model."""
     alpha = config.search.alpha
-    return MemorySettings(
+    return SearchSettings(
         weights={**WEIGHTS, **config.search.weights},
         alpha=calibration.alpha if alpha is None else alpha,
         top_k=config.search.top_k,
@@ -473,9 +492,16 @@ def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
         relevance_floor=calibration.floor,
         unread_scripts=calibration.unread_scripts,
         traversal=config.knowledge.traversal.settings(),
+        reach=config.search.reach,  # whether recalls also ask other nodes
+        collapse_storage_whitespace=config.content.collapse_storage_whitespace,
+    )
+
+
+def write_settings(config: Config) -> WriteSettings:
+    """The settings of writes."""
+    return WriteSettings(
         supersede=config.knowledge.supersede,
         entity_types=config.language_model.entity_types,
-        reach=config.search.reach,  # whether recalls also ask other nodes
         collapse_storage_whitespace=config.content.collapse_storage_whitespace,
         max_bytes=config.content.max_bytes,
         quotas=Quotas(

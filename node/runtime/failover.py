@@ -99,7 +99,7 @@ async def set_forked_ledger_aside(workspace: Workspace, db: Database) -> bool:
 
 async def check_index(services: Services) -> None:
     """Raise StartAgain if the index of a standby has memories that the database has lost."""
-    newest = await trio.to_thread.run_sync(_newest_ids, services.memory.residency.graph)
+    newest = await trio.to_thread.run_sync(_newest_ids, services.index.residency.graph)
     if await services.db.read(node_state.lacks_memories, newest):
         await trio.to_thread.run_sync(write_file, services.workspace.ledger / WENT_BACK, b"")
         raise StartAgain("the database went back in time")
@@ -159,7 +159,7 @@ async def _compare(services: Services, failover: Failover, tx: Tx) -> None:
         await call(services.shared.repair, tx)
     async with services.erasure.ledger_lock:
         copied = await trio.to_thread.run_sync(journal.last_copied, folder)
-    newest = await trio.to_thread.run_sync(_newest_ids, services.memory.residency.graph)
+    newest = await trio.to_thread.run_sync(_newest_ids, services.index.residency.graph)
     position = await call(deletion_log.position, tx, deletions.key)
     if position is None or not await trio.to_thread.run_sync(deletions.reaches_back_to, position):
         raise StartAgain("the database is older than the log of deletions")

@@ -15,7 +15,7 @@ import logging
 from datetime import timedelta
 
 from gossip.drivers import revision
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.writing.versions import announcement
 from storage.identity import clock
 from storage.model import Hlc
@@ -36,7 +36,7 @@ RESTAMP_WINDOW = clock.from_millis(1_000)
 """New timestamps fall in the next second: after all correct ones, yet accepted by peers."""
 
 
-async def replace_future_stamps(context: MemoryContext) -> bool:
+async def replace_future_stamps(context: WriteContext) -> bool:
     """Restamp future-dated records at startup; False if there are none.
 
     Safe to retry after a crash. The caller then lowers the clock's persisted upper bound.
@@ -67,7 +67,7 @@ async def replace_future_stamps(context: MemoryContext) -> bool:
     return True
 
 
-async def _restamp_page(tx: Tx, context: MemoryContext, latest: Hlc, ahead: timedelta) -> int:
+async def _restamp_page(tx: Tx, context: WriteContext, latest: Hlc, ahead: timedelta) -> int:
     """Give up to 200 memories new timestamps from the clock; returns the count."""
     node, now = context.node, context.now()
     base = node.clock.last
@@ -87,13 +87,13 @@ async def _restamp_page(tx: Tx, context: MemoryContext, latest: Hlc, ahead: time
     return len(ids)
 
 
-async def _drop_copies(tx: Tx, context: MemoryContext, latest: Hlc) -> int:
+async def _drop_copies(tx: Tx, context: WriteContext, latest: Hlc) -> int:
     ids = await restamp.memories_after(tx, latest, PAGE)
     async with derived_memories.purging(tx, ids):
         return len(await tombstones.purge(tx, ids, context.now()))
 
 
-async def _drop_rest(tx: Tx, context: MemoryContext, latest: Hlc) -> None:
+async def _drop_rest(tx: Tx, context: WriteContext, latest: Hlc) -> None:
     await restamp.drop_withdrawals(tx, latest)
     await restamp.limit_deletions(tx, latest)  # caps the timestamps of deletion records
     await restamp.drop_cards(tx, latest)

@@ -15,7 +15,7 @@ import msgspec
 
 from erasure import users
 from erasure.logged_scopes import LoggedScope
-from node.agents.removal import remove_agent
+from node.memory.agent_removal import remove_agent
 from node.memory.modify import Changes, modify
 from storage.errors import Conflict, MnemeshError
 from storage.local_node import LocalNode
@@ -76,7 +76,7 @@ async def finish(services: Services) -> None:
 
 
 async def _visibility(services: Services, memory_id: bytes, state: str) -> None:
-    wanted, context = Visibility(state), services.memory
+    wanted, context = Visibility(state), services.writing
     for row in await services.db.read(memories.by_ids, [memory_id]):
         agent = services.agents.get(row.agent_id)
         if agent is None or _SECLUSION.index(row.visibility) >= _SECLUSION.index(wanted):
@@ -107,7 +107,7 @@ async def _agent(services: Services, agent_id: bytes, state: Any) -> None:
 
 async def _agent_removed(services: Services, agent_id: bytes, purge: bool) -> None:
     if (agent := services.agents.get(agent_id)) is not None:
-        await remove_agent(services.memory, agent, purge=purge, actor=ACTOR)
+        await remove_agent(services.writing, agent, purge=purge, actor=ACTOR)
 
 
 async def _node_revoked(services: Services, subject: bytes, keep_memories: bool) -> None:

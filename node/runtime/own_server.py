@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 from node.config.load import Config
+from node.process.roles import READER_CONNECTIONS
 from node.process.workspace import Workspace
-from node.readers.connections import CONNECTIONS
 from storage.settings import EmbeddedSettings
 
 
 def server_arguments(workspace: Workspace, config: Config) -> tuple[Path, Path, EmbeddedSettings]:
     """The arguments of `open_embedded` and `run_embedded`."""
-    connections = EmbeddedSettings().max_connections + CONNECTIONS * config.readers.count
+    connections = EmbeddedSettings().max_connections + READER_CONNECTIONS * config.readers.count
     settings = EmbeddedSettings(max_connections=connections, max_wal_mb=None)
     return workspace.pg, workspace.logs / "postgresql.log", settings

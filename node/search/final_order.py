@@ -3,20 +3,20 @@ outdated ones, rewordings folded, and weak hits dropped. No IO."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import compress
 from typing import NamedTuple
 
-from node.memory.settings import MemorySettings
 from node.search.hits import RecallHit, Source
 from node.search.ranking.echoes import behind_answers
 from node.search.ranking.folding import folds
 from node.search.ranking.recency import by_time
-from node.search.ranking.relevance import words_held
+from node.search.settings import SearchSettings
 from storage.row_table import is_ordered
 from storage.text.question import Question
 from storage.text.scripts import is_unread, is_vouched
+from storage.text.terms import text_terms
 
 
 class FinalHits(NamedTuple):
@@ -30,7 +30,7 @@ class FinalHits(NamedTuple):
 def final_hits(
     hits: Sequence[RecallHit],
     question: Question,
-    settings: MemorySettings,
+    settings: SearchSettings,
     limit: int,
     *,
     fold: bool = True,
@@ -54,7 +54,7 @@ def _vouched(hits: Sequence[RecallHit], question: Question) -> list[RecallHit]:
     Only words can match here, so those that no text has do not count against a hit's coverage.
     """
     words = [forms[0] for forms in question.words]
-    held = words_held((hit.memory.content if hit.words else "" for hit in hits), question)
+    held = _words_held((hit.memory.content if hit.words else "" for hit in hits), question)
     vouched = [
         hit.source is Source.GRAPH or is_vouched(words, each)
         for hit, each in zip(hits, held, strict=True)
@@ -74,6 +74,12 @@ def _vouched(hits: Sequence[RecallHit], question: Question) -> list[RecallHit]:
     ]
 
 
+def _words_held(texts: Iterable[str], question: Question) -> list[list[bool]]:
+    """Which words of a question each text has."""
+    terms = [text_terms(text).weights.keys() for text in texts]
+    return [[not each.isdisjoint(forms) for forms in question.words] for each in terms]
+
+
 def _folded(hits: Sequence[RecallHit], into: dict[int, int]) -> list[RecallHit]:
     kept = dict(enumerate(hits))
     for at in sorted(into, reverse=True):  # a hit folds into an earlier one
@@ -84,7 +90,7 @@ def _folded(hits: Sequence[RecallHit], into: dict[int, int]) -> list[RecallHit]:
 
 
 def current_first(
-    hits: Sequence[RecallHit], question: Question, settings: MemorySettings
+    hits: Sequence[RecallHit], question: Question, settings: SearchSettings
 ) -> Sequence[RecallHit]:
     """The hits, which are by descending score, with the signal `recency` added."""
     weight = settings.weights["recency"]

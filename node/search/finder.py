@@ -15,7 +15,7 @@ from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 import trio
 
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.prepared_query import PreparedQuery, ResidentFilter, SearchAbandoned
 from node.search.query import now_ms
 from node.search.stages import Stages
@@ -71,7 +71,7 @@ class Finder:
 
     def __init__(
         self,
-        context: MemoryContext,
+        context: SearchContext,
         search: PreparedQuery,
         stages: Stages,
         wanted: int,

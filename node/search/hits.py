@@ -8,7 +8,7 @@ from enum import StrEnum
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from node.search.ranking.relevance import relevance
+from node.embed.calibration import relevance
 from storage.model import Memory, MemoryId, NodeId, Resident
 from storage.text.terms import text_terms
 

@@ -11,7 +11,7 @@ import trio
 from numpy.typing import NDArray
 
 from node.embed.embedder import EmbeddingFailed, EmbeddingUnavailable, TextsRefused, client_vector
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.prepared_query import (
     PreparedQuery,
 )
@@ -77,7 +77,7 @@ def check_query(query: RecallQuery) -> str:
 
 
 async def prepare(
-    context: MemoryContext, query: RecallQuery, speakers: Collection[str] = ()
+    context: SearchContext, query: RecallQuery, speakers: Collection[str] = ()
 ) -> PreparedQuery:
     """Validate, read and embed a query. Raises InvalidInput.
 
@@ -111,7 +111,7 @@ async def prepare(
     return msgspec.structs.replace(search, vector=zeros, degraded=(f"embed: {reason}",))
 
 
-async def _vector(context: MemoryContext, question: Question) -> NDArray[np.float32]:
+async def _vector(context: SearchContext, question: Question) -> NDArray[np.float32]:
     """The vector of its topic, mixed with that of the text around it if that is long."""
     topic = question.topic or question.text
     vectors = await embed_queries(context, [topic, question.text][: 1 + bool(question.background)])
@@ -123,7 +123,7 @@ async def _vector(context: MemoryContext, question: Question) -> NDArray[np.floa
 
 
 def read_question(
-    context: MemoryContext,
+    context: SearchContext,
     search: PreparedQuery,
     text: str,
     now: datetime | None,
@@ -140,23 +140,23 @@ def read_question(
     return msgspec.structs.replace(search, question=question)
 
 
-async def embed_queries(context: MemoryContext, texts: Sequence[str]) -> NDArray[np.float32]:
+async def embed_queries(context: SearchContext, texts: Sequence[str]) -> NDArray[np.float32]:
     """Embed queries, with whitespace normalised as in memories; propagates embedder errors."""
     if context.settings.collapse_storage_whitespace:
         texts = [collapse_space(text) for text in texts]
     return await context.query_embedder.embed(texts)
 
 
-def reads_graph(context: MemoryContext, agent: AgentProfile) -> bool:
+def reads_graph(context: SearchContext, agent: AgentProfile) -> bool:
     """Whether recalls of an agent also read its knowledge graph."""
     return context.settings.graph_weight > 0 and agent.id in context.graph_owners
 
 
-def degraded_searches(context: MemoryContext) -> tuple[str, ...]:
+def degraded_searches(context: SearchContext) -> tuple[str, ...]:
     """Why answers from the hot graph alone are incomplete now; empty when they are complete."""
     return ("hot: being filled",) if context.residency.state.degraded else ()
 
 
-def now_ms(context: MemoryContext) -> int:
+def now_ms(context: SearchContext) -> int:
     """The wall clock in milliseconds since 1970."""
     return int(context.now().timestamp() * 1000)

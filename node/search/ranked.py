@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 import trio
 
-from node.memory.context import MemoryContext
 from node.search import rows
+from node.search.context import SearchContext
 from node.search.finder import Finder, IndexFailed, Row
 from node.search.hits import RecallHit, Source, scored_hit
 from node.search.prepared_query import PreparedQuery
@@ -30,7 +30,7 @@ ROUNDING: Final = 0.01
 """The largest error of a cosine from int8 codes."""
 
 
-class Ranked(NamedTuple):
+class SearchResult(NamedTuple):
     """The result of a search."""
 
     hits: list[RecallHit]
@@ -56,7 +56,7 @@ class Ranked(NamedTuple):
 class Search:
     """The search of one query by meaning and words. It can be repeated for more hits."""
 
-    def __init__(self, context: MemoryContext, search: PreparedQuery, stages: Stages) -> None:
+    def __init__(self, context: SearchContext, search: PreparedQuery, stages: Stages) -> None:
         self._context, self._search, self._stages = context, search, stages
         self._finder = Finder(context, search, stages, candidates_for(search, context.settings))
         self._weigh: Weigh | None = None
@@ -69,7 +69,7 @@ class Search:
         read = [*finder.cold.values(), *(finder.rows.records or () if finder.rows else ())]
         return {x.details.who for x in read if x and x.details and x.details.who}
 
-    async def ranked(self, limit: int, depth: int) -> Ranked:
+    async def ranked(self, limit: int, depth: int) -> SearchResult:
         """The best `depth` hits, for an answer of `limit`."""
         finder = self._finder
         if self._is_prepared or await finder.use_index(self._seconds_left() / 2):
@@ -83,7 +83,7 @@ class Search:
     def _seconds_left(self) -> float:
         return self._stages.deadline - trio.current_time()
 
-    async def _ranked(self, limit: int, depth: int, *, with_seeds: bool = False) -> Ranked:
+    async def _ranked(self, limit: int, depth: int, *, with_seeds: bool = False) -> SearchResult:
         context, search, finder = self._context, self._search, self._finder
 
         def call(scope: Scope) -> tuple[tuple[Ranking, Question], list[Row]]:
@@ -94,7 +94,7 @@ class Search:
             return (ranking, reader.question), [*(hit[:2] for hit in ranking.hits), *others]
 
         if (found := await finder.find(call)) is None:
-            return Ranked([], search.question)
+            return SearchResult([], search.question)
         (ranking, question), records = found
         self._note(ranking)
         graph, hits = context.residency.graph, {}
@@ -104,7 +104,7 @@ class Search:
                     memory, scored, "hot" if memory.id in graph else "cold"
                 )
         seeds = [*filter(None, records[len(ranking.hits) :])] if with_seeds else ()
-        return Ranked([*hits.values()], question, ranking, seeds)
+        return SearchResult([*hits.values()], question, ranking, seeds)
 
     def _note(self, ranking: Ranking) -> None:
         stages = self._stages
@@ -116,7 +116,7 @@ class Search:
         if self._finder.uses_index:
             stages.note("scan", 0.0, ranking.cold)
 
-    async def _with_rows(self, limit: int, depth: int) -> Ranked:
+    async def _with_rows(self, limit: int, depth: int) -> SearchResult:
         """Search PostgreSQL for the cold memories, and rank its rows in a table of their own."""
         context, search, stages = self._context, self._search, self._stages
         residents = await self._ranked(limit, depth)
@@ -124,7 +124,7 @@ class Search:
             context, search, [x.memory for x in residents.hits], residents.weights
         )
 
-        async def ranked(*, with_seeds: bool = False) -> Ranked:
+        async def ranked(*, with_seeds: bool = False) -> SearchResult:
             memories, cosines = [*found.memories.values()], [*found.cosines.values()]
             part = small_part(memories, cosines, context.residency.words.mean_words)
             self._finder.rows, self._weigh = part, found.weigh
@@ -149,7 +149,7 @@ class Search:
         return await ranked() if added else first
 
 
-async def by_vector(context: MemoryContext, search: PreparedQuery) -> tuple[list[RecallHit], bool]:
+async def by_vector(context: SearchContext, search: PreparedQuery) -> tuple[list[RecallHit], bool]:
     """The nearest memories with their exact cosines, and whether any cold ones were searched.
 
     Cold memories are found through the cold index, but never by a slow search of the rows.
@@ -166,12 +166,12 @@ async def by_vector(context: MemoryContext, search: PreparedQuery) -> tuple[list
         exact = iter(searcher.exact_cosines(own, search.vector))
         return [next(exact) if part.ids is None else None for part, _ in finalists], finalists
 
-    is_whole = await finder.use_index(context.settings.recall_deadline_s, with_words=False)
+    is_complete = await finder.use_index(context.settings.recall_deadline_s, with_words=False)
     try:
         found = await finder.find(call)
     except IndexFailed:
         finder.leave_index()
-        found, is_whole = await finder.find(call), False
+        found, is_complete = await finder.find(call), False
     searcher.note_duration(time.perf_counter() - started)
     hits, alpha = [], context.settings.alpha
     for known, memory in zip(*found, strict=True) if found else ():
@@ -182,4 +182,4 @@ async def by_vector(context: MemoryContext, search: PreparedQuery) -> tuple[list
                 RecallHit(memory, alpha * cosine, Source.VECTOR, tier, cosine, 0.0, signals=signals)
             )
     hits.sort(key=lambda hit: -hit.cosine)
-    return hits[: search.wanted], is_whole and not stages.degraded
+    return hits[: search.wanted], is_complete and not stages.degraded

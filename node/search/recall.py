@@ -11,17 +11,17 @@ from typing import Final
 import trio
 
 from gossip.questions.ask_driver import MeshAnswer
-from node.knowledge.traversal import GraphWalk, walk_of, with_claims
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.degraded import CATCHING_UP
 from node.search.final_order import FinalHits, current_first, final_hits
 from node.search.hits import RecallHit
 from node.search.prepared_query import PreparedQuery
 from node.search.query import RecallQuery, degraded_searches, now_ms, prepare, read_question
-from node.search.ranked import Ranked, Search, by_vector
+from node.search.ranked import Search, SearchResult, by_vector
 from node.search.ranking.recency import ranked_depth
 from node.search.reranking import rerank
 from node.search.stages import Stage, Stages
+from node.search.traversal import GraphWalk, walk_of, with_claims
 from storage.errors import ungrouped
 from storage.row_table import is_ordered
 from storage.rows.knowledge.graph_walk import WalkedClaim
@@ -58,7 +58,7 @@ class RecallResult:
 
 
 async def recall(
-    context: MemoryContext, query: RecallQuery, *, with_reranker: bool = True
+    context: SearchContext, query: RecallQuery, *, with_reranker: bool = True
 ) -> RecallResult:
     """The best hits for a query among the memories that its agent may see.
 
@@ -79,11 +79,11 @@ async def recall(
     return result
 
 
-async def _nearest(context: MemoryContext, search: PreparedQuery, started: float) -> RecallResult:
+async def _nearest(context: SearchContext, search: PreparedQuery, started: float) -> RecallResult:
     """The answer of a `fast` recall."""
-    hits, is_whole = await by_vector(context, search)
+    hits, is_complete = await by_vector(context, search)
     good = tuple([hit for hit in hits if hit.score >= context.settings.min_score])
-    degraded = () if is_whole else degraded_searches(context) or ("cold: not searched",)
+    degraded = () if is_complete else degraded_searches(context) or ("cold: not searched",)
     return RecallResult(
         good,
         (*degraded, *_catching_up(context, good)),
@@ -93,7 +93,7 @@ async def _nearest(context: MemoryContext, search: PreparedQuery, started: float
 
 
 async def _answer(
-    context: MemoryContext,
+    context: SearchContext,
     query: RecallQuery,
     search: PreparedQuery,
     started: float,
@@ -137,8 +137,8 @@ async def _answer(
 
 
 async def _hits(
-    context: MemoryContext, query: RecallQuery, search: PreparedQuery, stages: Stages, limit: int
-) -> tuple[PreparedQuery, Ranked, list[RecallHit]]:
+    context: SearchContext, query: RecallQuery, search: PreparedQuery, stages: Stages, limit: int
+) -> tuple[PreparedQuery, SearchResult, list[RecallHit]]:
     """The best `limit` hits. The query is read again if it names a speaker of cold memories."""
     searching = Search(context, search, stages)
     found, hits = await _final(context, search, searching, limit)
@@ -152,11 +152,11 @@ async def _hits(
 
 
 async def _final(
-    context: MemoryContext, search: PreparedQuery, searching: Search, limit: int
-) -> tuple[Ranked, list[RecallHit]]:
+    context: SearchContext, search: PreparedQuery, searching: Search, limit: int
+) -> tuple[SearchResult, list[RecallHit]]:
     """The result of a search, and its best `limit` hits after the rules on wording."""
 
-    def final(found: Ranked) -> FinalHits:
+    def final(found: SearchResult) -> FinalHits:
         fold = not search.all_matches and found.ranking is not None and found.ranking.may_fold
         return final_hits(found.hits, found.question, context.settings, limit, fold=fold)
 
@@ -168,7 +168,7 @@ async def _final(
 
 
 async def _walk(
-    context: MemoryContext, query: RecallQuery, walk: GraphWalk, stages: Stages
+    context: SearchContext, query: RecallQuery, walk: GraphWalk, stages: Stages
 ) -> None:
     """Traverse the knowledge graph. A walk that is cut short keeps its claims."""
 
@@ -176,15 +176,15 @@ async def _walk(
         await walk.run(context)
         return walk.claims
 
-    is_whole = await stages.attempt("graph", run) is not None
+    is_complete = await stages.attempt("graph", run) is not None
     if walk.timed_out and GRAPH_DEADLINE not in stages.degraded:
         stages.degraded.append(GRAPH_DEADLINE)
-    is_whole = is_whole and not walk.timed_out
-    context.last_walks[query.agent.id] = walk.report(context.now(), is_whole=is_whole)
+    is_complete = is_complete and not walk.timed_out
+    context.last_walks[query.agent.id] = walk.report(context.now(), is_complete=is_complete)
 
 
 async def reranked(
-    context: MemoryContext, question: Question, result: RecallResult, limit: int
+    context: SearchContext, question: Question, result: RecallResult, limit: int
 ) -> RecallResult:
     """The best `limit` hits after the reranker, if the node has one."""
     if context.reranker is None or not (question.text and result.hits):
@@ -202,13 +202,13 @@ async def reranked(
     )
 
 
-def _catching_up(context: MemoryContext, hits: Sequence[RecallHit]) -> tuple[str, ...]:
+def _catching_up(context: SearchContext, hits: Sequence[RecallHit]) -> tuple[str, ...]:
     copies = [hit.memory for hit in hits if hit.memory.foreign]
     return (CATCHING_UP,) if any(map(context.is_unconfirmed, copies)) else ()
 
 
 def _names_another(
-    context: MemoryContext, search: PreparedQuery, now: datetime | None, searching: Search
+    context: SearchContext, search: PreparedQuery, now: datetime | None, searching: Search
 ) -> bool:
     """Whether the question names a speaker of whom only cold memories were found."""
     speakers = searching.cold_speakers
@@ -222,7 +222,7 @@ def _names_another(
 
 
 async def with_neighbours(
-    context: MemoryContext, query: RecallQuery, found: RecallResult, distance: int
+    context: SearchContext, query: RecallQuery, found: RecallResult, distance: int
 ) -> RecallResult:
     """An answer with the memories up to `distance` positions before and after each hit.
 
@@ -245,7 +245,7 @@ async def with_neighbours(
 
 
 async def search_only(
-    context: MemoryContext, search: PreparedQuery, deadline_s: float
+    context: SearchContext, search: PreparedQuery, deadline_s: float
 ) -> list[RecallHit]:
     """The hits of `recall` without the knowledge graph, access counting or loading cold hits."""
     searching = Search(context, search, Stages(trio.current_time() + deadline_s))
@@ -253,7 +253,7 @@ async def search_only(
 
 
 def good_hits(
-    context: MemoryContext, question: Question, hits: Sequence[RecallHit], limit: int
+    context: SearchContext, question: Question, hits: Sequence[RecallHit], limit: int
 ) -> list[RecallHit]:
     """See `final_hits`."""
     return final_hits(hits, question, context.settings, limit).hits

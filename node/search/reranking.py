@@ -11,7 +11,7 @@ import trio
 
 from node.embed.embedder import EmbeddingFailed
 from node.embed.reranker import Reranker
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.hits import RecallHit
 from node.search.ranking.signals import reranker_share
 from storage.model import NO_DETAILS
@@ -23,7 +23,7 @@ question's words lie near the lower end, so a square root spreads that end."""
 
 
 async def rerank(
-    context: MemoryContext, reranker: Reranker, query: str, hits: Sequence[RecallHit]
+    context: SearchContext, reranker: Reranker, query: str, hits: Sequence[RecallHit]
 ) -> tuple[Sequence[RecallHit], tuple[str, ...]]:
     """The hits with the model's judgement mixed into their scores, and entries for `degraded`.
 

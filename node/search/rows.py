@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.ranking.reader import candidates_for, word_pool
@@ -36,7 +36,7 @@ class FoundRows:
 
     def __init__(
         self,
-        context: MemoryContext,
+        context: SearchContext,
         search: PreparedQuery,
         residents: Sequence[Resident],
         weights: Mapping[str, float],

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.sessions.packing import Entry, Section
 from storage.filters import CONVERSATION, repository_of
 from storage.model import NO_DETAILS, AgentProfile, Memory, Resident
@@ -18,7 +18,7 @@ from storage.rows.memory import memory_lists, sessions, standing
 class Entries(msgspec.Struct, frozen=True):
     """Makes the entries for one viewer, who may be working in a repository."""
 
-    context: MemoryContext
+    context: SearchContext
     agent: AgentProfile
     repository: str | None = None
 

@@ -74,8 +74,8 @@ def _matched(
     """The result if `given[at]` is the turn at `position`, and if that is more than chance."""
     first = position - at
     fits_before = first >= 0 and not any(each in stored for each in range(first, position))
-    is_whole = fits_before and first == 0
-    needed = needed_at_start if is_whole else ENOUGH
+    is_from_start = fits_before and first == 0
+    needed = needed_at_start if is_from_start else ENOUGH
     equal = 0
     while at < len(given) and position < end:
         if position in stored:
@@ -95,7 +95,7 @@ def _matched(
     if equal < needed and not (fits_before and position == end):
         return Continuation(0, end)
     # A few canned messages can recur by chance, so a window abandons no more than it could hold.
-    is_edit = at < len(given) and (is_whole or end - position <= len(given))
+    is_edit = at < len(given) and (is_from_start or end - position <= len(given))
     return Continuation(at, position if is_edit else end)
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.sessions.candidates import Candidates, Floats, Mask
@@ -36,7 +36,7 @@ _NO_ROWS: Final = np.empty(0, np.int32)
 
 
 def resident_turns(
-    context: MemoryContext, viewer: Viewer, sequence: str, position: int, reach: int
+    context: SearchContext, viewer: Viewer, sequence: str, position: int, reach: int
 ) -> list[Resident]:
     """The viewer's own resident turns up to `reach` from a position, in their order."""
     searcher = context.residency.graph.searcher
@@ -51,7 +51,7 @@ def resident_turns(
 
 
 async def read_candidates(
-    context: MemoryContext,
+    context: SearchContext,
     viewer: Viewer,
     filters: Filters,
     prompts: Sequence[Floats],
@@ -79,7 +79,7 @@ class _Reading:
     """The rows of one context."""
 
     def __init__(
-        self, context: MemoryContext, viewer: Viewer, filters: Filters, given: Sequence[Resident]
+        self, context: SearchContext, viewer: Viewer, filters: Filters, given: Sequence[Resident]
     ) -> None:
         self._context, self._viewer, self._filters = context, viewer, filters
         self._given = {each.id: each for each in given}

@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from itertools import dropwhile, takewhile
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from node.knowledge.entity_names import canonical
 from node.sessions.candidates import Candidates
 from node.sessions.entries import Entries
 from node.sessions.packing import Entry, Section
@@ -20,6 +19,7 @@ from storage.model import NO_DETAILS, Memory, MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists, standing
 from storage.text.cues import Weight
+from storage.text.entity_names import canonical
 from storage.text.quotes import GAP, WHOLE, in_frame
 from storage.text.sentences import Span
 from storage.text.standing import HALF_EXCHANGE, is_own_words, is_vital, statements_of

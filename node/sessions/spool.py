@@ -22,7 +22,7 @@ from erasure.tier_registry import ExternalTier, Target
 from mnemesh.assistants import progress
 from mnemesh.hook import pieces
 from node.agents.directory import AgentDirectory
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.forget import forget_matching
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import Turn
@@ -85,7 +85,7 @@ class Spool:
     """The spool folder of one node."""
 
     def __init__(
-        self, folder: Path, context: MemoryContext, store: Sessions, own_agent: Callable[[], str]
+        self, folder: Path, context: WriteContext, store: Sessions, own_agent: Callable[[], str]
     ) -> None:
         self._folder = folder
         self._context = context

@@ -17,7 +17,7 @@ from weakref import WeakValueDictionary
 import msgspec
 import trio
 
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.forget import forget_matching
 from node.memory.writing.drafts import FIELD_DIGEST, MAX_LABEL, Draft
 from node.memory.writing.remember import MAX_BATCH, Turn, remember, remember_conversation
@@ -78,7 +78,7 @@ def summary_source(key: str) -> str:
 class Sessions:
     """The sessions of one node."""
 
-    def __init__(self, context: MemoryContext) -> None:
+    def __init__(self, context: WriteContext) -> None:
         self._context = context
         self._locks: WeakValueDictionary[SessionKey, trio.Lock] = WeakValueDictionary()
         self._contexts: deque[LoggedContext] = deque(maxlen=MAX_WAITING)

@@ -14,7 +14,7 @@ from typing import Final
 
 import trio
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
 from storage.durable_files import write_file
 from storage.health import TaskKind
 from storage.model import MemoryId, id_text
@@ -115,7 +115,7 @@ class SummaryFile:
 class MemorySummary:
     """The worker that writes `MEMORY.md`."""
 
-    def __init__(self, context: MemoryContext, file: SummaryFile) -> None:
+    def __init__(self, context: IndexContext, file: SummaryFile) -> None:
         self._context = context
         self._file = file
 

@@ -33,10 +33,10 @@ from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile
 from gossip.cores.round_trip import RoundTrips
-from node.memory.settings import MemorySettings
 from node.search.mesh.ranking import _part as merged_part
 from node.search.prepared_query import PreparedQuery
 from node.search.ranking.reader import Reader, Weigh
+from node.search.settings import SearchSettings
 from ops.bench.synthetic import Vectors
 from storage.filters import NO_FILTERS
 from storage.kernels.scores import Query
@@ -58,7 +58,7 @@ KEY: Final = digest_key(b"k" * 32, PROJECT)
 MODEL: Final = "bundled"
 ALPHA: Final = 0.5
 TOP: Final = 10
-SETTINGS: Final = MemorySettings(alpha=ALPHA)
+SETTINGS: Final = SearchSettings(alpha=ALPHA)
 VIEWER: Final = Viewer(b"", ReadPolicy.SHARED)
 DEADLINE_MS: Final = 1_000
 ROUND_TRIP_MS: Final = (5, 80)

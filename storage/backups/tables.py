@@ -86,14 +86,16 @@ class LeftOut:
     memories: int = 0
 
 
-async def own_part(tx: Tx, target: Target, snapshot: str, *, is_newer: bool) -> dump.Source:
+async def own_part(tx: Tx, target: Target, snapshot: str, *, is_newer: bool) -> dump.DumpSource:
     """The database without its operator's schemas and tables; `is_newer` is as in `own_script`."""
     others = [row["name"] for row in await tx.fetch(SQL.relations) if not is_own(row["own_name"])]
     schemas = [row[0] for row in await tx.fetch(SQL.other_schemas)]
-    return dump.Source(target, snapshot, schemas, [] if is_newer else others)
+    return dump.DumpSource(target, snapshot, schemas, [] if is_newer else others)
 
 
-async def write_tables(source: dump.Source, writer: SealedWriter, tick: Callable[[], None]) -> None:
+async def write_tables(
+    source: dump.DumpSource, writer: SealedWriter, tick: Callable[[], None]
+) -> None:
     """Write the database. In the asyncio thread; raises DumpFailed."""
     async with _connection(source.target) as connection:
         await connection.execute(

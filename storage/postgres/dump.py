@@ -37,7 +37,7 @@ class DumpFailed(MnemeshError):
     code = "dump_failed"
 
 
-class Source(NamedTuple):
+class DumpSource(NamedTuple):
     """A database as of an exported snapshot."""
 
     target: Target
@@ -55,12 +55,12 @@ class Source(NamedTuple):
         ]
 
 
-def dump(source: Source, file: Path, tick: Callable[[], None]) -> None:
+def dump(source: DumpSource, file: Path, tick: Callable[[], None]) -> None:
     """Write the database to `file`. Blocking; raises DumpFailed. Calls `tick` twice a second."""
     _run(source.target, (*source.options, "--format=custom", f"--file={file}"), tick)
 
 
-def schema(source: Source, section: str, tick: Callable[[], None]) -> str:
+def schema(source: DumpSource, section: str, tick: Callable[[], None]) -> str:
     """The statements that come before (`pre-data`) or after (`post-data`) the rows. As `dump`."""
     with tempfile.NamedTemporaryFile("r", encoding="utf-8", newline="") as file:
         what = (f"--section={section}", "--encoding=UTF8", f"--file={file.name}")

@@ -59,8 +59,8 @@ def _at_start(text: str) -> str | None:
     prose = _MACHINE_MADE.split(line, 1)[0]
     if marks := [*_MARK.finditer(prose)]:
         return prose[: marks[-1].end()]
-    is_whole = len(line) <= LONGEST and prose == line
-    return line.strip() if is_whole and _OPENS.match(line) else None
+    is_prose_line = len(line) <= LONGEST and prose == line
+    return line.strip() if is_prose_line and _OPENS.match(line) else None
 
 
 def _at_end(text: str) -> str | None:

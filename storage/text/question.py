@@ -256,13 +256,15 @@ def _named(text: str, known: Collection[str]) -> tuple[Collection[str], list[tup
     for who in people:
         parts = name_words(who)
         places = [at for at, match in enumerate(matches) if match[1].casefold() in parts]
-        is_whole = len({matches[at][1].casefold() for at in places}) == len(set(parts))
+        is_full_name = len({matches[at][1].casefold() for at in places}) == len(set(parts))
         found[who] = frozenset(
             at
             for at in places
             if (at and not matches[at][1].islower() and len(matches[at][1]) > 1)
-            or (is_whole and fold(matches[at][1]) not in common and not who.islower())
-            or (is_whole and fold(matches[at][1]) not in common and not matches[at][1].islower())
+            or (is_full_name and fold(matches[at][1]) not in common and not who.islower())
+            or (
+                is_full_name and fold(matches[at][1]) not in common and not matches[at][1].islower()
+            )
         )
     # "Ann Lee" names Ann Lee alone, though Ann Roy shares a word with it.
     named = [

@@ -1,4 +1,4 @@
-"""A stored text as the rules in `compare` read it. Each part is parsed when a rule first asks."""
+"""A stored text as the rules in `compare` read it. Most parts are parsed on first use."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from functools import cached_property
 from typing import Final, TypeAlias
 
-from storage.text.languages import Language, fold, has_phrase, phrase_set, phrases, words_of
+from storage.text.languages import Language, fold, phrase_pattern, phrase_set, phrases, words_of
 from storage.text.lexicon import (
     ANY_NEGATIONS,
     FILLERS,
@@ -37,13 +37,11 @@ class Statement:
 
     def __init__(self, text: str) -> None:
         self.text = text
+        self.words = words_of(text)
+        """Its runs of letters and digits, without case and accents, as the lexicon has them."""
+        self._padded = f" {' '.join(self.words)} "
 
     # What it is about
-
-    @cached_property
-    def words(self) -> list[str]:
-        """Its runs of letters and digits, without case and accents, as the lexicon has them."""
-        return words_of(self.text)
 
     @cached_property
     def stems(self) -> frozenset[str]:
@@ -64,7 +62,7 @@ class Statement:
 
     def has(self, alternatives: str) -> bool:
         """Whether it has one of these phrases, which are written as in `Language`."""
-        return has_phrase(alternatives, self.words)
+        return phrase_pattern(alternatives).search(self._padded) is not None
 
     @cached_property
     def is_negated(self) -> bool:

@@ -31,10 +31,10 @@ import asyncpg
 import trio
 import trio.testing
 
-import node.runtime.run  # what `mnemesh up` imports
+import node.serving.run  # what `mnemesh up` imports
 from mnemesh.client import MemoryDraft, filters, open_client
 from node.agentport import listener
-from node.http import server
+from node.asgi import server
 from storage.settings import DatabaseSettings
 from tests.guards.quiet_node import SlowClock, quiet_node
 

@@ -35,11 +35,11 @@ from gossip.cores.member_choice import ASKED, KnownDigests, MemberChoice
 from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.round_trip import RoundTrips
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
-from node.memory.settings import MemorySettings
-from node.memory.superseding.correction_index import CorrectionIndex
+from node.index.correction_index import CorrectionIndex
 from node.search.hits import RecallHit, Source
 from node.search.mesh.ranking import MeshRanking, rank, rank_checked
 from node.search.prepared_query import PreparedQuery
+from node.search.settings import SearchSettings
 from storage.filters import NO_FILTERS
 from storage.identity.records import DiffMeta
 from storage.model import MemoryKind, ProjectId, ReadPolicy, Resident, Viewer, Visibility
@@ -327,7 +327,7 @@ class AskMesh:
 
 
 CONTEXT: Any = SimpleNamespace(
-    settings=MemorySettings(alpha=ALPHA),
+    settings=SearchSettings(alpha=ALPHA),
     residency=SimpleNamespace(words=SimpleNamespace(mean_words=0.0), corrections=CorrectionIndex()),
 )
 """What a ranking reads of a node."""

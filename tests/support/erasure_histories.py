@@ -414,7 +414,7 @@ class History:
             assert np.allclose(cluster.centroid, mean, atol=1e-5), "I12"
 
     async def _profile(self, reader: AgentProfile) -> list[Entry]:
-        entries = Entries(self.home.context, reader)
+        entries = Entries(self.home.searching, reader)
         wanted = Wanted("", 32_000, ["profile"], self.home.context.now(), NO_FILTERS)
         background = Background(claims=await read_claims(entries, NO_FILTERS))
         filled = await fill(entries, background, (), wanted)

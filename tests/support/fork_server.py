@@ -86,7 +86,7 @@ def adopt(request: dict[str, Any], streams: list[int]) -> None:
 
 if __name__ == "__main__":
     gc.disable()
-    for module in ("runtime.start", "runtime.run", "http.asgi_server", "readers.reader"):
+    for module in ("serving.start", "serving.run", "asgi.asgi_server", "readers.reader"):
         import_module(f"node.{module}")
     for group in GROUPS.values():
         for module in group:

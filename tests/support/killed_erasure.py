@@ -23,7 +23,7 @@ from typing import Any
 import trio
 
 from erasure import driver
-from node.agents.removal import remove_agent
+from node.memory.agent_removal import remove_agent
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.pool import open_database
 from tests.support.memory import make_world
@@ -53,7 +53,7 @@ async def resume(target: dict[str, Any], folder: Path, fired: Sequence[str], pip
             services = (await make_world(db, folder)).services
             for way in ("archive", "purge") if fired else ():
                 if leaver := services.agents.named(f"{way}-{fired[-1]}"):
-                    await remove_agent(services.memory, leaver, purge=way == "purge")
+                    await remove_agent(services.writing, leaver, purge=way == "purge")
             ctx = services.erasure
             ctx.checkpoint = checkpoint
             while True:

@@ -24,13 +24,14 @@ from node.config.load import Config, load_config, parse_config
 from node.config.reload import Reloader
 from node.embed.calibration import Calibration
 from node.embed.embedder import BundledEmbedder, Embedder
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember
 from node.memory.writing.writer import RememberResult
 from node.process.workspace import Workspace
 from node.runtime import app
 from node.runtime.composition import compose
+from node.search.context import SearchContext
 from node.search.query import RecallQuery
 from node.search.recall import RecallResult, recall
 from node.services import Services
@@ -99,8 +100,12 @@ class Opened:
         return self.services.access
 
     @property
-    def context(self) -> MemoryContext:
-        return self.services.memory
+    def context(self) -> WriteContext:
+        return self.services.writing
+
+    @property
+    def searching(self) -> SearchContext:
+        return self.services.search
 
     async def rows(self, sql: str) -> list[Any]:
         """Look at the tables."""
@@ -155,8 +160,12 @@ class World(Opened):
         self.now[0] += timedelta(**delta)
 
     def configure(self, **changes: Any) -> None:
-        """Change memory settings."""
-        self.context.settings = replace(self.context.settings, **changes)
+        """Change settings of recalls or of writes."""
+        for name, value in changes.items():
+            parts = [x for x in (self.searching, self.context) if hasattr(x.settings, name)]
+            assert parts, f"{name} is no setting"
+            for part in parts:
+                part.settings = replace(part.settings, **{name: value})
 
     async def agent(
         self, name: str, policy: ReadPolicy = ReadPolicy.ISOLATED, **options: Any
@@ -200,7 +209,7 @@ class World(Opened):
 
     async def recall(self, agent: AgentProfile, query: str, **options: Any) -> RecallResult:
         """Ask as an agent."""
-        return await recall(self.context, RecallQuery(query=query, agent=agent, **options))
+        return await recall(self.searching, RecallQuery(query=query, agent=agent, **options))
 
     async def found(self, agent: AgentProfile, query: str, **options: Any) -> set[MemoryId]:
         """Ids that a recall answers with."""

@@ -11,8 +11,8 @@ import msgspec
 
 from erasure.erasure_context import State, reached
 from erasure.requests import EraseRequest
-from node.agents import moving
-from node.agents.moving import MovingAgent
+from node.memory import agent_moves as moving
+from node.memory.agent_moves import MovingAgent
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import Turn
 from node.sessions.store import session_key

@@ -151,8 +151,8 @@ class RollbackHistory:
     async def save(self, _: int) -> None:
         """Write the files of both indexes."""
         services = self.edge.services
-        await services.memory.cold.tick()
-        await services.memory.cold.save()
+        await services.index.cold.tick()
+        await services.index.cold.save()
         stamp = await services.workers.snapshots.stamp()
         await trio.to_thread.run_sync(lambda: services.workers.snapshots.write_now(stamp=stamp))
 
@@ -277,7 +277,7 @@ class RollbackHistory:
     async def go_back(self, _: int) -> None:
         assert self.earlier is not None
         (state, kept), self.earlier = self.earlier, None
-        await self.edge.services.memory.cold.catch_up()
+        await self.edge.services.index.cold.catch_up()
         granted, protected = await self._granted(), await self._protected()
         texts = await self._texts()
         await self.stack.aclose()
@@ -301,9 +301,9 @@ class RollbackHistory:
         assert {*named} >= {key for key in now.keys() & texts if now[key] not in texts[key]}, "I29"
         untouched = {each for each in granted if each[-1] in kept - self.touched}
         assert untouched - await self._granted() == set(), "I27"
-        await self.edge.services.memory.residency.load(self.edge.services.db)
-        await self.edge.services.memory.cold.tick()
-        assert (await audit_graph(self.edge.services.memory)).drift == {}, "I33"
+        await self.edge.services.index.residency.load(self.edge.services.db)
+        await self.edge.services.index.cold.tick()
+        assert (await audit_graph(self.edge.services.index)).drift == {}, "I33"
         folder = self.edge.services.workspace.ledger
         logged = b"".join(each.read_bytes() for each in folder.glob(f"{FILE_NAME}*"))
         names = ("quagga", "team", "talk0", OFFICER, *filter(None, USERS))

@@ -18,15 +18,16 @@ import yaml
 
 from node.admin.backup import write_backup
 from node.admin.restore import Restored, finish_restore, restore_backup
+from node.asgi.application import Application
 from node.config.load import load_config
 from node.config.reload import Reloader
-from node.http.application import Application
 from node.process.workspace import Workspace
 from node.readers.follower import Follower
 from node.readers.reader import open_reader
-from node.runtime import app, run
+from node.runtime import app
 from node.runtime.failover_start import Candidate
 from node.services import Services
+from node.serving import run
 from storage.errors import ungrouped
 from storage.hot.settings import HotSettings
 from storage.postgres import dump

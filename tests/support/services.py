@@ -17,9 +17,9 @@ import yaml
 from erasure import driver
 from node.access.authority import Authority
 from node.access.tokens import Claims, TokenScope, sign
+from node.asgi import server
+from node.asgi.application import Application
 from node.embed.embedder import BundledEmbedder, load_bundled
-from node.http import server
-from node.http.application import Application
 from node.services import Services
 from storage.model import Scope, ScopeKind
 from storage.postgres.asyncio_thread import AsyncioThread

@@ -27,7 +27,7 @@ class Member:
 
     async def finds(self, **options):
         query = RecallQuery(query="staging port", agent=self.agent, limit=50, **options)
-        return {hit.memory.content for hit in (await recall(self.node.context, query)).hits}
+        return {hit.memory.content for hit in (await recall(self.node.searching, query)).hits}
 
     async def restart(self, embedder=None):
         """Stop and start the node; in between, switch to another model if one is given."""

@@ -11,7 +11,7 @@ import trio
 from numpy.typing import NDArray
 
 from node.index.cold_tier import PAGE_CHARACTERS, PAGE_ROWS
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
 from storage import row_table
 from storage.cold.entries import Entry, TextTotals, segment_of
 from storage.cold.index import ColdIndex
@@ -27,7 +27,7 @@ KINDS: Final = (MISSING, OUTDATED, SURPLUS)
 Found = dict[str, set[MemoryId]]
 
 
-async def compare(context: MemoryContext) -> Found:
+async def compare(context: IndexContext) -> Found:
     """The memories that differ, by kind; none while the index is being built."""
     cold, db = context.cold, context.db
     found: Found = defaultdict(set)

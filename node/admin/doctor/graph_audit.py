@@ -19,7 +19,7 @@ import trio
 from numpy.typing import NDArray
 
 from node.admin.doctor import cold_audit
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
 from storage.model import Memory, MemoryId, Resident, id_text
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
@@ -126,7 +126,7 @@ class _Findings:
         self.wrong_flag &= earlier.wrong_flag
 
 
-async def audit_graph(context: MemoryContext, *, repair: bool = False) -> AuditReport:
+async def audit_graph(context: IndexContext, *, repair: bool = False) -> AuditReport:
     """Compare all memories; with `repair`, also repair the differences."""
     found = await _compare_twice(context)
     report = AuditReport(len(context.residency.graph), found.rows, found.cold)
@@ -152,7 +152,7 @@ def _counts(found: _Findings) -> dict[str, int]:
     return {kind: count for kind, count in counts.items() if count}
 
 
-async def _compare_twice(context: MemoryContext) -> _Findings:
+async def _compare_twice(context: IndexContext) -> _Findings:
     """The differences that persist across two comparisons."""
     found = await _compare_all(context)
     if _counts(found):
@@ -162,7 +162,7 @@ async def _compare_twice(context: MemoryContext) -> _Findings:
     return found
 
 
-async def _compare_all(context: MemoryContext) -> _Findings:
+async def _compare_all(context: IndexContext) -> _Findings:
     found = _Findings()
     residency = context.residency
     before = residency.graph.stats()
@@ -186,12 +186,12 @@ async def _compare_all(context: MemoryContext) -> _Findings:
     return found
 
 
-async def _orphaned_labels(context: MemoryContext, *, drop: bool) -> int:
+async def _orphaned_labels(context: IndexContext, *, drop: bool) -> int:
     graph = context.residency.graph
     return await trio.to_thread.run_sync(lambda: graph.orphaned_labels(drop=drop))
 
 
-async def _compare_rows(context: MemoryContext, found: _Findings) -> set[MemoryId]:
+async def _compare_rows(context: IndexContext, found: _Findings) -> set[MemoryId]:
     """Compare all live rows with their in-memory copies; returns the row ids."""
     seen: set[MemoryId] = set()
     after: MemoryId | None = None
@@ -204,7 +204,7 @@ async def _compare_rows(context: MemoryContext, found: _Findings) -> set[MemoryI
     return seen
 
 
-async def _compare_again(context: MemoryContext, ids: Sequence[MemoryId], found: _Findings) -> None:
+async def _compare_again(context: IndexContext, ids: Sequence[MemoryId], found: _Findings) -> None:
     model = context.residency.model
     for part in _batches(ids):
         rows = await context.db.read(memories.with_vectors, part, model)
@@ -227,7 +227,7 @@ def _kind_of_missing(state: ResidentState) -> str:
     return FENCED if state.fenced else VECTOR_DELETED
 
 
-def _compare(context: MemoryContext, rows: Iterable[StoredMemory], found: _Findings) -> None:
+def _compare(context: IndexContext, rows: Iterable[StoredMemory], found: _Findings) -> None:
     """Compare rows with their residents and record differences; runs in a worker thread."""
     graph = context.residency.graph
     for row in rows:
@@ -258,7 +258,7 @@ def _differ(indexed: NDArray[np.float32], stored: NDArray[np.float32]) -> bool:
     return norm == 0 or float(np.abs(indexed - stored / norm).max()) > HALF_ERROR
 
 
-async def _check_tables(context: MemoryContext, found: _Findings) -> None:
+async def _check_tables(context: IndexContext, found: _Findings) -> None:
     model = context.residency.model
     after: MemoryId | None = None
     while page := await context.db.read(resident_rows.without_vector, model, after, PAGE):
@@ -270,7 +270,7 @@ async def _check_tables(context: MemoryContext, found: _Findings) -> None:
     )
 
 
-async def _repair(context: MemoryContext, found: _Findings) -> None:
+async def _repair(context: IndexContext, found: _Findings) -> None:
     by_kind, residency = found.by_kind, context.residency
     if found.wrong_flag:
         residency.state.compared(has_cold=found.cold > 0)
@@ -291,7 +291,7 @@ async def _repair(context: MemoryContext, found: _Findings) -> None:
         residency.state.mark_cold()
 
 
-async def _embed(context: MemoryContext, ids: Sequence[MemoryId]) -> None:
+async def _embed(context: IndexContext, ids: Sequence[MemoryId]) -> None:
     rows = await context.db.read(memories.by_ids, ids)
     vectors = await context.embedder.embed([row.searched_text for row in rows])
     await context.db.transact(

@@ -54,7 +54,7 @@ class CancelledSwitch(Result):
 @operation(Permission.DIAGNOSTICS, Route("GET", "/api/model"))
 async def get_model(call: Call, given: Nothing) -> ModelState:
     """The embedding model, and the progress of a switch."""
-    return ModelState(call.services.memory.embedder.model_id, switch_info(call))
+    return ModelState(call.services.index.embedder.model_id, switch_info(call))
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/model/switch"), rate="admin")
@@ -79,7 +79,7 @@ async def use_model(call: Call, given: ModelInput) -> ModelState:
 async def cancel_model_switch(call: Call, given: Nothing) -> CancelledSwitch:
     """Cancel a switch of the embedding model, and delete the vectors that it has made."""
     cancelled = await call.services.workers.model_switch.cancel()
-    return CancelledSwitch(call.services.memory.embedder.model_id, cancelled)
+    return CancelledSwitch(call.services.index.embedder.model_id, cancelled)
 
 
 def switch_info(call: Call) -> SwitchInfo | None:

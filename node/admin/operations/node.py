@@ -419,5 +419,5 @@ async def show_retention(call: Call, given: Nothing) -> RetentionList:
 @operation(Permission.ADMIN, Route("POST", "/api/audit/graph"), rate="admin")
 async def audit_graph(call: Call, given: AuditInput) -> IndexAudit:
     """Compare the in-memory index with the database, and repair differences if requested."""
-    report = await graph_audit.audit_graph(call.services.memory, repair=given.repair)
+    report = await graph_audit.audit_graph(call.services.index, repair=given.repair)
     return msgspec.convert(report.as_dict(), IndexAudit)

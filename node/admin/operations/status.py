@@ -259,7 +259,7 @@ async def whoami(call: Call, given: Nothing) -> Caller:
 async def status(call: Call, given: Nothing) -> NodeStatus:
     """The status page: problems, identity, memories, mesh, projects."""
     services = call.services
-    graph = services.memory.residency.graph.stats()
+    graph = services.index.residency.graph.stats()
     disk = shutil.disk_usage(services.workspace.root)
     only_here = await _only_here(call)
     return NodeStatus(
@@ -267,10 +267,10 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         mesh_id=services.local.mesh_id,
         started_at=iso_time(services.lifecycle.started_at),
         ready=services.lifecycle.not_ready is None and services.db.fault is None,
-        model=services.memory.embedder.model_id,
+        model=services.index.embedder.model_id,
         resident=graph.resident,
         ceiling=graph.ceiling,
-        cold=services.memory.residency.has_cold,
+        cold=services.index.residency.has_cold,
         hot=msgspec.convert(services.workers.snapshots.status(), IndexStatus),
         disk=DiskSpace(disk.free, disk.total),
         agents=[agent.name for agent in services.agents.all()],

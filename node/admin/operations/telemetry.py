@@ -169,7 +169,7 @@ async def recall_log(call: Call, given: RecallLogInput) -> RecallLogPage:
         if (viewer := services.agents.get(agent_id)) is not None:
             ids = {one for each in found if each.agent_id == agent_id for one in each.memory_ids}
             labels |= await labels_of(
-                services.memory, replace(viewer, users=call.users), sorted(ids)
+                services.index, replace(viewer, users=call.users), sorted(ids)
             )
     items = [_logged(call, each, labels) for each in found]
     return RecallLogPage(services.recall_log.is_on(), items, given.limit, given.offset)

@@ -13,17 +13,8 @@ from pydantic import Field
 
 from node.access.authority import AUTHENTICATED
 from node.access.tokens import Permission
-from node.agents import moving, removal
 from node.agents.directory import MAX_NAME
 from node.agents.identity_files import identity_folder, read_identity
-from node.agents.moving import (
-    MovedMemory,
-    MovingAgent,
-    hand_over,
-    has_moved_on,
-    leaving_memories,
-    take_memories,
-)
 from node.agents.registry import MAX_DESCRIPTION
 from node.api.inputs import (
     Flag,
@@ -37,6 +28,16 @@ from node.api.inputs import (
 from node.api.operation import Call, operation, project_label
 from node.api.results import JsonObject, Result, encode
 from node.api.route import MAX_IMPORT, NDJSON, Reply, Route
+from node.memory import agent_moves as moving
+from node.memory import agent_removal as removal
+from node.memory.agent_moves import (
+    MovedMemory,
+    MovingAgent,
+    hand_over,
+    has_moved_on,
+    leaving_memories,
+    take_memories,
+)
 from storage.errors import Conflict
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.model import AgentProfile, ReadPolicy, id_text, version_text
@@ -222,7 +223,9 @@ async def remove_agent(call: Call, given: RemovalInput) -> AgentRemoved:
     if given.purge:
         call.spend("forceDelete")
     actor = call.credential.actor
-    counts = await removal.remove_agent(call.services.memory, agent, purge=given.purge, actor=actor)
+    counts = await removal.remove_agent(
+        call.services.writing, agent, purge=given.purge, actor=actor
+    )
     return AgentRemoved(agent.name, id_text(agent.id), counts.archived, counts.forgotten)
 
 
@@ -234,7 +237,7 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
     agent = call.services.agents.leaving(given.name) or call.agent(given.name)
     if agent is call.services.agents.own:
         raise Conflict("the node's own agent cannot move")
-    context = call.services.memory
+    context = call.services.writing
     leaving = await hand_over(context, agent, bytes.fromhex(given.to))
     return Reply(stream=move_lines(leaving, leaving_memories(context, agent.id)), media_type=NDJSON)
 
@@ -275,10 +278,10 @@ async def adopt_agent(call: Call, given: AdoptInput) -> AgentAdopted:
     if given.after is not None and newest is not None and newest.hlc > given.after:
         if (agent := services.agents.get(agent_id)) is not None:
             return AgentAdopted(agent_info(call, agent))
-        if await has_moved_on(services.memory, newest):
+        if await has_moved_on(services.index, newest):
             raise Conflict("the agent has since moved again")
     if given.memories is not None:
-        return AgentAdopted(None, *await take_memories(services.memory, agent_id, given.memories))
+        return AgentAdopted(None, *await take_memories(services.index, agent_id, given.memories))
     if given.project is not None:
         project_id = call.project(given.project)
     elif newest is not None:
@@ -293,7 +296,7 @@ async def adopt_agent(call: Call, given: AdoptInput) -> AgentAdopted:
         policy_group=given.policy_group,
         project_id=project_id,
     )
-    adopted = await moving.adopt_agent(services.memory, profile, key, given.after or 0)
+    adopted = await moving.adopt_agent(services.writing, profile, key, given.after or 0)
     return AgentAdopted(agent_info(call, adopted))
 
 

@@ -119,7 +119,7 @@ async def list_users(call: Call, given: UsersQuery) -> UserPage:
     viewer = services.agents.viewer(replace(call.viewer(given.agent_id), users=EVERYONE))
     await services.spool.catch_up()
     rows, total = await services.db.read(
-        overview.users, viewer, services.memory.now(), given.contains, given.cursor, given.limit + 1
+        overview.users, viewer, services.index.now(), given.contains, given.cursor, given.limit + 1
     )
     shown = rows[: given.limit]
     return UserPage(
@@ -137,5 +137,5 @@ async def totals(call: Call, given: TotalsQuery) -> Totals:
     """Count the memories that an agent may read, and its sessions."""
     services = call.services
     viewer = services.agents.viewer(call.viewer(given.agent_id))
-    found = await services.db.read(overview.totals, viewer, services.memory.now())
+    found = await services.db.read(overview.totals, viewer, services.index.now())
     return Totals(found.memories, found.sessions, iso_time(found.active_at))

@@ -49,12 +49,12 @@ async def share_project(call: Call, given: ShareInput) -> Sharing:
         )
     if given.earlier and not given.dry_run:
         actor = call.credential.actor
-        shared = await share_earlier(services.memory, agent.id, project_id, actor=actor)
+        shared = await share_earlier(services.writing, agent.id, project_id, actor=actor)
     return Sharing(
         agent=agent.name,
         project=project_label(services, project_id) or given.name,
         previous_project=project_label(services, agent.project_id),
         was_sharing=was_sharing,
         shared=shared,
-        unshared=len(await unshared(services.memory, agent.id, project_id)),
+        unshared=len(await unshared(services.index, agent.id, project_id)),
     )

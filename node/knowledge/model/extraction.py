@@ -18,7 +18,6 @@ import trio
 from mnemesh.scrub import scrub
 from node.config.sections import LanguageModelSection
 from node.knowledge.assertion_changes import Predicate
-from node.knowledge.entity_names import LINK_TYPES, MAX_NAME, UNKNOWN, canonical, refusal_of_name
 from node.knowledge.fact_rules import FoundFact, start_in
 from node.knowledge.labels import shared_labels
 from node.knowledge.model.gateway import LanguageModel
@@ -27,6 +26,7 @@ from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
 from storage.model import Memory, Resident, iso_time, to_ms
 from storage.rows.memory import memory_lists
 from storage.text.dates import find_periods
+from storage.text.entity_names import LINK_TYPES, MAX_NAME, UNKNOWN, canonical, refusal_of_name
 from storage.text.quotes import closing_question, is_short
 from storage.text.standing import is_own_words
 from storage.text.terms import query_words, text_terms

@@ -19,7 +19,7 @@ from node.config.secret_store import with_secret
 from node.config.sections import LanguageModelSection
 from node.knowledge.model.errors import BadAnswer, BudgetSpent, ModelGaveUp, ModelUnavailable
 from node.knowledge.model.prompt import Answer, Task
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from storage.errors import Conflict, InvalidInput
 from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
@@ -45,7 +45,7 @@ class LanguageModel:
     """The configured model. Its settings are read for each request, so a reload applies at once."""
 
     def __init__(
-        self, context: MemoryContext, settings: Callable[[], LanguageModelSection], secrets: Path
+        self, context: WriteContext, settings: Callable[[], LanguageModelSection], secrets: Path
     ) -> None:
         self.context = context
         self.settings = settings

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from mnemesh.scrub import scrub
-from node.knowledge.entity_names import canonical
 from node.knowledge.fact_rules import FoundFact
 from node.knowledge.labels import Labels, shared_labels
 from node.knowledge.model.errors import BadAnswer
@@ -21,6 +20,7 @@ from node.knowledge.sourced_facts import SourcedFact, apply_fact
 from storage.model import AgentProfile, Memory, id_text
 from storage.rows.knowledge import model_inputs
 from storage.rows.knowledge.model_inputs import Statement
+from storage.text.entity_names import canonical
 from storage.text.terms import query_words, text_terms
 
 MAX_CHARACTERS: Final = 8_000

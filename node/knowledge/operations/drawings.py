@@ -12,12 +12,12 @@ from node.api.operation import Call, operation
 from node.api.results import CamelResult, Time
 from node.api.route import Route
 from node.knowledge.constellation import Constellation, SubgraphLimits, draw, read_network
-from node.knowledge.entity_names import ENTITY_TYPES, canonical
 from node.knowledge.operations.entities import GRAPH_READ, GraphInput
 from node.knowledge.operations.results import from_row
 from node.validation import not_allowed, one_of
 from storage.model import id_text, iso_time
 from storage.rows.knowledge.proposals import Proposal
+from storage.text.entity_names import ENTITY_TYPES, canonical
 
 PREVIEW: Final = 140
 """Maximum characters of a proposal's preview."""
@@ -190,7 +190,7 @@ class GraphNetwork(CamelResult):
 async def draw_graph(call: Call, given: ConstellationInput) -> GraphSketch:
     """The knowledge graph for a drawing, with the graphs that other agents share."""
     for name in given.types:
-        if name not in (*ENTITY_TYPES, *call.services.memory.settings.entity_types):
+        if name not in (*ENTITY_TYPES, *call.services.writing.settings.entity_types):
             raise not_allowed("types", one_of(ENTITY_TYPES), name)
     limits = SubgraphLimits(
         entities=given.limit,
@@ -202,7 +202,7 @@ async def draw_graph(call: Call, given: ConstellationInput) -> GraphSketch:
         entity=given.entity,
     )
     agent, is_operator = call.viewer(given.agent_id), call.credential.bound is None
-    found = await draw(call.services.memory, agent, limits, is_operator=is_operator)
+    found = await draw(call.services.index, agent, limits, is_operator=is_operator)
     names = {id_text(each.id): each.name for each in found.entities}
     ids = {each.canonical_name: id_text(each.id) for each in reversed(found.entities)}
     counts = found.counts
@@ -282,7 +282,7 @@ def _proposal(given: Proposal, ids: dict[str, str], names: dict[str, str]) -> Sk
 async def draw_network(call: Call, given: NetworkInput) -> GraphNetwork:
     """Thousands of entities and the links between them, without their claims."""
     found = await read_network(
-        call.services.memory,
+        call.services.index,
         call.viewer(given.agent_id),
         given.limit,
         given.link_limit,

@@ -31,7 +31,6 @@ from node.api.route import Route
 from node.knowledge import navigation
 from node.knowledge.entity_changes import check_entity_type
 from node.knowledge.entity_context import context_of
-from node.knowledge.entity_names import ENTITY_TYPES, canonical
 from node.knowledge.navigation import (
     Expansion,
     Outline,
@@ -55,6 +54,7 @@ from storage.model import id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import outlines
 from storage.rows.knowledge.outlines import EntitySummary, SlotSummary
+from storage.text.entity_names import ENTITY_TYPES, canonical
 
 P = ParamSpec("P")
 MAX_PINNED: Final = 200
@@ -356,7 +356,7 @@ async def read_graph(
 ) -> R:
     """The result of `work` on the graphs that the agent of the request may read."""
     agent = call.viewer(given.agent_id)
-    return await navigation.read_graph(call.services.memory, agent, work, *args, **kwargs)
+    return await navigation.read_graph(call.services.index, agent, work, *args, **kwargs)
 
 
 def _entity_page(call: Call, given: EntityListInput, found: list[EntitySummary]) -> EntityPage:
@@ -369,7 +369,7 @@ def _entity_page(call: Call, given: EntityListInput, found: list[EntitySummary])
 async def list_entities(call: Call, given: EntityListInput) -> list[EntitySummary]:
     """List the entities of an agent's knowledge graph, pinned ones first."""
     if given.type is not None:
-        check_entity_type(call.services.memory, given.type, "type")
+        check_entity_type(call.services.writing, given.type, "type")
 
     async def find(tx: Tx, graph_ids: tuple[int, ...]) -> list[EntitySummary]:
         ids = await outlines.ranked(
@@ -512,7 +512,7 @@ def _expanded(call: Call, given: ExpandInput, found: Expansion) -> ExpandedEntit
 @operation(Permission.RECALL, Route("POST", "/api/knowledge/expand"), view=_expanded, **GRAPH_READ)
 async def expand_entity(call: Call, given: ExpandInput) -> Expansion:
     """What is known about an entity, the most important first."""
-    agent, now = call.viewer(given.agent_id), call.services.memory.now()
+    agent, now = call.viewer(given.agent_id), call.services.index.now()
 
     async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Expansion:
         found = await navigation.expand(

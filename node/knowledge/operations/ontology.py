@@ -385,7 +385,7 @@ async def propose_change(call: Call, given: GraphChange) -> ProposalInfo:
 async def propose_changes(call: Call, given: ProposalBatch) -> ProposalList:
     """Store operations for a later decision."""
     requests = [_request(call, each) for each in given.proposals]
-    made = await propose_all(call.services.memory, call.agent(given.agent_id), requests)
+    made = await propose_all(call.services.writing, call.agent(given.agent_id), requests)
     return ProposalList([*map(proposal_info, made)], len(made))
 
 
@@ -396,7 +396,7 @@ async def _make(
         raise InvalidInput("dry_run and propose cannot be combined")
     agent = call.agent(given.agent_id)
     requests = [_request(call, each) for each in items]
-    context = call.services.memory
+    context = call.services.writing
     if given.propose:
         return await propose_all(context, agent, requests)
     if given.dry_run:
@@ -430,7 +430,7 @@ def _model(call: Call) -> LanguageModel:
 async def extract_facts(call: Call, given: ExtractInput) -> ExtractedFacts:
     """Find entities, claims and links in stored texts, and propose them if asked."""
     found = await extract(
-        call.services.memory,
+        call.services.writing,
         call.agent(given.agent_id),
         given.source,
         given.limit,
@@ -458,7 +458,7 @@ async def extract_facts(call: Call, given: ExtractInput) -> ExtractedFacts:
 async def consolidate(call: Call, given: ConsolidateInput) -> GraphReview:
     """Find entities to merge, and waiting proposals that exclude each other."""
     found = await review_facts.consolidate(
-        call.services.memory,
+        call.services.writing,
         call.agent(given.agent_id),
         given.limit,
         actor=call.credential.actor,
@@ -527,7 +527,7 @@ async def get_evidence(call: Call, given: ProposalInput) -> ProposalEvidence:
             excerpt=each.excerpt,
             memory_id=id_text(each.memory.id) if each.memory else None,
         )
-        for each in await quotes_of(call.services.memory, call.viewer(given.agent_id), proposal)
+        for each in await quotes_of(call.services.index, call.viewer(given.agent_id), proposal)
     ]
     return ProposalEvidence(proposal_info(proposal), items, len(items))
 
@@ -554,7 +554,7 @@ async def _find_proposal(call: Call, given: ProposalInput) -> Proposal:
 async def approve_proposal(call: Call, given: ProposalInput) -> ProposalInfo:
     """Apply a pending operation."""
     agent, actor = call.agent(given.agent_id), call.credential.actor
-    return proposal_info(await apply_proposal(call.services.memory, agent, given.proposal, actor))
+    return proposal_info(await apply_proposal(call.services.writing, agent, given.proposal, actor))
 
 
 @operation(
@@ -566,5 +566,5 @@ async def approve_proposal(call: Call, given: ProposalInput) -> ProposalInfo:
 async def refuse_proposal(call: Call, given: RejectionInput) -> ProposalInfo:
     """Reject a pending operation."""
     agent, reason = call.agent(given.agent_id), given.reason.strip()
-    context, actor = call.services.memory, call.credential.actor
+    context, actor = call.services.writing, call.credential.actor
     return proposal_info(await reject_proposal(context, agent, given.proposal, reason, actor))

@@ -126,7 +126,7 @@ async def graph_totals(call: Call, given: GraphInput) -> GraphStats:
     """The size of an agent's knowledge graph."""
     found = await read_graph(call, given, outlines.totals)
     bounds = call.services.reloader.current.knowledge.feedback.bounds
-    since = call.services.memory.now() - RECENT
+    since = call.services.index.now() - RECENT
     weights = await read_graph(call, given, feedback.weights, since, bounds)
     return GraphStats(
         entity_count=found.entities,
@@ -169,7 +169,7 @@ async def check_graph(call: Call, given: HygieneInput) -> GraphHygiene:
 )
 async def last_walk(call: Call, given: GraphInput) -> LastWalk:
     """The knowledge graph traversal of the agent's last recall."""
-    report = call.services.memory.last_walks.get(call.viewer(given.agent_id).id)
+    report = call.services.search.last_walks.get(call.viewer(given.agent_id).id)
     if report is None or report.user_id != call.user_id:
         return LastWalk(None)
     reasons = dict(report.begun_at)
@@ -185,7 +185,7 @@ async def last_walk(call: Call, given: GraphInput) -> LastWalk:
             traversed_entities=report.entities,
             memory_count=report.claims,
             constraint_count=report.constraints,
-            complete=report.is_whole,
+            complete=report.is_complete,
             timed_out=report.timed_out,
         )
     )
@@ -195,7 +195,11 @@ async def last_walk(call: Call, given: GraphInput) -> LastWalk:
 async def list_communities(call: Call, given: CommunityListInput) -> CommunityPage:
     """Groups of entities that are linked with each other, the largest first."""
     found = await community_detection.list_communities(
-        call.services.memory, call.viewer(given.agent_id), given.limit, given.offset
+        call.services.index,
+        call.viewer(given.agent_id),
+        given.limit,
+        given.offset,
+        call.services.detections,
     )
     return CommunityPage(given.limit, given.offset, [*map(_community_info, found)], len(found))
 

@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 import trio
 
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from storage.errors import InvalidInput
 from storage.model import AgentProfile, Memory
 from storage.rows.mesh import deliveries
@@ -43,7 +43,7 @@ class UnknownSequence(InvalidInput):
 
 
 async def follow(
-    context: MemoryContext, agent: Callable[[], AgentProfile], after: int | None
+    context: WriteContext, agent: Callable[[], AgentProfile], after: int | None
 ) -> Feed:
     """The feed after delivery number `after`, or after the latest one when None.
 
@@ -63,7 +63,7 @@ class Feed:
     """
 
     def __init__(
-        self, context: MemoryContext, agent: Callable[[], AgentProfile], after: int
+        self, context: WriteContext, agent: Callable[[], AgentProfile], after: int
     ) -> None:
         self._context = context
         self._agent = agent

@@ -11,28 +11,20 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from weakref import WeakValueDictionary
 
-import msgspec
 import trio
 
 from gossip.cores.affinity import Quantised, cos_ppm, from_q8, quantise
 from gossip.hooks import Announced
+from node.agents.interests import LocalAgent
 from storage.errors import NotHome, ScopeErased
 from storage.filters import visible
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
-from storage.model import AgentId, Memory, MemoryKind, Resident, Viewer
+from storage.model import AgentId, Memory, MemoryKind, Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory.memories import StoredMemory
 from storage.rows.mesh import deliveries
 from storage.rows.mesh.deliveries import AgentDelivery
-
-
-class LocalAgent(msgspec.Struct, frozen=True, eq=False):
-    """The interest vector and the read rights of an agent of this node."""
-
-    interests: Quantised
-    viewer: Viewer
-    is_mean: bool = False  # of its memories; else the vector is of its description
 
 
 class LocalDelivery:

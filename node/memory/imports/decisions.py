@@ -19,7 +19,8 @@ from typing import Final
 import trio
 from msgspec import structs
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
 from node.memory.imports.earlier_imports import Earlier, find_earlier, is_unchanged, to_rename
 from node.memory.imports.resemblance import Batch, Marks, Passage, marks_of
 from node.memory.writing.drafts import Draft, digest_parts
@@ -64,7 +65,7 @@ class ImportPlan:
 
 
 async def plan_import(
-    context: MemoryContext, drafts: Sequence[Draft], *, may_move: bool
+    context: WriteContext, drafts: Sequence[Draft], *, may_move: bool
 ) -> ImportPlan:
     """Match drafts with earlier imports. `may_move`: general memories may be given to a user."""
     found = await find_earlier(context, drafts)
@@ -89,7 +90,7 @@ async def plan_import(
 class _Comparison:
     """Compares an owner's drafts with its hidden and forgotten memories, a page at a time."""
 
-    context: MemoryContext
+    context: IndexContext
     owner: tuple[AgentId, str | None]
     drafts: Mapping[int, Draft]
     rows: Mapping[int, Imported]
@@ -158,7 +159,7 @@ def _passage(
 
 
 async def marks_to_keep(
-    tx: Tx, context: MemoryContext, rows: Sequence[Memory]
+    tx: Tx, context: IndexContext, rows: Sequence[Memory]
 ) -> dict[MemoryId, list[bytes]]:
     """The marks of those memories that came from files, before they are forgotten."""
     ids = [row.id for row in rows if row.source_id is not None]
@@ -182,7 +183,7 @@ async def marks_to_keep(
     return await asyncio.to_thread(lambda: {row.id: marks(row) for row in from_files})
 
 
-def _key(context: MemoryContext, agent_id: AgentId) -> bytes:
+def _key(context: IndexContext, agent_id: AgentId) -> bytes:
     """Derived from the node's key, which is not in the database."""
     secret = context.node.identity.private_key.private_bytes_raw()
     return hmac.digest(secret, KEY_LABEL + agent_id, "sha256")

@@ -13,7 +13,8 @@ from dataclasses import replace
 
 import msgspec
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
 from node.memory.writing.drafts import Draft, check_all, digest_parts, field_digest
 from storage.model import AgentId, Visibility, compose
 from storage.rows.memory import imported
@@ -63,7 +64,7 @@ def _digest(draft: Draft) -> bytes:
 
 
 def to_rename(
-    context: MemoryContext,
+    context: WriteContext,
     drafts: Sequence[Draft],
     rows: Mapping[int, Imported],
     hidden: Mapping[int, Visibility],
@@ -78,7 +79,7 @@ def to_rename(
     return found
 
 
-async def find_earlier(context: MemoryContext, drafts: Sequence[Draft]) -> dict[int, Imported]:
+async def find_earlier(context: IndexContext, drafts: Sequence[Draft]) -> dict[int, Imported]:
     """By position, the memories that earlier imports made of the drafts that come from files."""
     wanted: dict[AgentId, set[str]] = defaultdict(set)
     for draft in drafts:

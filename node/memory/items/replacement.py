@@ -1,7 +1,7 @@
 """Updates the values of existing items: JSON objects stored as memories under a key.
 
 Items never sent to peers are updated by one autocommit statement, as new memories are in
-`memory_writer`. `modify.change_items` handles the rest.
+`writing/writer.py`. `modify.change_items` handles the rest.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.modify import RECORDED, Changed, change_items, publish_changes
 from node.memory.settings import Quotas
 from node.memory.writing.drafts import PreparedDraft
@@ -22,7 +22,7 @@ from storage.rows.memory.new_memories import NewMemory
 
 
 async def replace_items(
-    context: MemoryContext, found: Sequence[tuple[Memory, PreparedDraft]]
+    context: WriteContext, found: Sequence[tuple[Memory, PreparedDraft]]
 ) -> None:
     """Replace each stored item of one agent by the draft (validated new value) that has its key.
 
@@ -36,7 +36,7 @@ async def replace_items(
 
 
 async def _replace_private(
-    context: MemoryContext, found: Sequence[tuple[Memory, PreparedDraft]]
+    context: WriteContext, found: Sequence[tuple[Memory, PreparedDraft]]
 ) -> set[MemoryId]:
     """Run the single update; returns the ids of the items that now have their draft's value."""
     # Epochs are the generations of the agent and the project; an erasure ends one.
@@ -75,7 +75,7 @@ async def _replace_private(
 
 
 def _new_version(
-    context: MemoryContext, old: Memory, draft: PreparedDraft, epochs: OpenEpochs
+    context: WriteContext, old: Memory, draft: PreparedDraft, epochs: OpenEpochs
 ) -> Memory:
     given, text, now = draft.draft, draft.content, context.now()
     return replace(

@@ -13,11 +13,13 @@ from typing import Final, TypeAlias
 import msgspec
 import trio
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
 from node.memory.forget import soft_delete
 from node.memory.items.replacement import replace_items
 from node.memory.writing.drafts import Draft, prepare
 from node.memory.writing.remember import remember_each
+from node.search.context import SearchContext
 from node.search.query import embed_queries
 from storage.content import check_text
 from storage.errors import ContentTooLarge, InvalidInput, NotFound
@@ -54,7 +56,7 @@ class NewItem(msgspec.Struct, frozen=True):
 
 
 async def put(
-    context: MemoryContext,
+    context: WriteContext,
     agent: AgentProfile,
     drafts: Sequence[NewItem],
     *,
@@ -108,7 +110,7 @@ async def put(
 
 
 async def get(
-    context: MemoryContext, agent: AgentProfile, keys: Sequence[Key], *, refresh: bool
+    context: IndexContext, agent: AgentProfile, keys: Sequence[Key], *, refresh: bool
 ) -> dict[Key, FoundItem]:
     """The existing items under these keys; `refresh` restarts their TTLs."""
     stored = {_stored_key(key): key for key in keys}
@@ -120,7 +122,7 @@ async def get(
 
 
 async def search(
-    context: MemoryContext,
+    context: SearchContext,
     agent: AgentProfile,
     prefix: Sequence[str],
     *,
@@ -155,7 +157,7 @@ async def search(
 
 
 async def delete(
-    context: MemoryContext, agent: AgentProfile, keys: Sequence[Key], *, actor: str = "api"
+    context: WriteContext, agent: AgentProfile, keys: Sequence[Key], *, actor: str = "api"
 ) -> int:
     """Soft-delete the items under these keys; returns how many existed."""
     stored = [_stored_key(key) for key in keys]
@@ -172,7 +174,7 @@ async def delete(
 
 
 async def refresh_together(
-    context: MemoryContext, agent: AgentProfile, namespaces: Sequence[Sequence[str]]
+    context: IndexContext, agent: AgentProfile, namespaces: Sequence[Sequence[str]]
 ) -> int:
     """Restart the TTLs of all items in these namespaces, with one expiry for all of them.
 
@@ -188,7 +190,7 @@ async def refresh_together(
     return len(found)
 
 
-async def _refresh(context: MemoryContext, found: Sequence[FoundItem]) -> None:
+async def _refresh(context: IndexContext, found: Sequence[FoundItem]) -> None:
     now = context.now()
     ends: dict[MemoryId, datetime] = {}
     for item in found:
@@ -204,7 +206,7 @@ def _ttl(options: str | None) -> timedelta | None:
     return timedelta(seconds=ttl_s or 0) if is_valid else None
 
 
-async def _extend(context: MemoryContext, ends: dict[MemoryId, datetime]) -> None:
+async def _extend(context: IndexContext, ends: dict[MemoryId, datetime]) -> None:
     """Postpone expiries locally; replicas at peers keep the expiry they were sent."""
     if ends:
         await context.residency.change(context.db, list(ends), partial(items.extend, ends=ends))

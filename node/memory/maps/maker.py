@@ -14,8 +14,8 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from node.memory.context import MemoryContext
-from node.memory.maps.cache import MapCache, MapKey, MemoryMap
+from node.index.context import IndexContext
+from node.index.map_cache import MapCache, MapKey, MemoryMap
 from storage.errors import MnemeshError, Unavailable
 from storage.health import TaskKind
 from storage.model import AgentProfile, MemoryId
@@ -46,7 +46,7 @@ class MapFailed(Unavailable):
 class MapMaker:
     """Computes a node's maps. `numba` is UMAP's compilation cache folder; it holds no user data."""
 
-    def __init__(self, context: MemoryContext, cache: MapCache, numba: Path) -> None:
+    def __init__(self, context: IndexContext, cache: MapCache, numba: Path) -> None:
         self._context = context
         self._cache = cache
         self._environment = {"NUMBA_CACHE_DIR": str(numba), "PATH": "/usr/bin:/bin"}
@@ -176,7 +176,7 @@ class MapMaker:
 
 
 async def labels_of(
-    context: MemoryContext, agent: AgentProfile, ids: Sequence[MemoryId]
+    context: IndexContext, agent: AgentProfile, ids: Sequence[MemoryId]
 ) -> dict[MemoryId, MapLabel]:
     """The point labels of the memories that the agent may still see."""
     found: dict[MemoryId, MapLabel] = {}

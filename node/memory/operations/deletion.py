@@ -143,7 +143,7 @@ async def delete(call: Call, given: DeletionInput) -> Deletion:
         return await _delete_matching(call, agent, given, soft_delete_matching, with_deleted=False)
     ids = _ids(call, given)
     deleted_now = await soft_delete(
-        call.services.memory, agent, ids, actor=call.credential.actor, reason=given.reason
+        call.services.writing, agent, ids, actor=call.credential.actor, reason=given.reason
     )
     deleted = set(deleted_now)
     return DeletionResult(tuple(deleted_now), tuple(each for each in ids if each not in deleted))
@@ -173,7 +173,7 @@ async def forget(call: Call, given: DeletionInput) -> Deletion:
         return await _delete_matching(call, agent, given, forget_matching, with_deleted=True)
     ids = _ids(call, given)
     result = await forgetting.forget(
-        call.services.memory, agent, ids, actor=call.credential.actor, reason=given.reason
+        call.services.writing, agent, ids, actor=call.credential.actor, reason=given.reason
     )
     already = frozenset(result.already)
     # `gone` includes memories derived from the requested ones.
@@ -197,7 +197,7 @@ async def recover(call: Call, given: GetInput) -> Memory:
     """Restore a deleted memory."""
     agent = call.agent(given.agent_id)
     return await forgetting.recover(
-        call.services.memory, agent, given.id, actor=call.credential.actor
+        call.services.writing, agent, given.id, actor=call.credential.actor
     )
 
 
@@ -218,7 +218,7 @@ async def _delete_matching(
         return await _candidates(call, agent, given.query)
     _check_exclusive(given, "filters")
     wanted = resolve_filters(call, agent, given.filters or OwnFilters())
-    context = call.services.memory
+    context = call.services.writing
     if given.dry_run:
         call.spend("recall")
         count = await count_matching(context, agent, wanted, MAX_COUNT, deleted=with_deleted)
@@ -243,7 +243,7 @@ async def _candidates(call: Call, agent: AgentProfile, query: str) -> RecallResu
     similar = RecallQuery(
         query, agent.for_user(agent.user_id), MAX_CANDIDATES, own, all_matches=True
     )
-    return await searching.recall(call.services.memory, similar)
+    return await searching.recall(call.services.search, similar)
 
 
 def _check_exclusive(given: DeletionInput, name: str) -> None:

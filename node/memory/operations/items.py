@@ -216,7 +216,7 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
         for each in given.items
     ]
     return await store.put(
-        call.services.memory,
+        call.services.writing,
         agent,
         drafts,
         visibility=given.visibility,
@@ -256,7 +256,7 @@ async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
     """Items by key; missing ones are left out."""
     keys = list(dict.fromkeys(each.place for each in given.keys))
     found = await store.get(
-        call.services.memory,
+        call.services.index,
         call.agent(given.agent_id),
         keys,
         refresh=given.refresh_ttl and _may_write(call),
@@ -277,7 +277,7 @@ async def delete_items(call: Call, given: DeleteItemsInput) -> int:
     """Delete items by key; returns how many existed."""
     keys = list(dict.fromkeys(each.place for each in given.keys))
     return await store.delete(
-        call.services.memory, call.agent(given.agent_id), keys, actor=call.credential.actor
+        call.services.writing, call.agent(given.agent_id), keys, actor=call.credential.actor
     )
 
 
@@ -293,7 +293,7 @@ async def delete_items(call: Call, given: DeleteItemsInput) -> int:
 async def search_items(call: Call, given: SearchItemsInput) -> list[FoundItem]:
     """Search items by text and by conditions on their fields."""
     return await store.search(
-        call.services.memory,
+        call.services.search,
         call.agent(given.agent_id),
         given.namespace,
         query=given.query,
@@ -320,7 +320,7 @@ async def refresh_items(call: Call, given: RefreshItemsInput) -> int:
     agent = call.agent(given.agent_id)
     if not _may_write(call):
         return 0
-    return await store.refresh_together(call.services.memory, agent, given.namespaces)
+    return await store.refresh_together(call.services.index, agent, given.namespaces)
 
 
 def _namespace_list(call: Call, given: Input, found: list[tuple[str, ...]]) -> NamespaceList:
@@ -338,7 +338,7 @@ def _namespace_list(call: Call, given: Input, found: list[tuple[str, ...]]) -> N
 )
 async def list_namespaces(call: Call, given: NamespacesInput) -> list[tuple[str, ...]]:
     """The namespaces with items of the agent."""
-    context = call.services.memory
+    context = call.services.writing
     return await context.db.read_committed(
         items.namespaces,
         call.agent(given.agent_id),

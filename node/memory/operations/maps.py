@@ -118,7 +118,7 @@ async def map_memories(call: Call, given: MapInput) -> Reply[MapPage | MapPendin
     numbers: Sequence[int] = range(len(made.ids))
     total = made.total
     if filters != NO_FILTERS or given.q or given.importance_max is not None:
-        context = call.services.memory
+        context = call.services.index
         matching = await context.db.read(
             memory_lists.map_matches,
             made.ids,
@@ -132,7 +132,7 @@ async def map_memories(call: Call, given: MapInput) -> Reply[MapPage | MapPendin
         total = len(numbers)
     end = given.offset + given.limit
     shown = numbers[given.offset : end]
-    labels = await labels_of(call.services.memory, agent, [made.ids[each] for each in shown])
+    labels = await labels_of(call.services.index, agent, [made.ids[each] for each in shown])
     # A memory without a label was deleted or has expired since the map was computed.
     present = [number for number in shown if made.ids[number] in labels]
     places = made.coordinates[present].astype(float).round(3).tolist()

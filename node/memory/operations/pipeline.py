@@ -139,7 +139,7 @@ async def list_decisions(call: Call, given: DecisionListInput) -> DecisionPage:
     """New memories that replace, deny or repeat an earlier one."""
     agent = call.agent(given.agent_id)
     found = await decisions.list_decisions(
-        call.services.memory, agent, review=given.review, limit=given.limit, offset=given.offset
+        call.services.index, agent, review=given.review, limit=given.limit, offset=given.offset
     )
     return DecisionPage([_decision_info(call, each) for each in found], given.limit, given.offset)
 
@@ -150,7 +150,7 @@ async def list_decisions(call: Call, given: DecisionListInput) -> DecisionPage:
 async def settle_decision(call: Call, given: SettleInput) -> DecisionInfo:
     """Let a new memory replace the earlier one that it is about, or keep both."""
     decided = await decisions.resolve(
-        call.services.memory,
+        call.services.writing,
         call.agent(given.agent_id),
         given.id,
         replaces=given.replace,

@@ -195,7 +195,7 @@ class MemoryHistory(CursorPage):
 )
 async def get(call: Call, given: GetInput) -> Memory:
     """One memory."""
-    return await reads.get(call.services.memory, call.viewer(given.agent_id), given.id)
+    return await reads.get(call.services.index, call.viewer(given.agent_id), given.id)
 
 
 class FoundMemories(msgspec.Struct, frozen=True):
@@ -222,7 +222,7 @@ def _memories_by_id(call: Call, given: GetManyInput, found: FoundMemories) -> Me
 async def get_many(call: Call, given: GetManyInput) -> FoundMemories:
     """Up to 200 memories by id."""
     ids = list(dict.fromkeys(given.ids))
-    found = await reads.get_many(call.services.memory, call.viewer(given.agent_id), ids)
+    found = await reads.get_many(call.services.index, call.viewer(given.agent_id), ids)
     return FoundMemories(
         [found[each] for each in ids if each in found], [each for each in ids if each not in found]
     )
@@ -256,7 +256,7 @@ def _memory_history(call: Call, given: HistoryInput, found: HistoryPage) -> Memo
 async def history(call: Call, given: HistoryInput) -> HistoryPage:
     """The events of a memory, also of a deleted one."""
     events, more = await reads.events_page(
-        call.services.memory,
+        call.services.index,
         call.viewer(given.agent_id),
         given.id,
         limit=given.limit,
@@ -297,7 +297,7 @@ async def list_(call: Call, given: ListInput) -> MemoryPage:
     if given.repository is not None:
         filters = replace(filters, repository=given.repository, unassigned=True)
     rows, more = await reads.page(
-        call.services.memory,
+        call.services.index,
         agent,
         limit=given.limit,
         filters=filters,

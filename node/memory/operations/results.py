@@ -186,7 +186,7 @@ def _optional_time(milliseconds: int | None) -> str | None:
 def memory_info(services: Services, memory: Memory) -> MemoryInfo:
     is_copy = memory.origin_node != services.local.node_id
     return MemoryInfo(
-        unconfirmed=(is_copy and services.memory.is_catching_up(memory.project_id)) or UNSET,
+        unconfirmed=(is_copy and services.search.is_catching_up(memory.project_id)) or UNSET,
         id=id_text(memory.id),
         kind=memory.kind.value,
         agent_id=services.agents.label(memory.agent_id),
@@ -302,7 +302,7 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         relevance=round(hit.relevance, 6),
         rewordings=[*map(id_text, hit.rewordings)] or UNSET,
         claim=hit.claim or UNSET,
-        unconfirmed=(hit.tier != "mesh" and services.memory.is_unconfirmed(hit.memory)) or UNSET,
+        unconfirmed=(hit.tier != "mesh" and services.search.is_unconfirmed(hit.memory)) or UNSET,
         around=[memory_info(services, row) for row in hit.around] or UNSET,
     )
     if details is not None and details.superseded:

@@ -58,7 +58,13 @@ from node.memory.writing.remember import check_drafts, remember_batch, turn_sour
 from node.memory.writing.writer import RememberResult
 from node.privacy.operations.ledger import PAGE
 from node.services import Services
-from node.sessions.exported import ExportedSession, ImportedSession, free_key, restore, sessions_of
+from node.sessions.operations.exported import (
+    ExportedSession,
+    ImportedSession,
+    free_key,
+    restore,
+    sessions_of,
+)
 from node.sessions.store import summary_source
 from node.validation import not_allowed
 from storage.errors import (
@@ -323,7 +329,7 @@ async def export_memories(call: Call, given: ExportInput) -> Reply[ExportLine]:
 
 async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes, None]:
     call.set_database_caller()  # another task streams the response
-    async for rows in reads.export(call.services.memory, agent):
+    async for rows in reads.export(call.services.index, agent):
         call.current(agent.id)  # raises when the credential was revoked meanwhile
         yield await encode_export(call, rows)
 
@@ -379,7 +385,7 @@ async def import_memories(call: Call, given: ImportInput) -> ImportReport:
     await restore(call.services.sessions, ((row, one.session) for row, one in new if one.session))
     for row, one in new:
         if one.hints:
-            await restore_hints(call.services.memory, row, one.hints)
+            await restore_hints(call.services.writing, row, one.hints)
     report = _report(outcomes)
     metrics = call.services.metrics.gossip
     # Counts deleted data that was kept from coming back; G9 is the label for imports.
@@ -388,7 +394,7 @@ async def import_memories(call: Call, given: ImportInput) -> ImportReport:
 
 
 async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
-    context = call.services.memory
+    context = call.services.writing
     plan = await _plan(call, drafts)
     await rename_sources(context, [one for one in plan.earlier.values() if not one.changes_user])
     outcomes = await plan.outcomes(partial(remember_batch, context))
@@ -402,7 +408,7 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
 
 async def _finish_move(call: Call, moved: Earlier) -> None:
     """Forget a general memory that is now a user's, since their erasure would not reach it."""
-    context, draft = call.services.memory, moved.draft
+    context, draft = call.services.writing, moved.draft
     users = scopes_of_user(draft.agent_id, draft.project_id, draft.user_id)
     await context.db.transact(revisions.log_given, [*map(context.node.handle, users)])
     general = call.agent(id_text(draft.agent_id)).for_user(None)
@@ -412,14 +418,14 @@ async def _finish_move(call: Call, moved: Earlier) -> None:
 async def _check(call: Call, usages: Usages, drafts: list[Draft]) -> list[Outcome]:
     plan = await _plan(call, drafts)
     plan.drafts.update({at: each.as_stored() for at, each in plan.earlier.items()})
-    return await plan.outcomes(partial(check_drafts, call.services.memory, usages=usages))
+    return await plan.outcomes(partial(check_drafts, call.services.writing, usages=usages))
 
 
 async def _plan(call: Call, drafts: list[Draft]) -> ImportPlan:
     """Moving a general memory to a user deletes it, which not every credential may do."""
     credential = call.credential
     may_move = credential.user_id is None and Permission.FORGET in credential.permissions
-    return await plan_import(call.services.memory, drafts, may_move=may_move)
+    return await plan_import(call.services.writing, drafts, may_move=may_move)
 
 
 def _report(outcomes: Mapping[int, Outcome]) -> ImportReport:
@@ -464,7 +470,7 @@ async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
         QuotaUsage(scope.kind.value, id_text(scope.id), count, size)
         for scope, (count, size) in usages.amounts().items()
     ]
-    limit = tokens_read(call.services.memory.embedder)
+    limit = tokens_read(call.services.index.embedder)
     return CheckedImport([*map(_checked_line, outcomes.values())], usage, limit or UNSET)
 
 
@@ -643,7 +649,7 @@ async def watch(call: Call, given: WatchInput) -> Feed:
         else given.after
     )
     call.authority.check_watches(call.credential)
-    feed = await follow(call.services.memory, lambda: call.current(agent_id), after)
+    feed = await follow(call.services.writing, lambda: call.current(agent_id), after)
     call.authority.count_watch(call.credential, feed)
     return feed
 

@@ -353,7 +353,7 @@ async def remember(call: Call, given: RememberInput) -> Stored:
     if given.chunks is None and (given.facts is not None or given.hints):
         return await _remember_facts(call, given, given.facts or FactsInput())
     if given.chunks is None:
-        result = await remembering.remember(call.services.memory, make_draft(call, given))
+        result = await remembering.remember(call.services.writing, make_draft(call, given))
         count_deduped(call, [result])
         return result
     if given.content:
@@ -362,7 +362,7 @@ async def remember(call: Call, given: RememberInput) -> Stored:
         raise InvalidInput("facts and chunks cannot be combined")
     if given.hints is not None:
         raise InvalidInput("hints and chunks cannot be combined")
-    done = await remember_chunks(call.services.memory, make_draft(call, given), given.chunks)
+    done = await remember_chunks(call.services.writing, make_draft(call, given), given.chunks)
     call.services.metrics.memory.deduped_total.inc(done.duplicates)
     return done
 
@@ -375,12 +375,12 @@ async def _remember_facts(call: Call, given: RememberInput, facts: FactsInput) -
     payloads = {"entities": facts.entities, "claims": facts.claims, "links": facts.links}
     draft = make_draft(call, given)
     if not (any(payloads.values()) or given.hints):
-        result = await remembering.remember(call.services.memory, draft)
+        result = await remembering.remember(call.services.writing, draft)
         count_deduped(call, [result])
         return result
     agent = call.agent(given.agent_id)
     done = await remember_facts(
-        call.services.memory, agent, draft, payloads, apply=facts.apply, hints=given.hints or ()
+        call.services.writing, agent, draft, payloads, apply=facts.apply, hints=given.hints or ()
     )
     count_deduped(call, [done.stored])
     return done
@@ -398,7 +398,7 @@ async def _remember_messages(
         Turn(each.name or each.role, each.role, each.content or "", each.created_at)
         for each in messages
     ]
-    done = await remember_conversation(call.services.memory, make_draft(call, given), turns)
+    done = await remember_conversation(call.services.writing, make_draft(call, given), turns)
     call.services.metrics.memory.deduped_total.inc(done.duplicates)
     return done
 
@@ -423,7 +423,7 @@ async def remember_group(
     if drafts:
         positions = list(drafts)
         done = await remember_each(
-            call.services.memory,
+            call.services.writing,
             list(drafts.values()),
             lambda index: is_cancelled(positions[index]),
         )
@@ -480,7 +480,7 @@ async def store_items(
 ) -> list[Outcome]:
     """Store the unsaved memories from `make` in one commit; one outcome for each item, in order."""
     outcomes = await outcomes_of(
-        items, make, partial(remembering.remember_batch, call.services.memory)
+        items, make, partial(remembering.remember_batch, call.services.writing)
     )
     count_deduped(call, outcomes)
     return outcomes
@@ -519,7 +519,7 @@ def count_deduped(call: Call, results: Sequence[object]) -> None:
 
 def make_draft(call: Call, given: MemoryInput) -> Draft:
     """The unsaved memory for an input. Raises InvalidInput, AccessDenied, NotFound, ScopeErased."""
-    context = call.services.memory
+    context = call.services.writing
     agent = call.for_user(given.user_id).agent(given.agent_id)
     if len(given.content) > context.settings.max_bytes:  # characters: fewer than bytes
         raise ContentTooLarge(f"content exceeds {context.settings.max_bytes} bytes")
@@ -597,7 +597,7 @@ async def modify(call: Call, given: ModifyInput) -> Memory | int:
         visibility=given.visibility,
         metadata=given.metadata,
     )
-    context, actor = call.services.memory, call.credential.actor
+    context, actor = call.services.writing, call.credential.actor
     agent = call.agent(given.agent_id)
     if given.id is not None:
         version = given.if_version

@@ -11,9 +11,10 @@ from dataclasses import replace
 import msgspec
 import trio
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.index.correction_index import Predecessor
+from node.memory.context import WriteContext
 from node.memory.superseding import corrections, marks
-from node.memory.superseding.correction_index import Predecessor
 from node.memory.superseding.replacement import release, take_over
 from storage.errors import Conflict, NotFound, StateConflict
 from storage.model import AgentId, AgentProfile, Memory, MemoryId
@@ -33,7 +34,7 @@ class DecisionWithMemories(msgspec.Struct, frozen=True):
 
 
 async def list_decisions(
-    context: MemoryContext, agent: AgentProfile, *, review: bool, limit: int, offset: int
+    context: IndexContext, agent: AgentProfile, *, review: bool, limit: int, offset: int
 ) -> list[DecisionWithMemories]:
     """Decisions about the agent's memories, newest first; with `review`, those awaiting review."""
 
@@ -46,7 +47,7 @@ async def list_decisions(
 
 
 async def resolve(
-    context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, *, replaces: bool, actor: str
+    context: WriteContext, agent: AgentProfile, memory_id: MemoryId, *, replaces: bool, actor: str
 ) -> DecisionWithMemories:
     """Resolve a decision: supersede the earlier memory, or make it current again.
 
@@ -90,12 +91,12 @@ async def resolve(
 
 
 async def publish_states(
-    context: MemoryContext, ids: Sequence[MemoryId], recipients: set[AgentId], *, are_current: bool
+    context: WriteContext, ids: Sequence[MemoryId], recipients: set[AgentId], *, are_current: bool
 ) -> None:
     """Update the hot graph, subscribers and peers after memories were superseded or restored."""
     with trio.CancelScope(shield=True):
         for each in ids if are_current else ():
-            await context.residency.readmit(context.db, each, context.settings.recall_deadline_s)
+            await context.residency.readmit(context.db, each)
         await context.residency.refresh(context.db, ids)
     context.deliveries.notify(recipients)
     context.notify_mesh()
@@ -103,7 +104,7 @@ async def publish_states(
 
 
 async def supersede(
-    tx: Tx, context: MemoryContext, old: Memory, new: Memory, actor: str
+    tx: Tx, context: WriteContext, old: Memory, new: Memory, actor: str
 ) -> tuple[list[MemoryId], set[AgentId]]:
     """Let one locked row replace another; returns the changed ids and the agents to notify."""
     done = marks.Marked()
@@ -113,7 +114,7 @@ async def supersede(
 
 
 async def restore(
-    tx: Tx, context: MemoryContext, old: Memory, actor: str
+    tx: Tx, context: WriteContext, old: Memory, actor: str
 ) -> tuple[list[MemoryId], set[AgentId]]:
     """Make a locked, superseded row current again, with what was superseded along with it.
 
@@ -130,7 +131,7 @@ async def restore(
 
 
 async def _with_memories(
-    tx: Tx, context: MemoryContext, agent: AgentProfile, rows: Sequence[DecisionRow]
+    tx: Tx, context: IndexContext, agent: AgentProfile, rows: Sequence[DecisionRow]
 ) -> list[DecisionWithMemories]:
     """The decisions for which the agent may see both memories, superseded or not."""
     ids = [one for row in rows for one in (row.memory_id, row.target_id)]

@@ -15,7 +15,7 @@ from typing import Any, Final
 import trio
 
 from node.config.sections import PipelineSection
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.pipeline.decisions import publish_states, restore, supersede
 from node.memory.pipeline.judgement import (
     ADD,
@@ -26,6 +26,7 @@ from node.memory.pipeline.judgement import (
     judge,
 )
 from node.process.periodic import every
+from node.search.context import SearchContext
 from node.search.prepared_query import PreparedQuery
 from node.search.recall import search_only
 from storage.errors import Conflict, MnemeshError, StateConflict, Unavailable
@@ -67,8 +68,14 @@ JOBS_TASK: Final = "pipeline jobs"
 class Pipeline:
     """The pipeline worker of one node."""
 
-    def __init__(self, context: MemoryContext, settings: Callable[[], PipelineSection]) -> None:
+    def __init__(
+        self,
+        context: WriteContext,
+        searching: SearchContext,
+        settings: Callable[[], PipelineSection],
+    ) -> None:
         self._context = context
+        self._searching = searching
         self._settings = settings
         self._since: datetime | None = None
         """All memories stored before this time have a job; None while the pipeline is off."""
@@ -218,7 +225,9 @@ class Pipeline:
             Filters(agents=frozenset([agent.id])),
             superseded=False,
         )
-        hits = await search_only(context, search, context.settings.recall_deadline_s)
+        hits = await search_only(
+            self._searching, search, self._searching.settings.recall_deadline_s
+        )
         ids = [hit.memory.id for hit in hits if hit.memory.id != new.id]
         if not ids:
             return ADD  # unrelated to earlier memories

@@ -9,7 +9,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Final
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
 from storage.model import AgentProfile, Memory, MemoryId, id_text
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists
@@ -20,7 +20,7 @@ FIRST_NUMBER: Final = 900
 
 
 async def correction_events(
-    tx: Tx, context: MemoryContext, agent: AgentProfile, memory_id: MemoryId
+    tx: Tx, context: IndexContext, agent: AgentProfile, memory_id: MemoryId
 ) -> list[Event]:
     """What a memory corrects and what corrects it, as far as the agent may read them.
 

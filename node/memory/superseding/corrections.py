@@ -19,7 +19,7 @@ from typing import Final
 
 import trio
 
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.superseding import marks, replacement
 from storage.errors import MnemeshError
 from storage.health import TaskKind
@@ -40,7 +40,7 @@ RETRY_S: Final = 2.0
 WORKER: Final = "corrections"
 
 
-async def settle(context: MemoryContext) -> None:
+async def settle(context: WriteContext) -> None:
     """Update the marks that recent commits affect; after a failure, `run` does it."""
     index = context.residency.corrections
     if index.due or index.lock.locked():
@@ -50,7 +50,7 @@ async def settle(context: MemoryContext) -> None:
             log.warning("corrections are applied later: %s", error)
 
 
-async def adopt(context: MemoryContext) -> None:
+async def adopt(context: WriteContext) -> None:
     """Name the memories that came here superseded: by an import, a move or an earlier release."""
     found = await context.db.read_committed(corrections.unnamed, context.now())
     for successor, ids in found.items():
@@ -60,7 +60,7 @@ async def adopt(context: MemoryContext) -> None:
             await _settle_due(context)
 
 
-async def review(context: MemoryContext) -> None:
+async def review(context: WriteContext) -> None:
     """Update all marks. Writers wait for one page at most."""
     index = context.residency.corrections
     await adopt(context)
@@ -70,7 +70,7 @@ async def review(context: MemoryContext) -> None:
             await _mark(context, named[start : start + PAGE], reloads_all=False)
 
 
-async def run(context: MemoryContext) -> None:
+async def run(context: WriteContext) -> None:
     """Keep the marks right after changes for which nobody calls `settle`, until cancelled."""
     index, health = context.residency.corrections, context.node.health
     while True:
@@ -89,7 +89,7 @@ async def run(context: MemoryContext) -> None:
             await index.wake.wait()
 
 
-async def _settle_due(context: MemoryContext) -> None:
+async def _settle_due(context: WriteContext) -> None:
     index = context.residency.corrections
     async with index.lock:
         due, index.due = index.due, set()
@@ -100,7 +100,7 @@ async def _settle_due(context: MemoryContext) -> None:
             raise
 
 
-async def _mark(context: MemoryContext, ids: Collection[MemoryId], *, reloads_all: bool) -> None:
+async def _mark(context: WriteContext, ids: Collection[MemoryId], *, reloads_all: bool) -> None:
     """Make rows and residents agree with the corrections in force.
 
     `reloads_all` also compares the residents of rows that were right: a new version from a peer
@@ -127,7 +127,7 @@ async def _mark(context: MemoryContext, ids: Collection[MemoryId], *, reloads_al
                 await residency.refresh(db, resident, only_changed=True)
 
 
-async def _apply(tx: Tx, context: MemoryContext, ids: Sequence[MemoryId]) -> marks.Marked:
+async def _apply(tx: Tx, context: WriteContext, ids: Sequence[MemoryId]) -> marks.Marked:
     done = marks.Marked()
     await derived_memories.lock_graphs(tx, ids)  # before any memory
     await marks.apply(tx, context, ids, WORKER, done)

@@ -14,7 +14,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
 from node.memory.soft_delete import supersede_rows
 from node.memory.writing.versions import revise
 from storage.errors import NotHome, ScopeErased
@@ -35,7 +36,7 @@ class Marked:
     recipients: set[AgentId] = field(default_factory=set)
 
 
-def due_mark(context: MemoryContext, verdict: Verdict) -> Mark | None:
+def due_mark(context: IndexContext, verdict: Verdict) -> Mark | None:
     """The mark that a memory must get on this node; None if it stays as it is."""
     present, due = verdict.present, verdict.due
     if not (present.is_own or due.is_own):
@@ -50,7 +51,7 @@ def due_mark(context: MemoryContext, verdict: Verdict) -> Mark | None:
 
 async def apply(
     tx: Tx,
-    context: MemoryContext,
+    context: WriteContext,
     ids: Sequence[MemoryId],
     actor: str,
     done: Marked,
@@ -86,7 +87,7 @@ async def apply(
 
 
 async def end(
-    tx: Tx, context: MemoryContext, rows: Sequence[Memory], mark: Mark, actor: str
+    tx: Tx, context: IndexContext, rows: Sequence[Memory], mark: Mark, actor: str
 ) -> list[MemoryId]:
     """Supersede and withdraw locked rows with their claims and links; returns the ids of all."""
     assert mark.successor is not None
@@ -101,7 +102,7 @@ async def end(
 
 
 async def resume(
-    tx: Tx, context: MemoryContext, old: Memory, actor: str, done: Marked, mark: Mark = CURRENT
+    tx: Tx, context: WriteContext, old: Memory, actor: str, done: Marked, mark: Mark = CURRENT
 ) -> None:
     """Undo `end` for a locked row, which a colleague's `mark` may still supersede."""
     marks = {row.id: CURRENT for row in await _derived(tx, context, [old])} | {old.id: mark}
@@ -114,7 +115,7 @@ async def resume(
 
 
 async def store_version(
-    tx: Tx, context: MemoryContext, old: Memory, new: Memory, done: Marked
+    tx: Tx, context: WriteContext, old: Memory, new: Memory, done: Marked
 ) -> Memory:
     """`revise` for a locked row whose text stays."""
     vector = await memories.vector_if_any(tx, old.id, context.embedder.model_id)
@@ -124,7 +125,7 @@ async def store_version(
     return new
 
 
-async def _derived(tx: Tx, context: MemoryContext, rows: Sequence[Memory]) -> list[Memory]:
+async def _derived(tx: Tx, context: IndexContext, rows: Sequence[Memory]) -> list[Memory]:
     """Lock the memories derived from an agent's rows, except those that ended separately."""
     if rows[0].agent_id not in context.graph_owners:
         return []
@@ -134,7 +135,7 @@ async def _derived(tx: Tx, context: MemoryContext, rows: Sequence[Memory]) -> li
     return [row for row in await memories.lock_live(tx, [*made]) if row.superseded_by in states]
 
 
-async def _is_writable(tx: Tx, context: MemoryContext, row: Memory) -> bool:
+async def _is_writable(tx: Tx, context: IndexContext, row: Memory) -> bool:
     """An erasure removes rows in any order, which must not bring back those that are left."""
     try:
         await context.node.scopes.epochs_for_write(tx, row.agent_id, row.project_id)

@@ -10,8 +10,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
-from node.memory.context import MemoryContext
-from node.memory.superseding.correction_index import Predecessor
+from node.index.context import IndexContext
+from node.index.correction_index import Predecessor
+from node.memory.context import WriteContext
 from node.memory.superseding.marks import Marked, store_version
 from node.memory.writing.drafts import DEFAULT_IMPORTANCE, DEFAULT_TYPE, Draft
 from storage.errors import InvalidInput, MnemeshError, NotFound, StateConflict
@@ -39,7 +40,7 @@ NO_ROLES: Final = frozenset({DEFAULT_TYPE, "turn", "summary"})
 
 
 async def lock_replaced(
-    tx: Tx, context: MemoryContext, new: Memory, draft: Draft, taken: Collection[MemoryId]
+    tx: Tx, context: IndexContext, new: Memory, draft: Draft, taken: Collection[MemoryId]
 ) -> list[Predecessor] | MnemeshError:
     """Lock and return the memories that `new` is to replace, or return why it cannot.
 
@@ -83,7 +84,7 @@ async def lock_replaced(
     return found
 
 
-def _may_replace(context: MemoryContext, new: Memory, old: Memory, *, confined: bool) -> bool:
+def _may_replace(context: IndexContext, new: Memory, old: Memory, *, confined: bool) -> bool:
     """Whether it is of the same user, and the agent's own or a colleague's that it can read."""
     if old.kind is not MemoryKind.CELL or old.user_id != new.user_id:
         return False
@@ -97,7 +98,7 @@ def _may_replace(context: MemoryContext, new: Memory, old: Memory, *, confined: 
     return visible(resident, viewer, to_ms(context.now()), superseded=True)
 
 
-def _found_remotely(context: MemoryContext, new: Memory, memory_id: MemoryId) -> Predecessor | None:
+def _found_remotely(context: IndexContext, new: Memory, memory_id: MemoryId) -> Predecessor | None:
     """A colleague's memory that a recall found on another node; None if none did."""
     agent = context.agents.get(new.agent_id)
     if agent is None or agent.read_policy is not ReadPolicy.SHARED:
@@ -127,7 +128,7 @@ async def as_successor(tx: Tx, new: Memory, earlier: Sequence[Predecessor]) -> M
 
 async def take_over(
     tx: Tx,
-    context: MemoryContext,
+    context: WriteContext,
     memory_id: MemoryId,
     earlier: Sequence[Predecessor],
     done: Marked,
@@ -137,7 +138,7 @@ async def take_over(
     return await store_version(tx, context, old, await as_successor(tx, old, earlier), done)
 
 
-async def release(tx: Tx, context: MemoryContext, old: Memory, done: Marked) -> None:
+async def release(tx: Tx, context: WriteContext, old: Memory, done: Marked) -> None:
     """Let no memory of its own agent name a memory any more."""
     ids = await corrections.own_successors(tx, old)
     shared = {row.id for row in await memories.lock_live(tx, ids) if row.is_shared}

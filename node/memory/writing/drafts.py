@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from hashlib import sha256
@@ -16,7 +16,8 @@ from numpy.typing import NDArray
 
 from gossip.drivers.diff_signing import WIRE_DTYPE
 from node.embed.embedder import client_vector, embed_each
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
 from node.memory.imports.exported_memory import ExportedMemory
 from node.validation import not_allowed
 from storage.content import NormalContent, check_name, check_text, normal_label, normalize
@@ -216,7 +217,7 @@ def digest_parts(digest: bytes | None) -> dict[str, bytes]:
 
 
 async def prepare(
-    context: MemoryContext, drafts: Sequence[Draft]
+    context: WriteContext, drafts: Sequence[Draft]
 ) -> tuple[dict[int, PreparedDraft], dict[int, InvalidInput]]:
     """Prepared drafts and errors, both keyed by position in ascending order.
 
@@ -247,7 +248,7 @@ async def prepare(
 
 
 async def pop_suppressed(
-    context: MemoryContext, contents: dict[int, NormalContent]
+    context: WriteContext, contents: dict[int, NormalContent]
 ) -> dict[int, InvalidInput]:
     """Drop texts on the erasure suppression list from `contents`; returns errors by position."""
     if not context.settings.suppresses:
@@ -261,7 +262,7 @@ async def pop_suppressed(
 
 
 def check_all(
-    context: MemoryContext, drafts: Sequence[Draft]
+    context: WriteContext, drafts: Sequence[Draft]
 ) -> tuple[
     dict[int, Draft],
     dict[int, NormalContent],
@@ -287,7 +288,7 @@ def check_all(
 
 
 def new_memory(
-    context: MemoryContext, prepared: PreparedDraft, epochs: Epochs, now: datetime
+    context: IndexContext, prepared: PreparedDraft, epochs: Epochs, now: datetime
 ) -> Memory:
     """Build the row of a draft; `epochs` are the erasure generations of its agent and project."""
     draft, content = prepared.draft, prepared.content
@@ -347,7 +348,7 @@ def as_stored(vectors: NDArray[np.float32]) -> NDArray[np.float32]:
     return vectors.astype(WIRE_DTYPE).astype(np.float32)
 
 
-def _check(context: MemoryContext, draft: Draft) -> Draft:
+def _check(context: IndexContext, draft: Draft) -> Draft:
     """The draft with labels in their normal form. Raises InvalidInput that names the field."""
     kind, tags = check_type_and_tags(draft.type, draft.tags, draft.importance)
     if draft.user_id is not None:
@@ -390,13 +391,13 @@ def _label(name: str, value: str, *, is_exact: bool) -> str | None:
     return label or None
 
 
-def _stored_content(context: MemoryContext, draft: Draft) -> NormalContent:
+def _stored_content(context: WriteContext, draft: Draft) -> NormalContent:
     if draft.source_type == ITEM:
         return item_content(draft.content, draft.metadata, context.settings.max_bytes)
     return normal_content(context, draft.content)
 
 
-def normal_content(context: MemoryContext, text: str) -> NormalContent:
+def normal_content(context: WriteContext, text: str) -> NormalContent:
     """A text in its normal form. Raises InvalidInput, and ContentTooLarge above the limit."""
     return normalize(
         text,
@@ -434,3 +435,11 @@ def check_type_and_tags(
     if not math.isfinite(importance) or not 0 <= importance <= 1:
         raise InvalidInput("importance must be between 0 and 1")
     return kind, normal_tags(tags)
+
+
+def with_source_tags(own: Iterable[str], source: Iterable[str]) -> tuple[str, ...]:
+    """The tags of a derived memory: its own, then as many of its source's as a memory can have."""
+    tags = [*dict.fromkeys((*own, *source))][:MAX_TAGS]
+    while sum(len(each.encode()) for each in tags) > MAX_TAG_BYTES:
+        tags.pop()
+    return tuple(tags)

@@ -1,7 +1,7 @@
 """Remember: store new memories, which are durable and indexed when the call returns.
 
 A draft (a memory to store) is prepared, waits for a group commit, and is published to the
-index, peers and subscribers; see `drafts`, `group_commit` and `memory_writer`. When its text is
+index, peers and subscribers; see `drafts`, `group_commit` and `writer`. When its text is
 stored already, `merge` adds its other fields to that memory.
 """
 
@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 import trio
 
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.modify import RECORDED, MetadataConflict, changes_from, merge
 from node.memory.writing.drafts import (
     DEFAULT_TYPE,
@@ -32,7 +32,6 @@ from node.memory.writing.drafts import (
     pop_suppressed,
     prepare,
 )
-from node.memory.writing.fair_queue import LONG_TEXT
 from node.memory.writing.group_commit import CommitItem, GroupCommit
 from node.memory.writing.quotas import Usages
 from node.memory.writing.writer import (
@@ -44,6 +43,7 @@ from node.memory.writing.writer import (
     write_batch,
     write_group,
 )
+from node.process.fair_queue import LONG_TEXT
 from storage.content import normal_label
 from storage.errors import InvalidInput, MnemeshError
 from storage.metadata import have_conflict, includes, metadata_object, metadata_text
@@ -62,7 +62,7 @@ TURN: Final = "turn"
 """The default memory type, and the `source_type`, of a conversation message (turn)."""
 
 
-async def remember(context: MemoryContext, draft: Draft) -> RememberResult:
+async def remember(context: WriteContext, draft: Draft) -> RememberResult:
     """Store one memory, or add to the equal one that exists; see `merge`.
 
     Calls that arrive during a commit share the next one. Raises InvalidInput,
@@ -77,7 +77,7 @@ async def remember(context: MemoryContext, draft: Draft) -> RememberResult:
 
 
 async def remember_each(
-    context: MemoryContext,
+    context: WriteContext,
     drafts: Sequence[Draft],
     is_dropped: Callable[[int], bool] = lambda position: False,
 ) -> list[RememberResult | Exception | None]:
@@ -102,14 +102,14 @@ def _has_long(drafts: Sequence[Draft]) -> bool:
 
 
 def long_text_lock(
-    context: MemoryContext, drafts: Sequence[Draft]
+    context: WriteContext, drafts: Sequence[Draft]
 ) -> AbstractAsyncContextManager[None]:
     """A lock that serialises the storing of long texts; a no-op for short ones."""
     return context.long_texts.take(drafts[0].agent_id) if _has_long(drafts) else nullcontext()
 
 
 async def _remember_each(
-    context: MemoryContext,
+    context: WriteContext,
     drafts: Sequence[Draft],
     is_dropped: Callable[[int], bool],
     commits: GroupCommit[Any, Any],
@@ -136,7 +136,7 @@ async def _remember_each(
 
 
 async def _remember_separately(
-    context: MemoryContext,
+    context: WriteContext,
     drafts: Sequence[Draft],
     is_dropped: Callable[[int], bool],
     commits: GroupCommit[Any, Any],
@@ -156,7 +156,7 @@ async def _remember_separately(
 
 
 async def check_drafts(
-    context: MemoryContext, drafts: Sequence[Draft], usages: Usages
+    context: WriteContext, drafts: Sequence[Draft], usages: Usages
 ) -> list[Outcome]:
     """The outcomes that `remember_batch` would have now; nothing is stored.
 
@@ -183,7 +183,7 @@ async def check_drafts(
     return [outcomes[position] for position in range(len(drafts))]
 
 
-async def remember_batch(context: MemoryContext, drafts: Sequence[Draft]) -> list[Outcome]:
+async def remember_batch(context: WriteContext, drafts: Sequence[Draft]) -> list[Outcome]:
     """Store up to 500 memories in one transaction; a rejected draft's outcome is its error.
 
     Raises InvalidInput for a batch of another size, and what the embedder and the database raise;
@@ -214,7 +214,7 @@ class Chunked(msgspec.Struct, frozen=True):
         return self.duplicates == len(self.parts)
 
 
-async def remember_chunks(context: MemoryContext, draft: Draft, texts: Sequence[str]) -> Chunked:
+async def remember_chunks(context: WriteContext, draft: Draft, texts: Sequence[str]) -> Chunked:
     """Store a long text in up to 500 parts, all or none; each is a memory with its own vector.
 
     `draft` has the common fields; its content is not used. Equal texts in equal order are the
@@ -231,7 +231,7 @@ async def remember_chunks(context: MemoryContext, draft: Draft, texts: Sequence[
         return await _remember_chunks(context, draft, texts)
 
 
-async def _remember_chunks(context: MemoryContext, draft: Draft, texts: Sequence[str]) -> Chunked:
+async def _remember_chunks(context: WriteContext, draft: Draft, texts: Sequence[str]) -> Chunked:
     def hashed() -> list[str]:
         return [normal_content(context, text).content_hash for text in texts]
 
@@ -262,7 +262,7 @@ async def _remember_chunks(context: MemoryContext, draft: Draft, texts: Sequence
 
 
 async def _occurrence(
-    context: MemoryContext,
+    context: WriteContext,
     draft: Draft,
     name: str,
     at: datetime | None,
@@ -299,7 +299,7 @@ async def _occurrence(
 
 
 async def _remember_whole(
-    context: MemoryContext, drafts: Sequence[Draft]
+    context: WriteContext, drafts: Sequence[Draft]
 ) -> tuple[RememberResult, ...]:
     """Store up to 500 memories, all or none. Raises the error of the first refused draft."""
     prepared, refused = await prepare(context, drafts)
@@ -343,7 +343,7 @@ class Conversation(msgspec.Struct, frozen=True):
 
 
 async def remember_conversation(
-    context: MemoryContext, draft: Draft, turns: Sequence[Turn]
+    context: WriteContext, draft: Draft, turns: Sequence[Turn]
 ) -> Conversation:
     """Store up to 500 turns, all or none.
 
@@ -412,7 +412,7 @@ def _digest(value: object) -> str:
 
 
 async def merge_equal(
-    context: MemoryContext,
+    context: WriteContext,
     drafts: Mapping[int, PreparedDraft],
     results: Mapping[int, object],
     keep: Collection[bytes] = (),
@@ -431,7 +431,7 @@ async def merge_equal(
 
 
 async def _merge_or_store(
-    context: MemoryContext,
+    context: WriteContext,
     found: Memory,
     draft: PreparedDraft,
     last_digest: bytes | None,
@@ -452,7 +452,7 @@ async def _merge_or_store(
 
 
 async def _to_merge(
-    context: MemoryContext, drafts: Mapping[int, PreparedDraft], results: Mapping[int, object]
+    context: WriteContext, drafts: Mapping[int, PreparedDraft], results: Mapping[int, object]
 ) -> tuple[dict[int, Memory], dict[MemoryId, bytes]]:
     """The memories that drafts may add to, by position, and hashes of their last imported fields.
 

@@ -11,8 +11,8 @@ from numpy.typing import NDArray
 from gossip.cores.affinity import quantise_stored
 from gossip.drivers import diff_signing, revision
 from gossip.hooks import Announced
-from node.knowledge.name_links import link_names
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
+from node.memory.derived.name_links import link_names
 from storage.identity.records import DiffKind
 from storage.model import AgentId, Memory, Visibility
 from storage.postgres.pool import Tx
@@ -22,7 +22,7 @@ from storage.rows.mesh.diffs import DiffRow
 
 
 async def revise(
-    tx: Tx, context: MemoryContext, old: Memory, new: Memory, vector: NDArray[np.float32] | None
+    tx: Tx, context: WriteContext, old: Memory, new: Memory, vector: NDArray[np.float32] | None
 ) -> tuple[Memory, set[AgentId]]:
     """Store a new version of a locked row under its id; returns the row and the local recipients.
 
@@ -73,7 +73,7 @@ async def revise(
 
 
 def announcement(
-    context: MemoryContext,
+    context: WriteContext,
     memory: Memory,
     vector: NDArray[np.float32],
     kind: DiffKind,

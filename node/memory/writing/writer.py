@@ -20,13 +20,14 @@ from numpy.typing import NDArray
 
 from gossip.cores.affinity import from_q8
 from gossip.hooks import Announced
-from node.knowledge.name_links import link_names
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.index.correction_index import Predecessor
+from node.memory.context import WriteContext
+from node.memory.derived.name_links import link_names
 from node.memory.imports.exported_memory import find_copies
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
 from node.memory.superseding import corrections, marks
-from node.memory.superseding.correction_index import Predecessor
 from node.memory.superseding.replacement import as_successor, lock_replaced, take_over
 from node.memory.writing.drafts import PreparedDraft, new_memory
 from node.memory.writing.quotas import QuotaExceeded, Usages, size_of
@@ -92,7 +93,7 @@ class CommittedBatch:
     """Local agents with new delivery rows."""
 
 
-async def write_group(context: MemoryContext, batch: Sequence[PreparedDraft]) -> CommittedBatch:
+async def write_group(context: WriteContext, batch: Sequence[PreparedDraft]) -> CommittedBatch:
     """Store drafts of independent callers.
 
     Rows of the autocommit statement stay if the fallback transaction fails; its error becomes the
@@ -128,7 +129,7 @@ async def write_group(context: MemoryContext, batch: Sequence[PreparedDraft]) ->
 
 
 async def write_batch(
-    context: MemoryContext, batch: Sequence[PreparedDraft], *, whole: bool = False
+    context: WriteContext, batch: Sequence[PreparedDraft], *, whole: bool = False
 ) -> CommittedBatch:
     """Store drafts in one transaction; the outcome of a rejected draft is its error.
 
@@ -144,7 +145,7 @@ async def write_batch(
         raise
 
 
-async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outcome]:
+async def publish(context: WriteContext, written: CommittedBatch) -> list[Outcome]:
     """Update the in-memory index, peers and subscribers after a commit; returns its outcomes."""
     if written.expired:
         await context.residency.hide(written.expired)
@@ -173,7 +174,7 @@ async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outco
 
 
 async def _insert_without_conflicts(
-    context: MemoryContext, batch: Sequence[PreparedDraft]
+    context: WriteContext, batch: Sequence[PreparedDraft]
 ) -> dict[int, Memory]:
     """Insert with a single statement; returns the stored rows by position.
 
@@ -212,7 +213,7 @@ async def _insert_without_conflicts(
 
 
 async def _transaction(
-    tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft], whole: bool
+    tx: Tx, context: WriteContext, batch: Sequence[PreparedDraft], whole: bool
 ) -> CommittedBatch:
     written, announced = await store_batch(tx, context, batch, whole=whole)
     written.recipients |= await context.deliveries.deliver(tx, announced)
@@ -220,7 +221,7 @@ async def _transaction(
 
 
 async def store_batch(
-    tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft], *, whole: bool
+    tx: Tx, context: WriteContext, batch: Sequence[PreparedDraft], *, whole: bool
 ) -> tuple[CommittedBatch, list[Announced]]:
     """`write_batch` in the caller's transaction, which delivers the announced ones at its end."""
     now = context.now()
@@ -273,7 +274,7 @@ async def store_batch(
 
 async def _supersede(
     tx: Tx,
-    context: MemoryContext,
+    context: WriteContext,
     prepared: PreparedDraft,
     result: RememberResult,
     earlier: Sequence[Predecessor],
@@ -301,7 +302,7 @@ def _is_new(outcome: Outcome) -> TypeGuard[RememberResult]:
 
 
 async def _admit(
-    tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft], usages: Usages, now: datetime
+    tx: Tx, context: WriteContext, batch: Sequence[PreparedDraft], usages: Usages, now: datetime
 ) -> tuple[dict[int, Outcome], dict[int, Memory], dict[int, Sequence[Predecessor]]]:
     """Outcomes of rejected or imported drafts, the rows to insert, and the rows that they replace.
 
@@ -351,7 +352,7 @@ async def _admit(
 
 
 async def new_row(
-    tx: Tx, context: MemoryContext, prepared: PreparedDraft, epochs: Epochs, now: datetime
+    tx: Tx, context: WriteContext, prepared: PreparedDraft, epochs: Epochs, now: datetime
 ) -> NewMemory:
     """A memory for `insert_rows`, counted for the quotas. Raises QuotaExceeded.
 
@@ -363,7 +364,7 @@ async def new_row(
     return _with_announcements(context, [prepared], {0: memory}, now)[0]
 
 
-async def insert_rows(tx: Tx, context: MemoryContext, made: Sequence[NewMemory]) -> None:
+async def insert_rows(tx: Tx, context: IndexContext, made: Sequence[NewMemory]) -> None:
     """Insert memories in the caller's transaction, which delivers and publishes them.
 
     Raises Conflict when an equal one is stored.
@@ -375,7 +376,7 @@ async def insert_rows(tx: Tx, context: MemoryContext, made: Sequence[NewMemory])
 
 
 async def check_batch(
-    context: MemoryContext, batch: Sequence[PreparedDraft], usages: Usages
+    context: WriteContext, batch: Sequence[PreparedDraft], usages: Usages
 ) -> list[Outcome]:
     """The outcomes that `write_batch` would have now; nothing is stored.
 
@@ -385,7 +386,7 @@ async def check_batch(
 
 
 async def _check(
-    tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft], usages: Usages
+    tx: Tx, context: WriteContext, batch: Sequence[PreparedDraft], usages: Usages
 ) -> list[Outcome]:
     now = context.now()
     outcomes, admitted, _ = await _admit(tx, context, batch, usages, now)
@@ -412,7 +413,7 @@ def _lock_order(batch: Sequence[PreparedDraft]) -> list[int]:
 
 
 async def _find_imported(
-    tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft]
+    tx: Tx, context: IndexContext, batch: Sequence[PreparedDraft]
 ) -> dict[int, Outcome]:
     """Outcomes, by position, of imported memories that exist or were deleted on this node.
 
@@ -433,7 +434,7 @@ async def _find_imported(
 
 
 async def _find_erased(
-    tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft]
+    tx: Tx, context: WriteContext, batch: Sequence[PreparedDraft]
 ) -> dict[int, Outcome]:
     """The errors, by position, of drafts that were captured before an erasure."""
     origins = {
@@ -449,7 +450,7 @@ async def _find_erased(
     return {position: refused[at] for at, position in enumerate(origins) if at in refused}
 
 
-async def _check_writable(tx: Tx, context: MemoryContext, scope: ScopeKey) -> Epochs | MnemeshError:
+async def _check_writable(tx: Tx, context: WriteContext, scope: ScopeKey) -> Epochs | MnemeshError:
     try:
         epochs = await context.node.scopes.epochs_for_write(tx, *scope)
     except (NotHome, ScopeErased) as error:  # NotHome: another node hosts the agent
@@ -470,7 +471,7 @@ async def _check_user(
 
 
 async def _resolve_conflict(
-    tx: Tx, context: MemoryContext, new: NewMemory, now: datetime, written: CommittedBatch
+    tx: Tx, context: IndexContext, new: NewMemory, now: datetime, written: CommittedBatch
 ) -> Outcome:
     """Increment `seen_count` of a live duplicate, or soft-delete an expired one and insert.
 
@@ -523,7 +524,7 @@ async def _reused_key(
 
 
 def _with_announcements(
-    context: MemoryContext,
+    context: WriteContext,
     batch: Sequence[PreparedDraft],
     admitted: Mapping[int, Memory],
     now: datetime,

@@ -200,7 +200,7 @@ class RestrictionPage(CursorPage):
 async def restrict(call: Call, given: RestrictionInput) -> Restricted:
     """Hide memories from all agents and peers until the restriction is lifted."""
     done = await restriction.restrict(
-        call.services.memory, given.memories, actor=call.credential.actor
+        call.services.writing, given.memories, actor=call.credential.actor
     )
     elsewhere = {id_text(one): node_id.hex() for one, node_id in done.elsewhere.items()}
     return Restricted([*map(id_text, done.new)], elsewhere)
@@ -209,7 +209,7 @@ async def restrict(call: Call, given: RestrictionInput) -> Restricted:
 @operation(Permission.ERASE, Route("POST", "/api/restrictions/lift"), rate="admin")
 async def lift_restriction(call: Call, given: RestrictionInput) -> Lifted:
     """Let agents read restricted memories again."""
-    ids = await restriction.lift(call.services.memory, given.memories, actor=call.credential.actor)
+    ids = await restriction.lift(call.services.writing, given.memories, actor=call.credential.actor)
     return Lifted([*map(id_text, ids)])
 
 

@@ -393,7 +393,7 @@ async def restrict_user(call: Call, given: UserInput) -> UserRestriction:
     changed = 0
     for start in range(0, len(ids), MAX_IDS):
         part = ids[start : start + MAX_IDS]
-        done = await restriction.restrict(services.memory, part, actor=call.credential.actor)
+        done = await restriction.restrict(services.writing, part, actor=call.credential.actor)
         changed += len(done.new)
     return UserRestriction(True, changed, others)
 
@@ -406,7 +406,7 @@ async def unrestrict_user(call: Call, given: UserInput) -> UserRestriction:
     if await _is_restricted(call, user):
         raise Conflict("the user is restricted for the agent's project; lift it there")
     hidden = sorted(await services.db.read(restrictions.among, ids))
-    lifted = await restriction.lift(services.memory, hidden, actor=call.credential.actor)
+    lifted = await restriction.lift(services.writing, hidden, actor=call.credential.actor)
     return UserRestriction(False, len(lifted), others)
 
 

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Collection
 
 from gossip.cores.merge_hits import MemberReply
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
-from node.memory.context import MemoryContext
-from node.memory.superseding.correction_index import Role
+from node.index.correction_index import Role
+from node.search.context import SearchContext
 from node.search.hits import RecallHit
 from storage.model import Resident
 from storage.rows.memory import corrections
@@ -20,7 +20,7 @@ Check = Callable[[Collection[RemoteRecord]], Awaitable[set[RemoteRecord]]]
 
 
 async def without_corrected(
-    context: MemoryContext,
+    context: SearchContext,
     own: Collection[RecallHit],
     replies: Collection[MemberReply],
     *checks: Check,

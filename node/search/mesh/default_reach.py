@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from node.memory.context import MemoryContext
-from node.memory.settings import DefaultReach
+from node.search.context import SearchContext
+from node.search.settings import DefaultReach
 from storage.model import AgentProfile, ReadPolicy
 from storage.users import GENERAL
 
 
-def default_reach(context: MemoryContext, agent: AgentProfile) -> DefaultReach:
+def default_reach(context: SearchContext, agent: AgentProfile) -> DefaultReach:
     """The setting `search.reach`, with `local` in place of `project` if there is no need to ask.
 
     A question for an end user stays on this node, since it is as personal as their memories.
@@ -20,7 +20,7 @@ def default_reach(context: MemoryContext, agent: AgentProfile) -> DefaultReach:
     return usual if may_ask and context.lacks_copies(agent.project_id) else "local"
 
 
-def may_ask_by_default(context: MemoryContext) -> bool:
+def may_ask_by_default(context: SearchContext) -> bool:
     """Whether `default_reach` is not `local` for some agent."""
     if context.settings.reach != "project":
         return context.settings.reach != "local"

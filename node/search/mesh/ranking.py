@@ -17,7 +17,7 @@ import trio
 
 from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.hits import HitOrigin, RecallHit, Source, scored_hit
 from node.search.mesh.corrected_hits import without_corrected
 from node.search.prepared_query import PreparedQuery
@@ -96,7 +96,7 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
 
 
 async def rank_checked(
-    context: MemoryContext,
+    context: SearchContext,
     search: PreparedQuery,
     own: Collection[RecallHit],
     replies: Collection[MemberReply],
@@ -140,7 +140,7 @@ async def rank_checked(
 
 
 def rank(
-    context: MemoryContext,
+    context: SearchContext,
     search: PreparedQuery,
     own: Collection[RecallHit],
     replies: Collection[MemberReply],

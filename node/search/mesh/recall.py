@@ -21,7 +21,7 @@ from gossip.gossip_context import GossipContext
 from gossip.questions.ask_driver import MeshAnswer
 from gossip.questions.remote_hits import MeshQuestion, forged, outdated
 from gossip.wire.field_limits import MAX_QUESTION, MAX_WORDS_ASKED
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.degraded import MESH_PARTIAL
 from node.search.hits import HitOrigin
 from node.search.mesh.filter_pairs import write_filters, write_user
@@ -55,7 +55,7 @@ SEND_PAUSE_S: Final = 0.001
 
 
 async def recall_mesh(
-    context: MemoryContext,
+    context: SearchContext,
     mesh: GossipContext,
     query: RecallQuery,
     *,
@@ -91,7 +91,7 @@ async def recall_mesh(
 
 
 async def _recall_mesh(
-    context: MemoryContext,
+    context: SearchContext,
     mesh: GossipContext,
     query: RecallQuery,
     search: PreparedQuery,
@@ -164,7 +164,7 @@ def _is_routine(answer: MeshAnswer | None) -> bool:
     return answer.reason is None and any(each.status == ANSWERED for each in answer.finish.asked)
 
 
-def _project_to_ask(context: MemoryContext, search: PreparedQuery) -> ProjectId | None:
+def _project_to_ask(context: SearchContext, search: PreparedQuery) -> ProjectId | None:
     """The project whose members may have hits; None when every possible hit is local."""
     viewer, filters = search.viewer, search.filters
     agents = readable_agents(viewer, filters.agents)
@@ -177,7 +177,7 @@ def _project_to_ask(context: MemoryContext, search: PreparedQuery) -> ProjectId 
     return viewer.project
 
 
-def _question(context: MemoryContext, search: PreparedQuery, project: ProjectId) -> MeshQuestion:
+def _question(context: SearchContext, search: PreparedQuery, project: ProjectId) -> MeshQuestion:
     return MeshQuestion(
         project,
         search.vector,
@@ -192,7 +192,7 @@ def _question(context: MemoryContext, search: PreparedQuery, project: ProjectId)
 
 
 async def _search_both(
-    context: MemoryContext,
+    context: SearchContext,
     mesh: GossipContext,
     query: RecallQuery,
     question: MeshQuestion,
@@ -247,7 +247,7 @@ async def _within(ends: float, work: Callable[[], Awaitable[T]]) -> T | str:
 
 
 def _result(
-    context: MemoryContext,
+    context: SearchContext,
     query: RecallQuery,
     own: RecallResult,
     answer: MeshAnswer,
@@ -267,7 +267,7 @@ def _result(
     return replace(own, hits=tuple(good), weak=not good, mesh=answer)
 
 
-def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
+def _home_of(context: SearchContext, memory: Resident) -> NodeId:
     """The node that owns the agent of a local hit, as its card (signed key record) states."""
     # A `Resident` is a memory in its compact in-memory form; `foreign` if from another node.
     project = context.access.current.projects.get(memory.project_id or b"")

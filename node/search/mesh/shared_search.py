@@ -7,7 +7,7 @@ from datetime import timedelta, timezone
 import numpy as np
 
 from gossip.wire.messages import Ask, AskInWords
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.mesh.filter_pairs import read_filters, read_user
 from node.search.prepared_query import PreparedQuery
 from node.search.query import read_question
@@ -33,7 +33,7 @@ def member_of(project: ProjectId, users: UserView = GENERAL) -> Viewer:
     )
 
 
-async def search_shared(context: MemoryContext, asked: Ask) -> dict[MemoryId, tuple[float, ...]]:
+async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, tuple[float, ...]]:
     """The best hits that members of the query's project may read, each with its `context`.
 
     Changes neither the access counts of memories nor the in-memory index. Raises InvalidInput.

@@ -36,7 +36,6 @@ from node.api.inputs import (
 )
 from node.api.operation import Call, count_call, operation
 from node.api.route import Route
-from node.memory.settings import RecallReach
 from node.search import recall as searching
 from node.search.hits import RecallHit
 from node.search.mesh.default_reach import default_reach
@@ -44,6 +43,7 @@ from node.search.mesh.recall import recall_mesh
 from node.search.operations.results import Recalled, recalled
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
 from node.search.recall import RecallResult, with_neighbours
+from node.search.settings import RecallReach
 from node.validation import not_allowed, one_of
 from storage.content import normal_label
 from storage.errors import InvalidInput
@@ -209,7 +209,7 @@ def _recalled(call: Call, given: RecallInput, found: RecallResult) -> Recalled:
 )
 async def recall(call: Call, given: RecallInput) -> RecallResult:
     """Search memories by text or vector."""
-    context, query = call.services.memory, query_of(call, given)
+    context, query = call.services.search, query_of(call, given)
     agent, as_of = query.agent, query.as_of
     reach = given.reach or ("local" if given.fast else default_reach(context, agent))
     started = time.perf_counter()

@@ -116,7 +116,7 @@ def _signals(services: Services, hit: RecallHit) -> dict[str, Signal]:
     """The share of each signal in the score; the shares add up to it."""
     shares = {"neighbours": 0.0, "meaning": 0.0, "words": 0.0} | dict(hit.signals)
     signals = {name: Signal(round(share, 6)) for name, share in shares.items()}
-    alpha = services.memory.settings.alpha
+    alpha = services.search.settings.alpha
     for name, own, usual in (("meaning", hit.cosine, alpha), ("words", hit.words, 1 - alpha)):
         signals[name].score = round(own, 6)
         signals[name].weight = round(shares[name] / own if own else usual, 6)

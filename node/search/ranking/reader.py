@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
-from node.memory.settings import MemorySettings
 from node.search.prepared_query import PreparedQuery
 from node.search.ranking.links import names_to_follow, weigh_names
 from node.search.ranking.periods import refers_to_period
+from node.search.settings import SearchSettings
 from storage.kernels.scores import Query
 from storage.kernels.tables import Part
 from storage.model import Resident
@@ -39,7 +39,7 @@ def word_pool(rows: int) -> int:
     return round(WORD_POOL * math.sqrt(max(rows / POOL_ROWS, 1)))
 
 
-def candidates_for(search: PreparedQuery, settings: MemorySettings) -> int:
+def candidates_for(search: PreparedQuery, settings: SearchSettings) -> int:
     """How many candidates the search by vector takes, and about how many that by words."""
     return max(search.wanted, settings.top_k) * OVERFETCH
 
@@ -56,7 +56,7 @@ class Reader:
 
     def query(
         self,
-        settings: MemorySettings,
+        settings: SearchSettings,
         limit: int,
         depth: int,
         rows: int,

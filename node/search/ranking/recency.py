@@ -101,14 +101,14 @@ class _Comparison:
 
     def __init__(self, hits: Sequence[Ranked], question: Question) -> None:
         self._hits, self._question = hits, question
+        self._asked = question.topic_words
         self._known_answers: dict[int, set[int]] = {}
 
     def _answers(self, at: int) -> set[int]:
         """The words of the question that a hit has."""
         if at not in self._known_answers:
             lacks = text_terms(self._hits[at].memory.content).weights.keys().isdisjoint
-            words = self._question.topic_words
-            found = {n for n, forms in enumerate(words) if not lacks(forms)}
+            found = {n for n, forms in enumerate(self._asked) if not lacks(forms)}
             self._known_answers[at] = found
         return self._known_answers[at]
 

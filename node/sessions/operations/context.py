@@ -27,8 +27,6 @@ from node.api.inputs import (
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import Route
-from node.knowledge.traversal import walk_from
-from node.memory.settings import RecallReach
 from node.process.roles import Role
 from node.search import recall as searching
 from node.search.degraded import CATCHING_UP
@@ -42,6 +40,8 @@ from node.search.operations.recall import (
 from node.search.operations.results import MeshSummary, mesh_summary
 from node.search.query import MAX_LIMIT, reads_graph
 from node.search.recall import RecallResult
+from node.search.settings import RecallReach
+from node.search.traversal import walk_from
 from node.sessions.chooser import Wanted, is_own_turn
 from node.sessions.context import (
     Background,
@@ -205,7 +205,7 @@ class UserProfile(Result):
 )
 async def context(call: Call, given: ContextInput) -> PromptContext:
     """What a model should know to answer a prompt, as one text within a budget of tokens."""
-    services, memory = call.services, call.services.memory
+    services, memory = call.services, call.services.search
     agent = call.viewer(given.agent_id)
     key = None if given.session is None else session_key(agent, given.session)
     await _prepare(call)
@@ -255,7 +255,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
 )
 async def profile(call: Call, given: ProfileInput) -> UserProfile:
     """What is known about a user whatever the prompt, as a text and as data."""
-    memory, agent = call.services.memory, call.viewer(given.agent_id)
+    memory, agent = call.services.search, call.viewer(given.agent_id)
     await _prepare(call)
     entries = Entries(memory, agent.for_user(agent.user_id), given.repository)
     filters = Filters(as_of=given.as_of, repository=given.repository)
@@ -337,7 +337,7 @@ def _searched(prompt: str) -> str:
 
 async def _recall(call: Call, agent: AgentProfile, asked: RecallInput) -> RecallResult:
     """The hits for the query; without one, only the walk that finds constraints."""
-    memory = call.services.memory
+    memory = call.services.search
     if asked.query:
         return await recall.handler(call, asked)
     if not (asked.folder and reads_graph(memory, agent)):
@@ -359,7 +359,7 @@ async def _uncrowded(
     if hidden is not None and 2 * sum(is_own_turn(each, hidden) for each in hits) > asked.limit:
         until = min(asked.filters.until or hidden.started_at, hidden.started_at)
         narrower.append(query_of(call, replace(asked, filters=replace(asked.filters, until=until))))
-    return [await searching.recall(call.services.memory, each) for each in narrower]
+    return [await searching.recall(call.services.search, each) for each in narrower]
 
 
 async def _following_up(
@@ -374,5 +374,5 @@ async def _following_up(
     if not ends:
         return []
     together = replace(asked, query=" ".join([*ends, asked.query]))
-    found = await searching.recall(call.services.memory, query_of(call, together))
+    found = await searching.recall(call.services.search, query_of(call, together))
     return [found, *await _uncrowded(call, together, found, hidden)]

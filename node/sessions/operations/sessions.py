@@ -212,7 +212,7 @@ class Transcript(SessionInfo):
 async def start_session(call: Call, given: StartInput) -> SessionInfo:
     """Start a session, or reopen the one with this key."""
     key = session_key(call.agent(given.agent_id), given.session)
-    at = given.captured_at and min(given.captured_at, call.services.memory.now())
+    at = given.captured_at and min(given.captured_at, call.services.index.now())
     return await _info(call, await call.services.sessions.start(key, given.harness, at))
 
 
@@ -296,7 +296,7 @@ async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
         sessions.page, owner, given.limit + 1, given.offset, call.users.all_users
     )
     shown = found[: given.limit]
-    known = await services.db.read(summaries, [each.id for each in shown], services.memory.now())
+    known = await services.db.read(summaries, [each.id for each in shown], services.index.now())
     infos = [_session_info(each, known.get(each.id, ())) for each in shown]
     return SessionPage(infos, len(found) > given.limit)
 
@@ -314,7 +314,7 @@ async def get_session(call: Call, given: SessionQuery) -> Transcript:
     await services.spool.catch_up()
     await services.sessions.store_contexts()
     session = await services.sessions.get(session_key(agent, given.session))
-    viewer, now = services.agents.viewer(agent), services.memory.now()
+    viewer, now = services.agents.viewer(agent), services.index.now()
     turns, contexts, rows = await services.db.read(_transcript, session, given, viewer, now)
     info = await _info(call, session)
     return Transcript(
@@ -362,7 +362,7 @@ def _received(context: LoggedContext, rows: dict[MemoryId, Memory]) -> ReceivedC
 
 
 async def _info(call: Call, session: Session) -> SessionInfo:
-    known = await call.services.db.read(summaries, [session.id], call.services.memory.now())
+    known = await call.services.db.read(summaries, [session.id], call.services.index.now())
     return _session_info(session, known.get(session.id, ()))
 
 

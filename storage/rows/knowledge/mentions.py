@@ -12,14 +12,13 @@ from typing import Final
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.text.entity_names import SEARCHED
 from storage.text.terms import all_of
 
 SQL = load("mentions")
 MAX_SAME_NAME: Final = 20  # most entities that are linked for one name
 MAX_TEXTS: Final = 200
 """Most memories that a new name is linked to; which ones is undefined if there are more."""
-SEARCHED: Final = 2_048
-"""Leading characters of a text that are searched for names."""
 
 
 async def link_names(tx: Tx, sample: Memory, found: Mapping[MemoryId, Collection[str]]) -> None:

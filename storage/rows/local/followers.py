@@ -61,8 +61,8 @@ class History(NamedTuple):
 
     def continues(self, earlier: History) -> bool:
         """Whether it is known to contain every commit that was acknowledged on an earlier one."""
-        is_whole = self.timeline == earlier.timeline or earlier.is_synchronous
-        return self.database == earlier.database and is_whole
+        has_all_commits = self.timeline == earlier.timeline or earlier.is_synchronous
+        return self.database == earlier.database and has_all_commits
 
 
 class Followed(NamedTuple):

@@ -26,7 +26,7 @@ from storage.postgres.queries import load
 SQL = load("node_files")
 NONCE_BYTES: Final = 12
 
-Changes = Mapping[str, bytes | None]
+FileChanges = Mapping[str, bytes | None]
 """New contents by name; None deletes."""
 
 
@@ -79,7 +79,7 @@ class SealedFiles:
         """The names that start with `prefix`."""
         return [name for name in [*self._files] if name.startswith(prefix)]
 
-    def change(self, changes: Changes) -> None:
+    def change(self, changes: FileChanges) -> None:
         """Commit changes atomically. Blocks, as a synced write of a file does.
 
         Not for the asyncio thread. Raises NotActive, and what the database raises.
@@ -109,7 +109,7 @@ class SealedFiles:
             files = await self._since(tx, 0)
         self._files, self._version = files, version
 
-    async def store(self, tx: Tx, changes: Changes, least: int = 1) -> int:
+    async def store(self, tx: Tx, changes: FileChanges, least: int = 1) -> int:
         """Write changes within a transaction, but not to memory; returns their version."""
         version: int = await tx.fetchval(SQL.next_version, least=least)
         gone = [self._id(name) for name, data in changes.items() if data is None]
@@ -145,7 +145,7 @@ class SealedFiles:
         async with self._updating:
             await self._database.on_loop(lambda tx: self.load(tx, anew), readonly=True)
 
-    async def _change(self, changes: Changes) -> None:
+    async def _change(self, changes: FileChanges) -> None:
         async with self._updating:
             version = await self._database.on_loop(lambda tx: self.store(tx, changes))
             for name, data in changes.items():

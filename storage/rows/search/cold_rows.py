@@ -34,13 +34,13 @@ from storage.rows.memory.memories import FoundRow, from_row, split_ids
 SQL = load("cold_rows")
 
 
-class Changes(NamedTuple):
+class RowChanges(NamedTuple):
     """What has changed between two snapshots of a database."""
 
     server: str
     """Changes with every restart and failover. Snapshots of two servers need a mark to compare."""
     snapshot: str
-    is_whole: bool
+    is_complete: bool
     """False if changes are missing, and a copy must be rebuilt."""
     written: list[MemoryId]
     deleted: NDArray[np.int64]
@@ -50,15 +50,15 @@ class Changes(NamedTuple):
 
 async def changes(
     tx: Tx, since: str | None, mark: Mark | None = None, snapshot: str | None = None
-) -> Changes:
+) -> RowChanges:
     """The changes since a snapshot, if the database has `mark`; none without a snapshot.
 
     `snapshot` is one that was just taken, and saves two round trips on a replica.
     """
     row = await generations.fetch_changes(tx, SQL.changes, since, snapshot, mark=mark)
     written, deleted = split_ids(row["written"]), np.array(row["deleted"], np.int64)
-    return Changes(
-        row["server"], row["snapshot"], row["is_whole"], written, deleted, row["newest_mark"]
+    return RowChanges(
+        row["server"], row["snapshot"], row["is_complete"], written, deleted, row["newest_mark"]
     )
 
 

@@ -2,7 +2,7 @@
 
 -- name: changes
 -- The present snapshot, with the ids of the rows written and the keys of those deleted by
--- transactions that it sees and `since` does not. `is_whole` is false if the database lacks `mark`,
+-- transactions that it sees and `since` does not. `is_complete` is false if the database lacks `mark`,
 -- has gone back behind `since`, or has dropped such deletions. See `generations.fetch_changes`.
 WITH bounds AS MATERIALIZED (
     SELECT pg_snapshot_xmin(s) AS oldest, pg_snapshot_xmax(s) AS first,
@@ -16,7 +16,7 @@ SELECT coalesce(:snapshot::text, pg_current_snapshot()::text) AS snapshot,
        (:mark::bytea IS NULL OR has_mark(:mark::bytea)) AND b.first <= b.next AND NOT EXISTS (
            SELECT FROM node_state n
            WHERE n.key = 'deletions_dropped' AND encode(n.value, 'escape')::xid8 >= b.oldest
-             AND encode(n.value, 'escape')::xid8 < b.next) AS is_whole,
+             AND encode(n.value, 'escape')::xid8 < b.next) AS is_complete,
        (SELECT coalesce(string_agg(w.id, ''::bytea), ''::bytea) FROM (
             SELECT id FROM memories WHERE changed >= b.first AND changed < b.next
             UNION ALL SELECT id FROM memories WHERE changed = ANY (b.running)) w) AS written,

@@ -245,7 +245,7 @@ def test_only_a_first_start_explains_itself_on_a_terminal(
     ("module", "later"),
     [
         ("mnemesh.embedded", "anyio trio msgspec"),
-        ("node.runtime.run", "httpx uvicorn starlette networkx node.knowledge.relations"),
+        ("node.serving.run", "httpx uvicorn starlette networkx node.knowledge.relations"),
     ],
 )
 def test_a_start_does_not_wait_for_what_can_be_imported_later(module: str, later: str) -> None:

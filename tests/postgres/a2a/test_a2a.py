@@ -19,7 +19,7 @@ from node.a2a import bindings, skills, task_feed, tasks
 from node.a2a.operations import tasks as operations
 from node.a2a.skills import Sender
 from node.access.authority import TRUSTED_LOCAL
-from node.http.application import Application
+from node.asgi.application import Application
 from storage.model import ReadPolicy
 from storage.rows.maintenance import a2a_tasks
 from tests.support.a2a_calls import (

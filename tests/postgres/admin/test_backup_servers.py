@@ -143,7 +143,7 @@ def test_a_dump_of_the_whole_database_by_an_earlier_release_restores(
     run("migrate", "--path", tmp_path / "node", dsn=dsn)
     server.sql(ROWS, *OF_THE_OPERATOR, database=name)
     whole = property(lambda _: ["--no-owner", "--no-privileges", "--no-comments"])
-    monkeypatch.setattr(dump.Source, "options", whole)
+    monkeypatch.setattr(dump.DumpSource, "options", whole)
     superuser = dsn.replace("mnemesh@", "postgres@")
     run("backup", tmp_path / "backup", "--path", tmp_path / "node", dsn=superuser)
     restored, dsn = new_database(server)

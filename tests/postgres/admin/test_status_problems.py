@@ -99,7 +99,7 @@ def failed_snapshot(services: Services) -> None:
 
 
 def loading(services: Services) -> None:
-    services.memory.residency.state.degrade("the snapshot was rejected")
+    services.index.residency.state.degrade("the snapshot was rejected")
 
 
 def rejected_reload(services: Services) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from erasure import legal_holds
-from node.agents.removal import remove_agent
+from node.memory.agent_removal import remove_agent
 from storage.model import Scope, ScopeKind
 from storage.rows.privacy.holds import HoldFacts
 from tests.support.memory import World

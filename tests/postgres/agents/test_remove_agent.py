@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.agents.removal import RemovedAgent, remove_agent
 from node.memory import forget as ending
+from node.memory.agent_removal import RemovedAgent, remove_agent
 from storage.errors import Conflict, NotFound
 from storage.model import ReadPolicy, Visibility
 from tests.support.memory import World

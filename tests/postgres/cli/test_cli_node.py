@@ -15,10 +15,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from erasure import removal
 from erasure.settings import ErasureSettings
+from node.asgi import server
 from node.cli.command_group import Failure
 from node.cli.main import cli
 from node.cli.node_api import Node
-from node.http import server
 from node.importing.origins import Origin
 from node.memory import forget as ending
 from node.privacy.operations.subjects import EraseSelectionInput

@@ -70,8 +70,8 @@ from erasure import (
     verification,
 )
 from gossip.drivers import content_fetch, inbound, repair
-from node.agents import moving
 from node.index.snapshot_schedule import Snapshots
+from node.memory import agent_moves as moving
 from node.memory.imports.exported_memory import find_copies
 from node.privacy import tiers
 from storage.model import selection_of

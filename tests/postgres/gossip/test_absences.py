@@ -118,12 +118,12 @@ async def test_copies_are_marked_until_missed_deletions_have_arrived(
     await away.start()  # after a stop too short for a quarantine
 
     for fast in (False, True):
-        found = await recall(away.context, RecallQuery(query=ROSES, agent=reader, fast=fast))
+        found = await recall(away.searching, RecallQuery(query=ROSES, agent=reader, fast=fast))
         hits = recalled(away.services, found, 10).results
         assert found.degraded == (CATCHING_UP,)
         assert sum(hit.unconfirmed is True for hit in hits) == len(ids)
     query = RecallQuery(query=own.content, agent=reader, limit=1)
-    assert (await recall(away.context, query)).degraded == ()
+    assert (await recall(away.searching, query)).degraded == ()
     rows = await away.mesh.replica.db.read(memories.by_ids, [ids[0], own.id])
     marked = {row.id: memory_info(away.services, row).unconfirmed is True for row in rows}
     assert marked == {ids[0]: True, own.id: False}
@@ -131,10 +131,10 @@ async def test_copies_are_marked_until_missed_deletions_have_arrived(
     await author.start()
 
     async def has_caught_up() -> bool:
-        return not away.context.is_catching_up(project)
+        return not away.searching.is_catching_up(project)
 
     await until(has_caught_up, "the deletions")
-    found = await recall(away.context, RecallQuery(query=ROSES, agent=reader))
+    found = await recall(away.searching, RecallQuery(query=ROSES, agent=reader))
     assert found.degraded == ()
     assert {hit.memory.id for hit in found.hits} - {own.id} == {ids[0]}
 
@@ -159,7 +159,7 @@ async def test_an_answer_is_partial_while_members_are_cut_off(town: Town) -> Non
             there.mesh.own_digests.drop()
             here.mesh.digests.forget(there.id)
         query = RecallQuery(query=SHIPS, agent=asker)
-        found = await recall_mesh(here.context, here.mesh, query, auto=False)
+        found = await recall_mesh(here.searching, here.mesh, query, auto=False)
         summary = recalled(here.services, found, 10).mesh
         assert (summary.partial, summary.members, summary.unreachable) == (True, 2, 1)
         assert summary.answered == len(found.hits) == (text is not None)

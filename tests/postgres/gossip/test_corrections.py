@@ -128,7 +128,7 @@ async def test_nodes_without_copies_correct_what_they_find_by_asking(town):
 
     async def asks(who):
         query = RecallQuery(query="staging port", agent=who.agent)
-        found = await recall_mesh(who.node.context, who.node.mesh, query, auto=False)
+        found = await recall_mesh(who.node.searching, who.node.mesh, query, auto=False)
         return {hit.memory.content for hit in found.hits}
 
     wrong = await ann.says(WRONG, type="constraint", pinned=True)

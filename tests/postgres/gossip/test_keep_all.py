@@ -61,12 +61,12 @@ async def test_a_recall_asks_by_default_only_while_the_node_does_not_keep_everyt
     writer = await ann.agent("docker", SHIPS, team, ReadPolicy.SHARED)
     reader = await bob.agent("cook", SOUP, team, ReadPolicy.SHARED)
     await ann.linked(bob)
-    context = replace(bob.context, settings=replace(bob.context.settings, reach="project"))
+    context = replace(bob.searching, settings=replace(bob.searching.settings, reach="project"))
     assert default_reach(context, reader) == "local"
 
     await holds(bob, (await ann.remember(writer, SHIPS)).id)
     await bob.mesh.profile_exchange.publish()
     assert default_reach(context, reader) == "project"
-    assert default_reach(bob.context, reader) == "local"  # an existing workspace
+    assert default_reach(bob.searching, reader) == "local"  # an existing workspace
     assert default_reach(context, replace(reader, users=UserView("eve"))) == "local"
     assert default_reach(context, replace(reader, read_policy=ReadPolicy.ISOLATED)) == "local"

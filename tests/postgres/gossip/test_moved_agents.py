@@ -15,11 +15,11 @@ from erasure import driver, requests
 from erasure.requests import EraseRequest
 from node.access.authority import Credential
 from node.access.tokens import Permission
-from node.agents import moving
 from node.agents.operations.agents import AdoptInput, MoveInput, adopt_agent, move_agent
 from node.agents.registry import AgentRegistry
 from node.api.inputs import parse
 from node.api.operation import Call, Operation
+from node.memory import agent_moves as moving
 from node.memory import modify as modifying
 from node.memory.modify import Changes
 from node.memory.writing.drafts import Draft

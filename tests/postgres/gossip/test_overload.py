@@ -86,12 +86,12 @@ async def test_copies_are_unconfirmed_from_the_moment_that_a_stalled_process_wak
     quarantines, now = b.mesh.replica.quarantines, b.mesh.replica.now
 
     async def has_caught_up() -> bool:
-        return not b.context.is_catching_up(writer.project_id)
+        return not b.searching.is_catching_up(writer.project_id)
 
     await until(has_caught_up, "the first pull")
     watch = quarantines.is_stalled.__self__
     watch._beat = type(now())(now().wall_ms - 35_000, now().mono_ms - 35_000)
-    assert b.context.is_catching_up(writer.project_id)
+    assert b.searching.is_catching_up(writer.project_id)
     pulls = b.count("repair_sessions_total", "tombstones")
     await until(has_caught_up, "another pull")
     assert quarantines.stalls == 1

@@ -102,14 +102,14 @@ async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
     memory = await there.remember(docker, WORDS)
     await there.remember(docker, f"{WORDS}, says the diary", visibility=Visibility.PRIVATE)
     await there.remember(replace(docker, project_id=None), f"{WORDS} at home")
-    assert await search_shared(there.context, asked) == {memory.id: ()}
+    assert await search_shared(there.searching, asked) == {memory.id: ()}
     for guard, other in (
         ("project=project", "project=None"),
         ("NO_AGENT", repr(docker.id)),
     ):
         with monkeypatch.context() as patch:
             replace_guard(patch, member_of, guard, other)
-            assert {*await search_shared(there.context, asked)} - {memory.id}, guard
+            assert {*await search_shared(there.searching, asked)} - {memory.id}, guard
 
     async def stale(_: Ask) -> dict[MemoryId, tuple[float, ...]]:
         return {memory.id: ()}
@@ -152,4 +152,4 @@ async def test_a_question_whose_vector_ends_in_half_a_number_is_refused(town: To
     node = await town.node("there")
     asked = structs.replace(words_of(bytes(16)), model=node.mesh.replica.model[:64], vector=b"odd")
     with pytest.raises(InvalidInput, match="not match this model"):
-        await search_shared(node.context, asked)
+        await search_shared(node.searching, asked)

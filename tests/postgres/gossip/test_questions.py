@@ -59,7 +59,7 @@ QUESTION = "how much does the crane lift"
 
 async def ask(node: MeshNode, agent: AgentProfile, text: str = QUESTION) -> RecallResult:
     query = RecallQuery(query=text, agent=agent)
-    return await recall_mesh(node.context, node.mesh, query, auto=False)
+    return await recall_mesh(node.searching, node.mesh, query, auto=False)
 
 
 async def two_nodes(town: Town) -> tuple[MeshNode, AgentProfile, MeshNode, AgentProfile, ProjectId]:
@@ -208,6 +208,13 @@ async def test_digests_move_only_for_a_question_and_only_after_a_change(
     monkeypatch.setattr(QuestionExchange, "take", note)
     here, gardener, there, docker, project = await two_nodes(town)
     memory = await there.remember(docker, WORDS)
+    may_dial, dial = trio.Event(), trio.open_tcp_stream
+
+    async def held_dial(*args: Any) -> trio.SocketStream:
+        await may_dial.wait()
+        return await dial(*args)
+
+    monkeypatch.setattr(trio, "open_tcp_stream", held_dial)
     await here.stop()
     await here.start()
     here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=50)
@@ -216,6 +223,7 @@ async def test_digests_move_only_for_a_question_and_only_after_a_change(
     assert early.mesh.partial
     here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=30_000)
     assert read == []
+    may_dial.set()
     assert await is_told(here, gardener, memory.id)  # it waits for the link
     assert {type(each) for each in read} == {DigestPull, DigestMsg, AskInWords, TellInContext}
 
@@ -256,7 +264,7 @@ async def test_members_that_do_not_help_leave_the_local_answer(
 
     with trio.fail_after(20):
         found = await ask(here, gardener)
-    alone = await recall(here.context, RecallQuery(query=QUESTION, agent=gardener))
+    alone = await recall(here.searching, RecallQuery(query=QUESTION, agent=gardener))
     assert found.mesh is not None
     assert found.mesh.partial is (way != "lie")
     assert [(hit.memory.id, hit.score) for hit in found.hits] == [
@@ -385,7 +393,7 @@ async def test_a_members_conversation_is_ranked_with_its_context(
     for position, (who, text) in enumerate(turns):
         await there.remember(docker, text, who=who, sequence="chat", position=position)
     text = "how much does the crane lift, says Ann?"
-    local = (await recall(there.context, RecallQuery(query=text, agent=docker))).hits
+    local = (await recall(there.searching, RecallQuery(query=text, agent=docker))).hits
     remote = (await ask(here, gardener, text)).hits
     assert turns[0][1] in [hit.memory.content for hit in remote]
     if reads_questions:

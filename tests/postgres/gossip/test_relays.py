@@ -86,7 +86,7 @@ async def test_copies_questions_and_tombstones_pass_a_relay_that_sees_none_of_th
     unwanted = await ann.remember(writer, "violins need rosin")
     bob.mesh.replica.ask = replace(bob.mesh.replica.ask, deadline_ms=30_000)
     query = RecallQuery(query="violins need rosin", agent=reader)
-    answer = await recall_mesh(bob.context, bob.mesh, query, auto=False)
+    answer = await recall_mesh(bob.searching, bob.mesh, query, auto=False)
     assert answer.hits[0].memory.id == unwanted.id
     assert not await hub.has(long.id)
     assert len(seen) > len(long.content)

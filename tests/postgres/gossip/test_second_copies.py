@@ -56,7 +56,7 @@ async def test_a_holder_is_asked_for_the_memories_of_a_member_that_is_offline(to
 
     async def is_found() -> bool:
         query = RecallQuery(query=SHIPS, agent=reader)
-        found = await recall_mesh(bob.context, bob.mesh, query, auto=False, by_default=True)
+        found = await recall_mesh(bob.searching, bob.mesh, query, auto=False, by_default=True)
         return [hit.memory.id for hit in found.hits] == [fact.id] and not found.degraded
 
     await until(is_found, "the author answers")

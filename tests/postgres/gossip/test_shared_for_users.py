@@ -80,4 +80,4 @@ async def test_members_answer_with_what_is_shared_for_the_asking_user(town: Town
     for agent in (gardener, replace(gardener, users=UserView("cy"))):
         assert not (await ask(here, agent)).hits
     query = RecallQuery(query=QUESTION, agent=for_ann)
-    assert not (await recall_mesh(here.context, here.mesh, query, auto=True)).hits
+    assert not (await recall_mesh(here.searching, here.mesh, query, auto=True)).hits

@@ -103,7 +103,7 @@ async def test_everything_reaches_a_member_without_a_link(
     await unlinked(nodes, project)
     here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=60_000)
     query = RecallQuery(query="how much does the crane lift", agent=writer)
-    found = await recall_mesh(here.context, here.mesh, query, auto=False)
+    found = await recall_mesh(here.searching, here.mesh, query, auto=False)
     assert answer.id in [hit.memory.id for hit in found.hits], found.mesh
 
     async def is_acknowledged() -> bool:
@@ -170,7 +170,7 @@ async def test_a_question_reaches_a_member_whose_link_is_just_closing(town, monk
 
     async def is_answered():
         query = RecallQuery(query="how much does the crane lift", agent=asker)
-        found = await recall_mesh(here.context, here.mesh, query, auto=False)
+        found = await recall_mesh(here.searching, here.mesh, query, auto=False)
         return answer.id in [hit.memory.id for hit in found.hits]
 
     await (await here.mesh.members.connect(far.id)).aclose(overlay.IDLE)

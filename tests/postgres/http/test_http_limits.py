@@ -13,7 +13,8 @@ import trio
 from starlette.requests import Request
 
 from node.api.problems import BodyTooLarge
-from node.http import connections, endpoint, server
+from node.asgi import server
+from node.http import connections, endpoint
 from node.memory import reads
 from tests.support.services import LOCAL, Edge, asking, edge
 from tests.support.spies import reached, spy

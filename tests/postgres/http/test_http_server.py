@@ -12,7 +12,8 @@ import httpx
 import pytest
 import trio
 
-from node.http import endpoint, server
+from node.asgi import server
+from node.http import endpoint
 from node.memory import reads
 from storage.errors import StartRefused
 from tests.support.services import Edge, asking, config, edge

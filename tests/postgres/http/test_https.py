@@ -15,9 +15,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from node.asgi import server
 from node.cli.main import cli
 from node.config.sections import TlsSection
-from node.http import connections, server, tls_acceptor
+from node.http import connections, tls_acceptor
 from node.memory.delivery.feed import Feed
 from storage.errors import StartRefused
 from tests.support.services import Edge, asking, edge
@@ -80,7 +81,7 @@ async def test_the_command_line_trusts_the_certificate_of_its_own_node(
 async def test_a_silent_handshake_ends(
     edge: Edge, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.http.asgi_server.HEAD_S", 0.2)
+    monkeypatch.setattr("node.asgi.asgi_server.HEAD_S", 0.2)
     make_certificate(edge.services.workspace.root)
     edge.configure(network={"port": 0, "tls": TLS})
     url = await nursery.start(server.serve, edge.services)

@@ -12,8 +12,8 @@ import trio
 
 from node.access.authority import Authority
 from node.access.tokens import TokenSecret
+from node.asgi import server
 from node.config.sections import AuthSection
-from node.http import server
 from node.runtime.app import wall
 from tests.support.services import LOCAL, Edge, asking, edge, served
 

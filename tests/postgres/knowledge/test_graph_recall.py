@@ -7,14 +7,14 @@ from typing import Any, NoReturn
 
 import pytest
 
-from node.knowledge.entity_names import names_in
 from node.knowledge.make_changes import apply_all
-from node.knowledge.traversal import folder_names, walk_from
 from node.search.hits import Source
+from node.search.traversal import folder_names, walk_from
 from storage.model import AgentProfile
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.rows.knowledge import graph_walk
 from storage.rows.knowledge.graph_walk import MAX_CLAIMS, TraversalConfig, WalkedClaim
+from storage.text.entity_names import names_in
 from tests.postgres.knowledge.test_ontology_changes import asked
 from tests.support.memory import World
 
@@ -33,7 +33,7 @@ def test_names_are_runs_of_words_without_their_punctuation() -> None:
 async def walked(world: World, agent: AgentProfile, text: str, **start: Any) -> list[WalkedClaim]:
     """What a walk from the entities of a question finds."""
     walk = walk_from(agent, text, **start)
-    await walk.run(world.context)
+    await walk.run(world.searching)
     return [*walk.claims]
 
 
@@ -178,7 +178,7 @@ async def test_a_recall_whose_walk_fails_still_answers(
     async def fail(*_: object) -> NoReturn:
         raise DatabaseUnavailable
 
-    monkeypatch.setattr("node.knowledge.traversal.walk", fail)
+    monkeypatch.setattr("node.search.traversal.walk", fail)
     answer = await world.recall(ann, "harbour opens at dawn")
     assert (answer.degraded, answer.walk) == (("graph: unavailable",), ())
     assert answer.hits
@@ -227,4 +227,4 @@ async def test_a_walk_that_passes_its_deadline_returns_what_it_has_read(
     answer = await world.recall(ann, "harbour")
     assert [each.content for each in answer.walk] == ["no horns", "opens at dawn"]
     assert answer.degraded == ("graph: deadline",)
-    assert world.context.last_walks[ann.id].timed_out
+    assert world.searching.last_walks[ann.id].timed_out

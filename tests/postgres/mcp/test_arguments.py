@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from node.knowledge.entity_names import LINK_TYPES
 from node.mcp.catalog import HEADERS, TOOLS
+from storage.text.entity_names import LINK_TYPES
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]

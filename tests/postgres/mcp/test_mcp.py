@@ -292,7 +292,7 @@ async def test_without_a_node_the_server_starts_and_says_so(tmp_path: Path) -> N
 
 @pytest.mark.slow
 def test_the_sdk_is_imported_only_where_it_is_used() -> None:
-    code = "import sys, node.cli.main, node.runtime.run; print('mcp' in sys.modules)"
+    code = "import sys, node.cli.main, node.serving.run; print('mcp' in sys.modules)"
     ended = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, check=True)
     assert ended.stdout.strip() == b"False"
 

@@ -63,7 +63,7 @@ async def test_a_walk_that_hangs_ends_with_the_deadline(
     async def hang(_: object, __: object) -> None:
         await trio.sleep_forever()
 
-    monkeypatch.setattr("node.knowledge.traversal.GraphWalk.run", hang)
+    monkeypatch.setattr("node.search.traversal.GraphWalk.run", hang)
     world.configure(recall_deadline_s=0.2)
     answer = await world.recall(ann, "harbour opens at dawn")
     assert answer.walk == ()

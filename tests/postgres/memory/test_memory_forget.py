@@ -12,9 +12,9 @@ import trio
 
 from erasure import tombstone as erasing
 from erasure.tombstone import SignedTombstone
-from node.agents.removal import RemovedAgent, remove_agent
 from node.memory import forget as ending
 from node.memory import reads
+from node.memory.agent_removal import RemovedAgent, remove_agent
 from storage.errors import InvalidInput, NotFound, StateConflict
 from storage.filters import Filters
 from storage.identity import clock, records

@@ -9,10 +9,10 @@ import numpy as np
 import pytest
 import trio
 
-from node.agents.moving import leaving_memories
 from node.memory import forget as ending
 from node.memory import modify as modifying
 from node.memory import reads
+from node.memory.agent_moves import leaving_memories
 from node.memory.modify import Changes, VersionConflict
 from node.memory.writing.drafts import Draft, prepare
 from node.memory.writing.quotas import Usages
@@ -460,7 +460,7 @@ async def test_a_memory_erased_since_it_was_found_is_not_merged_or_archived(worl
     agent = await world.agent("a1")
     memory = await erased_under_hold(world, agent)
     draft = Draft(content=memory.content, agent_id=agent.id, project_id=None, tags=("new",))
-    prepared, _ = await prepare(world.context, [draft])
+    prepared, _ = await prepare(world.searching, [draft])
     assert (await modifying.merge(world.context, memory, prepared[0])).merged == ()
     assert await modifying.archive_all(world.context, agent, actor="test") == 0
     assert memory.id not in world.graph

@@ -359,7 +359,7 @@ async def test_the_fast_way_touches_no_database(world: World) -> None:
         def __getattr__(self, name: str) -> object:
             raise AssertionError(f"{name} was called")
 
-    world.context.db = NoDatabase()  # type: ignore[assignment]
+    world.searching.db = NoDatabase()  # type: ignore[assignment]
     assert await world.found(agent, TEXT, fast=True) == {memory.id}
 
 
@@ -454,7 +454,7 @@ async def test_a_search_that_fails_or_hangs_is_named_and_residents_answer(
     world.context.residency.evict([cold.id])
     assert await world.context.cold.catch_up()
     searches = (full_text.search, cold_rows.nearest, cold_rows.records)
-    world.context.db = Stalled(world.db, failure, *searches)  # type: ignore[assignment]
+    world.searching.db = Stalled(world.db, failure, *searches)  # type: ignore[assignment]
     answer = await world.recall(agent, TEXT)
     assert answer.degraded == (f"cold: {reason}",)
     assert [(hit.memory.id, hit.words) for hit in answer.hits] == [(memory.id, 1.0)]
@@ -492,7 +492,7 @@ async def test_an_answer_does_not_wait_for_a_reload(
     world.context.residency.evict([memory.id])
     world.configure(recall_deadline_s=0.5)
     stalled = Stalled(world.db, failure, memories.with_vectors)
-    world.context.db = stalled  # type: ignore[assignment]
+    world.searching.db = stalled  # type: ignore[assignment]
     assert await world.found(agent, TEXT) == {memory.id}
     assert (await reads.get(world.context, agent, memory.id)).id == memory.id
     assert memory.id not in world.graph

@@ -14,7 +14,7 @@ import trio
 
 from node.memory import forget as ending
 from node.memory import reads
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.writing import remember as storing
 from node.memory.writing.drafts import Draft, PreparedDraft
 from node.memory.writing.remember import remember_batch
@@ -507,7 +507,7 @@ async def test_nobody_waits_for_the_commit_of_a_long_text(
     ann, bob = await world.agent("ann"), await world.agent("bob")
     write_group, begun = storing.write_group, trio.Event()
 
-    async def slow(context: MemoryContext, batch: Sequence[PreparedDraft]) -> CommittedBatch:
+    async def slow(context: WriteContext, batch: Sequence[PreparedDraft]) -> CommittedBatch:
         if batch[0].draft.agent_id == ann.id:
             begun.set()
             await trio.sleep_forever()

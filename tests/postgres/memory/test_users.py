@@ -45,7 +45,7 @@ async def found(edge: Edge, **more: Any) -> set[str]:
 
 
 def evict_all(edge: Edge) -> None:
-    residency = edge.services.memory.residency
+    residency = edge.services.index.residency
     residency.evict([each.id for each in residency.graph.residents()])
 
 

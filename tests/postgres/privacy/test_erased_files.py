@@ -12,7 +12,7 @@ from erasure import driver, requests
 from erasure.requests import ErasureStatus
 from node.agents.identity_files import make_identity_files
 from node.agents.registry import NameBeingErased
-from node.agents.removal import remove_agent
+from node.memory.agent_removal import remove_agent
 from storage.errors import ScopeErased
 from storage.model import AgentProfile, id_text
 from tests.support.erasure_nodes import agent as scope_of

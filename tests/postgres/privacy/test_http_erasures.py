@@ -19,7 +19,7 @@ from erasure.offline.verify import verify_files
 from erasure.requests import requester_of
 from erasure.settings import DAY_MS
 from erasure.tier_registry import OTHER_TIERS
-from node.http.application import Application
+from node.asgi.application import Application
 from node.http.openapi import ALL_ROUTES
 from node.version import commit
 from storage.identity import clock
@@ -309,7 +309,7 @@ async def test_an_erasure_forgets_where_recalls_went_in_the_graph(edge: Edge) ->
     assert (
         await edge.post("/api/memory/recall", {"agent_id": "bob", "query": "Lovelace"})
     ).is_success
-    walks = edge.services.memory.last_walks
+    walks = edge.services.search.last_walks
     assert len(walks) == 1
     await erased(edge, "bob")
     assert walks == {}

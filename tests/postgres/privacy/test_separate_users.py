@@ -134,7 +134,7 @@ async def test_each_user_has_their_own_values_of_a_claim(edge: Edge, way: str) -
     (claim,) = facts("lives in Oslo")["claims"]
     payload = claim | {"replaces": "lives in Nantes"}
     await apply_all(
-        edge.services.memory,
+        edge.services.writing,
         edge.services.agents.named(edge.services.reloader.current.agent.name),
         [ChangeRequest(operation="add_claim_value", payload=payload, actor="test")],
     )

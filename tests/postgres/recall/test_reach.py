@@ -78,7 +78,7 @@ async def test_an_agent_reaches_no_further_over_the_mesh(world: World) -> None:
 
     async def is_asked_for(agent: AgentProfile) -> bool:
         query = RecallQuery(query="tea", agent=agent)
-        found = await recall_mesh(world.context, world.services.mesh, query, auto=False)
+        found = await recall_mesh(world.searching, world.services.mesh, query, auto=False)
         assert found.mesh is not None
         return found.mesh.reason != NOT_READABLE
 
@@ -99,7 +99,7 @@ async def test_a_token_reaches_no_further_over_the_mesh(
     monkeypatch.setattr(listener, "_same_user", lambda _: False)
     edge = port.edge
     await harbour(edge)
-    graph = edge.services.memory.residency.graph
+    graph = edge.services.index.residency.graph
     ids = await memories(edge, "tea")
     told = {name: graph.get(parse_id(each, "id")) for name, each in ids.items()}
     for who, (scope, agent) in CREDENTIALS.items():

@@ -123,7 +123,7 @@ async def test_a_caller_has_one_slow_search_at_a_time(world: World, monkeypatch)
     ended = trio.Event()
 
     async def search(task_status: trio.TaskStatus[None]) -> None:
-        async with world.context.metadata_searches.take(ann.id):
+        async with world.searching.metadata_searches.take(ann.id):
             task_status.started()
             await ended.wait()
 
@@ -139,7 +139,7 @@ async def test_a_caller_has_one_slow_search_at_a_time(world: World, monkeypatch)
 async def test_a_search_that_nothing_waits_for_ends(world: World) -> None:
     ann = await world.agent("ann")
     memory = await world.store(ann, "the harbour opens")
-    search = await prepare(world.context, RecallQuery(query="harbour", agent=ann))
+    search = await prepare(world.searching, RecallQuery(query="harbour", agent=ann))
     (resident,) = [r for r in world.context.residency.graph.residents() if r.id == memory.id]
     accept = ResidentFilter(search, 0)
     assert accept(resident)

@@ -256,7 +256,7 @@ async def test_words_answer_while_the_embedder_is_down(world):
         async def embed(self, texts):
             raise EmbeddingUnavailable("503")
 
-    world.context.query_embedder = Down()
+    world.searching.query_embedder = Down()
     answer = await world.recall(agent, "invoices")
     assert [hit.memory.content for hit in answer.hits] == [OTHERS[3]]
     assert answer.degraded == ("embed: embedding_unavailable",)
@@ -270,12 +270,12 @@ async def test_the_reranker_reorders_hits_and_is_left_out_when_late(world, tmp_p
         await world.store(agent, text)
     assert await texts(world, agent, "drink", limit=1) == ["a drink"]
     folder = write_cross_encoder(tmp_path / "model", {"tea": 11.0, "a": -5.0}, endless_on="forever")
-    world.context.reranker = load_reranker(RerankerSettings(folder, deadline_ms=60_000))
+    world.searching.reranker = load_reranker(RerankerSettings(folder, deadline_ms=60_000))
     assert "reranker" in (await world.recall(agent, "drink")).hits[0].signals
-    world.configure(weights={**world.context.settings.weights, "reranker": 100})
+    world.configure(weights={**world.searching.settings.weights, "reranker": 100})
     assert await texts(world, agent, "drink", limit=1) == ["a drink of tea"]
 
-    world.context.reranker = load_reranker(RerankerSettings(folder, deadline_ms=50))
+    world.searching.reranker = load_reranker(RerankerSettings(folder, deadline_ms=50))
     await world.store(agent, "a drink forever")
     answer = await world.recall(agent, "drink", limit=1)
     assert (answer.hits[0].memory.content, answer.degraded) == ("a drink", ("reranker: deadline",))

@@ -31,8 +31,8 @@ FROM pg_proc WHERE proname ~ '^pg_(current_wal|last_wal|walfile|control)'"""
 
 
 async def save(services: Services) -> None:
-    await services.memory.cold.tick()
-    await services.memory.cold.save()
+    await services.index.cold.tick()
+    await services.index.cold.save()
     stamp = await services.workers.snapshots.stamp()
     await trio.to_thread.run_sync(lambda: services.workers.snapshots.write_now(stamp=stamp))
 
@@ -48,7 +48,7 @@ async def texts(world: World, agent: AgentProfile, query: str, *, cold: bool = F
 
 
 def segments(services: Services) -> set[str]:
-    return {each.path.name for each in services.memory.cold.index.files}
+    return {each.path.name for each in services.index.cold.index.files}
 
 
 async def test_a_reader_that_was_stopped_during_a_failover_serves_the_new_state(site: Site) -> None:

@@ -21,11 +21,11 @@ from node.config.reload import Reloader
 from node.config.secret_store import SecretStore
 from node.process.roles import Role
 from node.process.workspace import Workspace
-from node.runtime import standby
 from node.runtime.app import open_node
 from node.runtime.failover import StartAgain
 from node.runtime.failover_start import WAS_ACTIVE, Candidate
 from node.services import Services
+from node.serving import standby
 from storage.errors import NotActive, StartRefused, ungrouped
 from storage.identity.keyring import KeyStore
 from storage.model import Scope, ScopeKind

@@ -62,7 +62,7 @@ async def test_short_facts_survive_a_long_history(edge: Edge, user, is_cold) -> 
     await say(edge, DAYS[1], "the boiler is a Vaillant from 2009", "Thanks.", user_id=user)
     await pad(edge, "long", user_id=user)
     if is_cold:
-        residency = edge.services.memory.residency
+        residency = edge.services.index.residency
         assert residency.evict([each.id for each in residency.graph.residents()]) > 80
     found = await post(edge, "context", query="Is risotto a good idea?", user_id=user)
     assert "- assistant: Any allergies?\n- user: Yes, prawns.\n" in found["text"]
@@ -145,7 +145,7 @@ async def test_a_vital_answer_outlasts_the_newest_memories(edge: Edge, monkeypat
     await pad(edge, "long")
     await edge.world.change("UPDATE memories SET standing = NULL")  # as 0.4 stored them
     await statement_scan.scan(edge.services.db)
-    residency = edge.services.memory.residency
+    residency = edge.services.index.residency
     for place in ("resident", "question cold", "cold", "only in rows"):
         assert await profile(edge) == ["Any allergies? → Yes, prawns."], place
         assert "Yes, prawns." in await text(edge, "Explain the tax brackets"), place
@@ -154,7 +154,7 @@ async def test_a_vital_answer_outlasts_the_newest_memories(edge: Edge, monkeypat
             leaving = [each for each in leaving if each.content == "Any allergies?"]
         residency.evict([each.id for each in leaving])
         if place == "cold":
-            edge.services.memory.cold.report_damage(OSError())
+            edge.services.index.cold.report_damage(OSError())
 
 
 async def test_a_statement_keeps_the_words_that_deny_it(edge: Edge) -> None:

@@ -100,7 +100,7 @@ async def test_a_context_is_the_same_when_its_memories_are_cold(edge: Edge) -> N
     await say(edge, "2026-04-02", "The branch in Jena lost my parcel.", "We will send another.")
     hot = await sections(edge, "hello!", user_id="ann", session="new")
     assert (len(hot["profile"]), len(hot["recent"])) == (2, 2)
-    residency = edge.services.memory.residency
+    residency = edge.services.index.residency
     assert residency.evict([each.id for each in residency.graph.residents()]) >= 5
     assert await sections(edge, "hello!", user_id="ann", session="new") == hot
 

@@ -36,7 +36,7 @@ async def test_a_database_named_by_its_address_is_dumped_and_restored(
 
     async def write(tx: Tx) -> None:
         facts = await node_state.describe(tx)
-        dump.dump(dump.Source(dsn(database_target), facts.snapshot), file, lambda: None)
+        dump.dump(dump.DumpSource(dsn(database_target), facts.snapshot), file, lambda: None)
 
     async with open_database(asyncio_thread, database_target, SETTINGS) as db:
         await db.transact(node_state.put, "answer", b"42")
@@ -55,7 +55,7 @@ async def test_a_database_named_by_its_address_is_dumped_and_restored(
 def test_a_server_that_cannot_be_dumped_names_the_reason_and_what_to_do(tmp_path: Path) -> None:
     address = f"postgresql://me:secret@/x?host={tmp_path}"
     with pytest.raises(dump.DumpFailed) as failed:
-        dump.dump(dump.Source(address, "00000003-1"), tmp_path / "dump", lambda: None)
+        dump.dump(dump.DumpSource(address, "00000003-1"), tmp_path / "dump", lambda: None)
     assert "No such file or directory" in str(failed.value)
     assert "Put a pg_dump that matches the server's version on PATH" in str(failed.value)
     assert "secret" not in str(failed.value)
@@ -90,4 +90,6 @@ def test_the_error_of_the_tool_on_path_is_named_too(
     monkeypatch.setattr(dump, "_programs", lambda name, external: ["/bin/false"] * 2)
     monkeypatch.setattr(dump, "_first_error", Mock(side_effect=["no TLS", "wrong password"]))
     with pytest.raises(dump.DumpFailed, match="no TLS; on PATH: wrong password"):
-        dump.dump(dump.Source("postgresql://me@a/x", "00000003-1"), tmp_path / "dump", lambda: None)
+        dump.dump(
+            dump.DumpSource("postgresql://me@a/x", "00000003-1"), tmp_path / "dump", lambda: None
+        )

@@ -16,7 +16,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from node.runtime.start import announce_added_user
+from node.serving.start import announce_added_user
 from storage.errors import StartRefused
 from storage.postgres import data_folder, embedded, install
 from storage.postgres.asyncio_thread import AsyncioThread

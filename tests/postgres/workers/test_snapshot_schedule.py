@@ -18,7 +18,7 @@ from node.admin.doctor.graph_audit import audit_graph
 from node.memory.forget import forget
 from node.monitoring.node_problems import graph_problems
 from node.privacy.tiers import _snapshot
-from node.runtime.run import _save_clock_reserve
+from node.serving.run import _save_clock_reserve
 from storage.hot.snapshot import FORMAT, NAME, REFUSED
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.database_errors import DatabaseUnavailable

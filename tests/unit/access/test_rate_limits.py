@@ -6,9 +6,9 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from node.access import authority
-from node.access.authority import RateLimiter
+from node.access import rate_limits
 from node.access.open_watches import WATCHES, WATCHES_OF_ACTOR, OpenWatches
+from node.access.rate_limits import RateLimiter
 from node.access.refusals import TooManyRequests, TooManyWatches
 from node.config.sections import RateLimit, VolumeLimit
 from storage.model import EPOCH
@@ -65,7 +65,7 @@ def test_bytes_count_beside_calls_and_after_them() -> None:
 
 
 def test_the_number_of_counters_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(authority, "MAX_COUNTERS", 3)
+    monkeypatch.setattr(rate_limits, "MAX_COUNTERS", 3)
     limiter = RateLimiter(lambda: EPOCH)
     for number in range(10):
         limiter.spend(f"actor {number}", "forget", LIMIT)

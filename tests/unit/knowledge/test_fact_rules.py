@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from node.knowledge.entity_names import strict_key
 from node.knowledge.fact_rules import MAX_OF_A_KIND, find_facts
+from storage.text.entity_names import strict_key
 
 TEXT = """
 The plan is in [[Harbour Notes|the notes]] and in [[Harbour Notes#May]].

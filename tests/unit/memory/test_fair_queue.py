@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from node.memory.writing.fair_queue import PAUSE_FACTOR, CallerLocks, FairQueue
+from node.process.fair_queue import PAUSE_FACTOR, CallerLocks, FairQueue
 
 ANN, BOB = b"a" * 16, b"b" * 16
 

@@ -12,7 +12,7 @@ import pytest
 import trio
 import trio.testing
 
-from node.memory.maps.cache import MapCache, MapKey, MemoryMap
+from node.index.map_cache import MapCache, MapKey, MemoryMap
 from node.memory.maps.maker import RETRY_S, MapMaker
 from storage.health import Health
 from storage.model import AgentProfile, Viewer

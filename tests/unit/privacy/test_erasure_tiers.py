@@ -21,7 +21,7 @@ from gossip.drivers.relay_cache import RelayCache, RelayedDiff
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests, _Built
 from gossip.wire.messages import DigestMsg
-from node.memory.maps.cache import MapCache, MapKey, MemoryMap
+from node.index.map_cache import MapCache, MapKey, MemoryMap
 from node.privacy.tiers import (
     _agent_files,
     _digests,

@@ -13,7 +13,7 @@ PROGRAM = """
 import resource
 resource.setrlimit(resource.RLIMIT_NOFILE, ({soft}, {hard}))
 from node.http.connections import most_connections
-from node.runtime.start import allow_many_files
+from node.serving.start import allow_many_files
 allow_many_files()
 print(resource.getrlimit(resource.RLIMIT_NOFILE)[0], most_connections())
 """

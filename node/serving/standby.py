@@ -99,7 +99,7 @@ async def _check_same_node(services: Services) -> None:
 
 async def _check_model(services: Services) -> None:
     stored = await services.db.read(memories.stored_model)
-    if stored not in (None, services.memory.embedder.model_id):
+    if stored not in (None, services.index.embedder.model_id):
         raise StartAgain("the memories were embedded with another model")
 
 

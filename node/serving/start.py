@@ -91,10 +91,10 @@ def run_node(
             threads.submit(commit)
             if config.embedding.provider == "bundled":
                 threads.submit(load_bundled)
-            from node.runtime.run import run_prepared
+            from node.serving.run import run_prepared
 
             if not on_demand:
-                import_module("node.http.asgi_server")
+                import_module("node.asgi.asgi_server")
         gc.freeze()  # modules are never garbage
         gc.enable()
         run_prepared(

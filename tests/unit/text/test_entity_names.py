@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.knowledge import entity_names
-from node.knowledge.entity_names import canonical, refusal_of_name, slot_key, stored_name
 from storage.errors import InvalidInput
+from storage.text import entity_names
+from storage.text.entity_names import canonical, refusal_of_name, slot_key, stored_name
 
 
 def test_names_are_compared_without_case_and_runs_of_blanks() -> None:

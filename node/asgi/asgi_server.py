@@ -15,7 +15,7 @@ import trio
 import uvicorn
 from uvicorn.server import ServerState
 
-from node.http.application import Application
+from node.asgi.application import Application
 from node.http.connections import HEAD_S, LimitedProtocol, WaitingConnections
 from node.http.tls_acceptor import TlsAcceptor
 from node.services import Services

@@ -18,7 +18,7 @@ class WalkReport(msgspec.Struct, frozen=True):
     claims: int
     """Number of claims, including memories that only mention an entity."""
     constraints: int  # claims that state a rule
-    is_whole: bool
+    is_complete: bool
     """False when the walk failed or took too long."""
     timed_out: bool
     source: str | None

@@ -5,19 +5,18 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from node.knowledge.entity_names import names_in
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
 from storage.items.values import ITEM
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import mentions
-from storage.rows.knowledge.mentions import SEARCHED
+from storage.text.entity_names import SEARCHED, names_in
 
 SHORT_TEXTS = 1 << 11
 """Characters scanned for names on the event loop (5 ms); longer input goes to a thread."""
 
 
-async def link_names(tx: Tx, context: MemoryContext, stored: Sequence[Memory]) -> None:
+async def link_names(tx: Tx, context: IndexContext, stored: Sequence[Memory]) -> None:
     """Link new texts of agents with a knowledge graph, in the transaction that stores them.
 
     Key-value items are skipped: they hold program data that is overwritten often.

@@ -8,7 +8,7 @@ from __future__ import annotations
 import msgspec
 
 from node.agents.directory import DEFAULT_AGENT
-from node.memory.context import MemoryContext
+from node.memory.context import WriteContext
 from node.memory.forget import forget_all
 from node.memory.modify import archive_all
 from storage.errors import Conflict
@@ -27,7 +27,7 @@ class RemovedAgent(msgspec.Struct, frozen=True):
 
 
 async def remove_agent(
-    context: MemoryContext, agent: AgentProfile, *, purge: bool, actor: str = "api"
+    context: WriteContext, agent: AgentProfile, *, purge: bool, actor: str = "api"
 ) -> RemovedAgent:
     """Remove an agent and archive its memories; `purge` forgets them and its knowledge graph.
 

@@ -27,11 +27,11 @@ from gossip import service
 from node.access.cluster_keys import HOW, cluster_key, take_new_token_secret
 from node.admin import keyring_start, restore
 from node.agentport import listener
+from node.asgi.server import serve
 from node.config.load import Config, load_config
 from node.config.reload import Reloader
 from node.config.reloads import Reloads
 from node.embed.embedder_health import PROBE_INTERVAL_S
-from node.http.server import serve
 from node.memory.superseding import corrections
 from node.monitoring.gauges import measure
 from node.process import heap_trim, service_manager
@@ -43,11 +43,12 @@ from node.process.roles import Role
 from node.process.signals import Signals, receive_signals
 from node.process.workspace import Workspace
 from node.readers import active
-from node.runtime import failover, late_replay, standby
+from node.runtime import failover, late_replay
 from node.runtime.app import open_node, sync_roster
 from node.runtime.failover_start import Candidate
 from node.runtime.switched_model import Handover
 from node.services import Services
+from node.serving import standby
 from node.telemetry.logs import open_logs
 from node.workers import statement_scan
 from node.workers.disk_space import WalLimit, check_free_space
@@ -400,7 +401,7 @@ def _become_ready(services: Services, signals: Signals, announce: Announce) -> N
     service_manager.notify("READY=1")
     announce(f"ready: node {services.local.node_id.hex()}")
     # Residents are the memories in the in-memory index.
-    log.info("ready", extra={"data": {"residents": len(services.memory.residency.graph)}})
+    log.info("ready", extra={"data": {"residents": len(services.index.residency.graph)}})
     signals.serving = True
 
 
@@ -430,7 +431,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(partial(repeat, lambda: UNPURGED_S, forgets, name="forgets"))
     agent = services.registry.keep_default  # owns the node's own writes
     nursery.start_soon(partial(repeat, lambda: 1.0, agent, name="default agent"))
-    nursery.start_soon(corrections.run, services.memory)
+    nursery.start_soon(corrections.run, services.writing)
     nursery.start_soon(services.workers.retention.run, settled_s)
     nursery.start_soon(services.workers.model_worker.run)
     scan, hourly = partial(statement_scan.scan, services.db), lambda: statement_scan.INTERVAL_S
@@ -438,12 +439,12 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     with services.local.in_background():
         nursery.start_soon(services.workers.eviction.run)
     nursery.start_soon(services.workers.snapshots.run)
-    residency = services.memory.residency  # the in-memory index; "cold" memories are outside it
+    residency = services.index.residency  # the in-memory index; "cold" memories are outside it
     words, wanted = residency.keep_words, partial(residency.load_wanted, services.db)
     # `words` maintains the full-text index; `wanted` loads queued cold memories.
     nursery.start_soon(partial(repeat, lambda: 1.0, words, name="words", first_after=0.0))
     nursery.start_soon(partial(watch, lambda: 1.0, wanted, name="cold memories"))
-    follow = services.memory.cold.tick
+    follow = services.index.cold.tick
     nursery.start_soon(partial(repeat, lambda: 1.0, follow, name="cold index", first_after=0.0))
     trim = heap_trim.HeapTrim().tick
     nursery.start_soon(partial(repeat, lambda: heap_trim.INTERVAL_S, trim, name="heap"))
@@ -541,7 +542,7 @@ async def _finish_forgets(services: Services) -> None:
     """Purge memories whose forget was interrupted, or whose erasure has sent no notice."""
     while True:
         done = await services.db.transact(finish_unpurged, services.local, UNPURGED_BATCH)
-        await services.memory.residency.forget(done)
+        await services.index.residency.forget(done)
         if len(done) < UNPURGED_BATCH:
             return
 

@@ -18,7 +18,7 @@ from node.services import Services
 from storage.errors import StartRefused
 
 if TYPE_CHECKING:
-    from node.http.application import Application
+    from node.asgi.application import Application
 
 BACKLOG: Final = 512  # connections that wait to be accepted
 
@@ -60,7 +60,7 @@ async def serve(
             announced = {workspace.url_certificate: certificate} | announced
 
         async def load() -> None:
-            module = await trio.to_thread.run_sync(import_module, "node.http.asgi_server")
+            module = await trio.to_thread.run_sync(import_module, "node.asgi.asgi_server")
             await nursery.start(module.run, services, listener, BACKLOG, tls, make_application)
 
         async with trio.open_nursery() as nursery:

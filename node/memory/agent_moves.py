@@ -21,7 +21,8 @@ from numpy.typing import NDArray
 
 from erasure import tombstone
 from node.agents.directory import DEFAULT_AGENT
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
+from node.memory.context import WriteContext
 from storage.content import check_text
 from storage.errors import Conflict, InvalidInput, NotHome
 from storage.identity import clock
@@ -87,7 +88,7 @@ class MovingAgent(msgspec.Struct, frozen=True):
     hlc: Hlc
 
 
-async def hand_over(context: MemoryContext, agent: AgentProfile, home: NodeId) -> MovingAgent:
+async def hand_over(context: WriteContext, agent: AgentProfile, home: NodeId) -> MovingAgent:
     """Stop being the home of an agent, and return what `home` needs to take it.
 
     Can be repeated until `home` has taken it. Raises Conflict unless `home` is another member of
@@ -115,7 +116,7 @@ async def hand_over(context: MemoryContext, agent: AgentProfile, home: NodeId) -
 
 
 async def leaving_memories(
-    context: MemoryContext, agent_id: AgentId
+    context: IndexContext, agent_id: AgentId
 ) -> AsyncIterator[list[MovedMemory]]:
     """All memories of an agent, deleted ones included, by id."""
     after = b""
@@ -142,7 +143,7 @@ async def _page(tx: Tx, own: NodeId, agent_id: AgentId, after: MemoryId) -> list
 
 
 async def take_memories(
-    context: MemoryContext, agent_id: AgentId, lines: Sequence[Mapping[str, Any]]
+    context: IndexContext, agent_id: AgentId, lines: Sequence[Mapping[str, Any]]
 ) -> tuple[int, int]:
     """Store memories of an agent that moves here; returns the stored and refused counts.
 
@@ -181,7 +182,7 @@ def _read(agent_id: AgentId, line: Mapping[str, Any]) -> MovedMemory | None:
 
 async def _store(
     tx: Tx,
-    context: MemoryContext,
+    context: IndexContext,
     agent_id: AgentId,
     given: Sequence[MovedMemory],
     vectors: NDArray[np.float32],
@@ -235,7 +236,7 @@ async def _replace(tx: Tx, old: Memory, new: Memory) -> bool:
 
 
 async def _ended(
-    tx: Tx, context: MemoryContext, agent_id: AgentId, given: Sequence[MovedMemory]
+    tx: Tx, context: IndexContext, agent_id: AgentId, given: Sequence[MovedMemory]
 ) -> set[MemoryId]:
     """The ids of memories that were deleted, or erased with their agent, project or user.
 
@@ -264,7 +265,7 @@ def _origin(row: Memory) -> EarlierRow:
 
 
 async def adopt_agent(
-    context: MemoryContext, profile: AgentProfile, key: Ed25519PrivateKey, after: Hlc
+    context: WriteContext, profile: AgentProfile, key: Ed25519PrivateKey, after: Hlc
 ) -> AgentProfile:
     """Make this node the home of an agent, with cards that are newer than `after`.
 
@@ -283,14 +284,14 @@ async def adopt_agent(
     return agent
 
 
-def _check_clock(context: MemoryContext, newest: Hlc) -> None:
+def _check_clock(context: IndexContext, newest: Hlc) -> None:
     """Raise Conflict for a future timestamp, which would advance the clock at the next start."""
     if context.node.clock.observe(newest) is not ObserveResult.ACCEPTED:
         ahead = clock.millis(newest) - clock.wall_ms(context.now)
         raise Conflict(f"this node's clock is {ahead / 1000:,.0f} s behind the old home node's")
 
 
-async def follow_cards(context: MemoryContext) -> None:
+async def follow_cards(context: WriteContext) -> None:
     """Release the agents whose newest card names another member node as their home.
 
     If the agent was adopted without an export file, its unshared memories stay here for a later
@@ -303,7 +304,7 @@ async def follow_cards(context: MemoryContext) -> None:
                 await _follow_card(context, agent_id)
 
 
-def _other_home(context: MemoryContext, cards: Iterable[Card]) -> Card | None:
+def _other_home(context: IndexContext, cards: Iterable[Card]) -> Card | None:
     """The newest of an agent's cards, if it names another member node."""
     card = max(cards, key=lambda each: each.hlc, default=None)
     if card is None or card.home_node == context.node.node_id:
@@ -311,7 +312,7 @@ def _other_home(context: MemoryContext, cards: Iterable[Card]) -> Card | None:
     return card if card.home_node in context.access.current.nodes() else None
 
 
-async def _follow_card(context: MemoryContext, agent_id: AgentId) -> None:
+async def _follow_card(context: WriteContext, agent_id: AgentId) -> None:
     """Release one agent. Reads its cards again, since an adoption may have replaced them."""
     keys = context.node.keys
     card = _other_home(context, await context.db.read(registry.cards_of, agent_id))
@@ -330,7 +331,7 @@ async def _follow_card(context: MemoryContext, agent_id: AgentId) -> None:
     keys.remove_agent(agent_id)
 
 
-async def has_moved_on(context: MemoryContext, newest: Card) -> bool:
+async def has_moved_on(context: IndexContext, newest: Card) -> bool:
     """Whether an agent that this node does not host has left it since its `newest` card.
 
     If not, its adoption here was undone by an older card, as in release 0.3, and can be repeated.
@@ -339,7 +340,7 @@ async def has_moved_on(context: MemoryContext, newest: Card) -> bool:
     return newest.home_node != context.node.node_id or move is None or move.hlc > newest.hlc
 
 
-async def _delete_unshared(tx: Tx, context: MemoryContext, agent_id: AgentId) -> list[MemoryId]:
+async def _delete_unshared(tx: Tx, context: IndexContext, agent_id: AgentId) -> list[MemoryId]:
     """Purge a page of unshared memories; returns their ids. Those under legal hold are hidden."""
     await graphs.lock_all(tx, agent_id)  # lock order: knowledge graph first, then memory rows
     ids = await memories.unshared_of(tx, agent_id, PAGE)

@@ -11,12 +11,11 @@ from typing import Final
 import numpy as np
 import trio
 
-from node.knowledge.entity_names import canonical, names_in
-from node.knowledge.walk_report import WalkReport
-from node.memory.context import MemoryContext
+from node.search.context import SearchContext
 from node.search.hits import RecallHit, Source, best_of, claim_score, path_matcher
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import RecallQuery, now_ms, reads_graph
+from node.search.walk_report import WalkReport
 from storage.content import normal_label
 from storage.errors import MnemeshError
 from storage.filters import NO_FILTERS, Filters
@@ -30,6 +29,7 @@ from storage.rows.knowledge.graph_walk import (
     WalkStart,
     walk,
 )
+from storage.text.entity_names import canonical, names_in
 from storage.text.terms import query_words
 
 FOLDERS: Final = 2
@@ -51,7 +51,7 @@ class GraphWalk:
     """Constraints first, then the claims of the start entities."""
     timed_out: bool = False
 
-    async def run(self, context: MemoryContext) -> None:
+    async def run(self, context: SearchContext) -> None:
         """Read the claims of the start entities and of the entities that they link to.
 
         What was read before the timeout, a cancellation or an error stays.
@@ -73,7 +73,7 @@ class GraphWalk:
         # Load them into the in-memory ("hot") vector index, whose memories are called residents.
         await context.residency.reload(context.db, [each.id for each in self.claims])
 
-    def report(self, now: datetime, *, is_whole: bool) -> WalkReport:
+    def report(self, now: datetime, *, is_complete: bool) -> WalkReport:
         """The report for `traversal/status`."""
         reasons = [STARTS[each.start] for each in self.entities if each.start]
         return WalkReport(
@@ -82,7 +82,7 @@ class GraphWalk:
             len(self.entities),
             len(self.claims),
             sum(each.kind == "constraint" for each in self.claims),
-            is_whole,
+            is_complete,
             self.timed_out,
             next(iter(reasons), None if self.start.session is None else "session_key"),
             self.agent.user_id,
@@ -112,7 +112,7 @@ def folder_names(path: str) -> list[str]:
     return [*dict.fromkeys(part for part in parts[-FOLDERS:] if len(part) >= MIN_FOLDER_CHARS)]
 
 
-def walk_of(context: MemoryContext, query: RecallQuery) -> GraphWalk | None:
+def walk_of(context: SearchContext, query: RecallQuery) -> GraphWalk | None:
     """The traversal for a recall, if it has anything to start from and the agent a graph."""
     has_start = query.query or query.entities or query.folder or query.session
     if not has_start or not reads_graph(context, query.agent):
@@ -122,7 +122,7 @@ def walk_of(context: MemoryContext, query: RecallQuery) -> GraphWalk | None:
 
 
 def with_claims(
-    context: MemoryContext,
+    context: SearchContext,
     search: PreparedQuery,
     limit: int,
     ranked: Sequence[RecallHit],

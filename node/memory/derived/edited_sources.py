@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from node.memory.context import MemoryContext
+from node.index.context import IndexContext
 from node.memory.soft_delete import soft_delete_rows
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
@@ -20,7 +20,7 @@ _NAMES: Final = ("entity", "name", "source_entity", "target_entity")
 
 
 async def withdraw_unsupported(
-    tx: Tx, context: MemoryContext, old: Memory, new: Memory, keep: Collection[bytes] = ()
+    tx: Tx, context: IndexContext, old: Memory, new: Memory, keep: Collection[bytes] = ()
 ) -> list[MemoryId]:
     """Follow a change of a memory's text; returns the derived memories that were deleted.
 

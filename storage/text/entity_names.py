@@ -16,8 +16,9 @@ from typing import Final
 from storage.content import normal_label
 from storage.errors import InvalidInput
 from storage.model import find_id
-from storage.rows.knowledge.mentions import SEARCHED
 
+SEARCHED: Final = 2_048
+"""Leading characters of a text that are searched for names."""
 MAX_NAME: Final = 256
 """Maximum characters of a name or key."""
 GENERAL: Final = "general"

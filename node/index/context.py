@@ -1,0 +1,38 @@
+"""What every reader and writer of memories needs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+
+from node.agents.directory import AgentDirectory
+from node.embed.embedder import Embedder
+from node.index.cold_tier import ColdTier
+from node.index.residency import Residency
+from storage.local_node import LocalNode
+from storage.model import AgentId
+from storage.postgres.pool import Database
+from storage.rows.mesh.registry import LiveAccess
+
+
+@dataclass(kw_only=True)
+class IndexContext:
+    """The stored memories, their indexes, and who may read them.
+
+    `SearchContext` and `WriteContext` add their own parts, and share these objects.
+    """
+
+    node: LocalNode
+    now: Callable[[], datetime]
+    """The wall clock, as a timezone-aware UTC time."""
+    db: Database
+    residency: Residency
+    """Keeps the hot graph (in-memory vector index) in step with the rows."""
+    cold: ColdTier
+    """The index on disk, which finds memories outside the hot graph, too."""
+    embedder: Embedder
+    agents: AgentDirectory
+    access: LiveAccess
+    graph_owners: set[AgentId]
+    """Agents that have, or had, a knowledge graph."""

@@ -1,7 +1,7 @@
 """Requests that await a reply, for trio and for asyncio.
 
 They wake the waiting task directly: an event would cost a fifth of the client's time for a recall
-that searches only the in-memory index.
+that searches by vector alone.
 """
 
 from __future__ import annotations

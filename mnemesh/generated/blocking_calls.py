@@ -204,7 +204,7 @@ class BlockingCalls(ABC):
     ) -> Answer:
         """Search memories by text or vector, best match first.
 
-        `limit`: 1 to 50 hits. `fast`: search only the in-memory vector index. `superseded`:
+        `limit`: 1 to 50 hits. `fast`: search by vector alone. `superseded`:
         include memories that newer ones replace. `filters`: from `mnemesh.client.filters`.
         `deadline_ms`: 1 to 60000; returns the hits found by then, and `Answer.degraded` names the
         missing searches. `reach`: `local`; `mesh` also asks the project's other nodes, which

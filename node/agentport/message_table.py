@@ -189,7 +189,7 @@ def _recall(services: Services, request: messages.Recall) -> RecallInput:
         query=request.query,
         limit=request.limit,
         include_superseded=request.superseded,
-        fast=request.fast,  # search only the in-memory index
+        fast=request.fast,
         deadline_ms=request.deadline_ms,
         filters=_filters(request.filters),
         now=_local_time(request.now),

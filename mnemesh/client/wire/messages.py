@@ -97,7 +97,7 @@ class Recall(Message, tag=4, frozen=True):
     query: Annotated[str, Meta(max_length=16 << 10)] = ""  # characters
     vector: Vector | None = None  # of the node's model; replaces the embedding of `query`
     limit: Annotated[int, Meta(ge=1, le=50)] = 10  # hits
-    fast: bool = False  # only the in-memory vector search
+    fast: bool = False  # search by vector alone
     superseded: bool = False  # also memories that newer ones replace
     filters: RecallFilters | None = None
     deadline_ms: Annotated[int, Meta(ge=1, le=60_000)] | None = None  # partial hits after it

@@ -68,7 +68,7 @@ async def recall_mesh(
     not count. Raises as `recall`; a member or network failure gives a partial answer, reported in
     `degraded`. `by_default` halves the deadline, and reports absent members only if nobody answers.
     """
-    if query.fast:  # `fast` searches only the in-memory index; `reach` asks for other nodes
+    if query.fast:  # a `fast` recall never leaves this node
         raise InvalidInput("fast and reach cannot be combined")
     asked_at = begun = trio.current_time()
     search = await prepare(context, query)

@@ -136,7 +136,7 @@ class RecallInput(Input):
     limit: Annotated[int, clamped(10, 1, 50)] = 10
     around: Around = 0
     include_superseded: bool = False
-    fast: bool = False  # search only the in-memory vector index
+    fast: bool = False  # search by vector alone
     explain: bool = False
     deadline_ms: DeadlineMs = None
     filters: HitFilters = field(default_factory=HitFilters)
@@ -161,7 +161,7 @@ class SearchQuery(HitFilters):
     about: Name | None = None  # only memories of this agent
     limit: Annotated[int, clamped(10, 1, 50)] = 10
     include_superseded: Flag = False
-    fast: Flag = False  # search only the in-memory index
+    fast: Flag = False  # search by vector alone
     explain: Flag = False
     deadline_ms: DeadlineMs = None
     reach: RecallReach | None = None  # whether other nodes are queried, too

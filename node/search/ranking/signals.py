@@ -1,7 +1,9 @@
 """The signals of a hit's score, which `storage/kernels/scores.py` computes.
 
 The weights were fitted by a listwise softmax on the data of `ops/dev bench quality`, which also
-shows what each signal adds.
+shows what each signal adds. A higher fixed weight for the cosine and centred vectors do not improve
+the ranking. A vector for each word (MaxSim) adds less than 0.005 to recall@10, and would be more
+data for an erasure to cover.
 """
 
 from __future__ import annotations

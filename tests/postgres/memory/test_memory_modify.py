@@ -460,7 +460,7 @@ async def test_a_memory_erased_since_it_was_found_is_not_merged_or_archived(worl
     agent = await world.agent("a1")
     memory = await erased_under_hold(world, agent)
     draft = Draft(content=memory.content, agent_id=agent.id, project_id=None, tags=("new",))
-    prepared, _ = await prepare(world.searching, [draft])
+    prepared, _ = await prepare(world.context, [draft])
     assert (await modifying.merge(world.context, memory, prepared[0])).merged == ()
     assert await modifying.archive_all(world.context, agent, actor="test") == 0
     assert memory.id not in world.graph

@@ -24,10 +24,10 @@ async def indexed_after(workspace: Workspace, server: PostgresServer, text: str)
         trio.open_nursery() as nursery,
         open_node(workspace, Reloader(load().config, load), nursery) as node,
     ):
-        await remember_batch(node.memory, [Draft(text, node.agents.resolve(None).id)])
-        await node.memory.cold.tick()
-        await node.memory.cold.save()
-        return node.memory.cold.index.rows
+        await remember_batch(node.writing, [Draft(text, node.agents.resolve(None).id)])
+        await node.index.cold.tick()
+        await node.index.cold.save()
+        return node.index.cold.index.rows
 
 
 @pytest.mark.slow

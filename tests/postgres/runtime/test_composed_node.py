@@ -260,9 +260,9 @@ async def test_metrics_show_the_work_of_embedder_graph_and_database(
     restarted.write({})
     with trio.fail_after(120):
         async with restarted.node() as node:
-            bob, graph = await node.registry.put("bob"), node.memory.residency.graph
-            await remember(node.memory, Draft(content="The kiln is cold", agent_id=bob.id))
-            await recall(node.memory, RecallQuery(query="kiln", agent=bob))
+            bob, graph = await node.registry.put("bob"), node.index.residency.graph
+            await remember(node.writing, Draft(content="The kiln is cold", agent_id=bob.id))
+            await recall(node.search, RecallQuery(query="kiln", agent=bob))
             await trio.to_thread.run_sync(graph.rebuild)
             await measure(node)
     value = node.metrics.registry.get_sample_value
@@ -313,7 +313,7 @@ async def test_another_model_is_refused_with_the_way_back(
         async with restarted.node() as node:
             vector = np.ones(8, np.float32)
             draft = Draft("Kettles whistle.", node.agents.resolve(DEFAULT_AGENT).id, vector=vector)
-            await remember(node.memory, draft)
+            await remember(node.writing, draft)
         restarted.fixed["embedding"] |= {"model": "fancy"}
         restarted.write({})
         try:
@@ -356,8 +356,8 @@ async def test_a_ceiling_in_bytes_applies_at_the_start_and_on_reload(
     restarted.write({"eviction": {"ceiling": "1MiB"}})
     with trio.fail_after(120):
         async with restarted.node() as node:
-            ceilings = [node.memory.residency.graph.stats().ceiling]
+            ceilings = [node.index.residency.graph.stats().ceiling]
             restarted.write({"eviction": {"ceiling": "2MiB"}})
             await node.reloads.run()
-            ceilings.append(node.memory.residency.graph.stats().ceiling)
+            ceilings.append(node.index.residency.graph.stats().ceiling)
     assert ceilings == [845, 1_691]

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.e2e
 REPORTING_NODE = """
 import sys, trio
 from node.cli.main import main
-from node.runtime import run
+from node.serving import run
 start = run._start_workers
 async def report(services):
     mark = services.workspace.root / "resting"

@@ -22,7 +22,7 @@ TIMEOUT_S = 60.0
 BATCH = 250
 BUSY_NODE = """
 import sys, time, trio
-from node.runtime import run
+from node.serving import run
 from node.cli.main import main
 start = run._start_workers
 def start_with_a_thread(nursery, *others):

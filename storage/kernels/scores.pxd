@@ -69,6 +69,7 @@ cdef class Pool:
     cdef double coverage(self, Candidate* each) noexcept
     cdef double whole_among(self, uint64_t origins) except -1
     cdef int balance(self) except -1
+    cdef uint64_t rare_keys(self) noexcept
     cdef int find_context(self) except -1
     cdef int take_context(self) except -1
     cdef int score(self) except -1

@@ -226,6 +226,16 @@ class Pool:
         self.scale = sqrt(whole)
         return 0
 
+    def rare_keys(self):
+        """A bit for each rare word that is marked as a name or code, or is the whole question."""
+        query: Query = self.query
+        keys: uint64_t = 0
+        word: cython.Py_ssize_t
+        for word in range(query.topic):
+            if 0 < self.matches.frequencies[word] <= RARE:
+                keys |= cython.cast(uint64_t, query.topic == 1 or query.marked >> word & 1) << word
+        return keys
+
     def find_context(self):
         """Set what its conversation or document says about each turn.
 
@@ -234,11 +244,8 @@ class Pool:
         each word, and for the meaning.
         """
         query: Query = self.query
-        keys: uint64_t = 0
+        keys: uint64_t = self.rare_keys()
         word: cython.Py_ssize_t
-        for word in range(query.topic):
-            if 0 < self.matches.frequencies[word] <= RARE:
-                keys |= cython.cast(uint64_t, query.topic == 1 or query.marked >> word & 1) << word
         reach: cython.int = REACH
         by_offset = cython.declare(uint64_t[5])
         at: cython.size_t
@@ -284,8 +291,10 @@ class Pool:
         """Set the context of turns that nodes have sent; one without any is its own context.
 
         A node computes it with the alpha for its own best word match. Where that is worse than the
-        best of all, its cosines counted too much, and the context is reduced accordingly.
+        best of all, its cosines counted too much, and the context is reduced accordingly. Likewise,
+        a word may be rare at each node although many of the hits have it.
         """
+        keys: uint64_t = self.rare_keys()
         at: cython.size_t
         signal: cython.int
         for at in range(self.candidates.size()):
@@ -300,8 +309,9 @@ class Pool:
                 continue
             origins: uint64_t = table.origins[each.row]
             factor = self.whole_among(origins & -origins) / (self.scale * self.scale)
-            for signal in range(4):
-                each.context[signal] = sent[signal] * (factor if signal < 3 else 1)
+            for signal in range(3):
+                each.context[signal] = sent[signal] * factor
+            each.context[3] = sent[3] if each.held & keys else 0
         return 0
 
     def score(self):

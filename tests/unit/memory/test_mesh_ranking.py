@@ -107,6 +107,17 @@ def test_words_are_scored_by_the_asker_and_divided_by_the_best() -> None:
     assert words == [(node(1), 1), (node(3), pytest.approx(0.515, abs=0.01)), (node(2), 0)]
 
 
+@pytest.mark.parametrize(("members", "is_rare"), [(2, True), (3, False)])
+def test_a_word_that_is_rare_at_each_member_counts_only_if_it_is_rare_among_all(members, is_rare):
+    def turn(number: int) -> MemberHit:
+        hit = told_hit(Form(number, 1, 1, 0.5, 1))
+        return MemberHit(hit.memory_id, 1, hit.text, 0.5, hit.record, context=(0.5, 0.5, 0.0, 1.0))
+
+    told = [MemberReply(node(at), (turn(2 * at), turn(2 * at + 1))) for at in range(members)]
+    ranking = rank(CONTEXT, SEARCH, [], told, WEIGHTS)
+    assert {"exact" in hit.signals for _, hit in ranking.scored} == {is_rare}
+
+
 async def test_false_hits_change_nothing_although_few_are_checked() -> None:
     """The answer is the one without them; a false hit may hide a true one, or lift or lower it."""
 

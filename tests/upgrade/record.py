@@ -39,14 +39,19 @@ from storage.settings import EmbeddedSettings
 from tests.upgrade import surface
 from tests.upgrade.replay import (
     BANK,
+    CHANGED_SESSIONS,
+    FIFTH,
     FIRST,
     FOURTH,
     PROMPTS,
     RELEASES,
+    REMOVED_TOWN,
     SECOND,
     SHOP,
     SPOOLED,
+    TRAVELLER,
     Caller,
+    exchanges,
     since,
 )
 
@@ -343,6 +348,29 @@ def store_fourth_kinds(a: Released, b: Released) -> dict[str, str]:
     return ids
 
 
+def store_changed_sessions(a: Released) -> None:
+    """Store sessions with edited and forgotten turns, and forget a whole session."""
+
+    def append(session: str, *towns: str) -> None:
+        a.post("/api/sessions/append", session=session, messages=exchanges(*towns), **TRAVELLER)
+
+    first, second = CHANGED_SESSIONS["edited"]
+    append("edited", first, REMOVED_TOWN)
+    append("edited", first, second)
+
+    for index, place in enumerate(("at the start", "in the middle", "at the end")):
+        session = f"forgotten {place}"
+        towns = list(CHANGED_SESSIONS[session])
+        towns.insert(index, REMOVED_TOWN)
+        append(session, *towns)
+        turns = a.get("/api/sessions/transcript", session=session, **TRAVELLER)["turns"]
+        removed = [turn["id"] for turn in turns if REMOVED_TOWN in turn["content"]]
+        a.post("/api/memory/forget", ids=removed, **TRAVELLER)
+
+    append("forgotten whole", REMOVED_TOWN)
+    a.post("/api/sessions/forget", session="forgotten whole", **TRAVELLER)
+
+
 def submit_prompt(a: Released, session: str, prompt: str, repository: str | None = None) -> None:
     """Run the release's hook for a prompt; from 0.4 on, in a clone of `repository`."""
     event = {"hook_event_name": "UserPromptSubmit", "session_id": session, "prompt": prompt}
@@ -398,6 +426,9 @@ def record_answers(a: Released, ids: dict[str, str], commit: str) -> dict[str, l
         ask_third_routes(partial(ask, values), partial(ask, fields))
     if commit in since(FOURTH):
         ask_fourth_routes(partial(ask, values), partial(ask, fields))
+    if commit in since(FIFTH):
+        for session in (*CHANGED_SESSIONS, "forgotten whole"):
+            ask(values, "/api/sessions/transcript", session=session, **TRAVELLER)
     for route in ("/health", "/ready", "/api/status", "/api/node", "/api/members", "/api/agents",
                   "/api/erasures", "/api/ledger/head", "/api/auth/whoami"):  # fmt: skip
         ask(fields, route)
@@ -515,6 +546,8 @@ def record(commit: str, venv: Path, root: Path) -> None:
             store_later_kinds(a, ids)
         if is_recent:
             ids |= store_third_kinds(*nodes)
+        if commit in since(FIFTH):
+            store_changed_sessions(a)  # before the encrypted backup
         if has_keyring:
             ids |= store_fourth_kinds(a, b)
         a.post("/api/memory/recall", agent_id="ann", query="trout")

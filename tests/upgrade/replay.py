@@ -17,12 +17,23 @@ FIRST = "6989423b"
 SECOND = "23549ae6"
 THIRD = "d86247df"
 FOURTH = "ad64d274"
-COMMITS = (FIRST, SECOND, THIRD, FOURTH)
+FIFTH = "50ebb5d7"
+COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH)
 SPOOLED = "The deploy key is in the blue folder"
 """A prompt that waits in the spool, from 0.3 on."""
 SHOP, BANK = "example.com/acme/shop", "example.com/acme/bank"
 PROMPTS = {SHOP: "The staging server is called heron", BANK: "The staging server is called otter"}
 """What the hooks captured in two repositories, from 0.4 on."""
+TRAVELLER = {"agent_id": "shop", "user_id": "tom"}
+CHANGED_SESSIONS = {
+    "edited": ("Lyon", "Turin"),
+    "forgotten at the start": ("Cork", "Derry"),
+    "forgotten in the middle": ("Oslo", "Visby"),
+    "forgotten at the end": ("Graz", "Linz"),
+}
+"""The towns whose exchanges are left in the traveller's sessions, from 0.5 on."""
+REMOVED_TOWN = "Quimper"
+"""Each of those sessions also had an exchange about this town."""
 
 VOLATILE = frozenset({"access_count", "last_accessed", "last_accessed_at", "overdue"})
 """Fields that change by reading or with time."""
@@ -42,6 +53,15 @@ MCP_LISTS = ("tools/list", "resources/list", "resources/templates/list", "prompt
 def since(commit: str) -> tuple[str, ...]:
     """A release and all later ones."""
     return COMMITS[COMMITS.index(commit) :]
+
+
+def exchanges(*towns: str) -> list[dict[str, str]]:
+    """A conversation with a question and an answer about each town."""
+    messages = []
+    for town in towns:
+        messages.append({"role": "user", "content": f"Do you deliver to {town}?"})
+        messages.append({"role": "assistant", "content": f"Parcels reach {town} in two days."})
+    return messages
 
 
 class Caller:

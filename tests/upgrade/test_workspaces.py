@@ -26,16 +26,21 @@ from tests.upgrade.archives import caller, install, recorded_answers, recorded_s
 from tests.upgrade.exceptions import assert_deliberate
 from tests.upgrade.replay import (
     BANK,
+    CHANGED_SESSIONS,
     COMMITS,
+    FIFTH,
     FIRST,
     FOURTH,
     PROMPTS,
+    REMOVED_TOWN,
     SECOND,
     SHOP,
     SPOOLED,
     THIRD,
+    TRAVELLER,
     Caller,
     differences,
+    exchanges,
     since,
 )
 
@@ -305,6 +310,23 @@ def test_turns_stay_in_their_repository(upgraded: Upgraded) -> None:
 
     until(lambda: recall(SHOP) == {PROMPTS[SHOP], SPOOLED})
     assert recall(BANK) == {PROMPTS[BANK]}
+
+
+@pytest.mark.parametrize("upgraded", since(FIFTH), indirect=True)
+def test_sessions_continue_without_their_edited_and_forgotten_turns(upgraded: Upgraded) -> None:
+    """The application still has the forgotten exchanges, and sends its whole history."""
+    http = upgraded.http
+    forgotten_at = {"start": 0, "middle": 1, "end": 2}
+    for session, kept in CHANGED_SESSIONS.items():
+        sent = [*kept, "Porto"]
+        if session != "edited":
+            sent.insert(forgotten_at[session.split()[-1]], REMOVED_TOWN)
+        http.post("/api/sessions/append", session=session, messages=exchanges(*sent), **TRAVELLER)
+        turns = http.get("/api/sessions/transcript", session=session, **TRAVELLER)["turns"]
+        expected = exchanges(*kept, "Porto")
+        assert [each["content"] for each in turns] == [each["content"] for each in expected]
+    found = http.post("/api/memory/recall", query=REMOVED_TOWN, **TRAVELLER)["results"]
+    assert [each for each in found if REMOVED_TOWN in each["content"]] == []
 
 
 @contextmanager

@@ -37,8 +37,8 @@ pytest_plugins = [
     "tests.support.skipped_fixtures",
     "tests.support.tiers",
 ]
-collect_ignore = ["network", "unit/ops/test_promises.py"]
-"""These run only when named: the first need root, and the second is part of `ops/dev check`."""
+collect_ignore = ["install", "network", "processors", "unit/ops/test_promises.py"]
+"""These run only when named: the folders need root or an index, and `ops/dev check` has the file."""
 
 
 def pytest_configure() -> None:
@@ -67,9 +67,11 @@ def pytest_collection(session: pytest.Session) -> Generator[None, object, object
 def import_share(config: pytest.Config, worker: int, workers: int) -> None:
     """Compile a share of the test modules; in a new clone, each worker would compile them all."""
     found = Path(ROOT, "tests").rglob("test_*.py")
-    names = [*collect_ignore, *([] if config.getoption("all") else ["e2e"])]
-    left_out = {Path(ROOT, "tests", name) for name in names}
+    left_out = {Path(ROOT, "tests", name) for name in collect_ignore}
     files = sorted(each for each in found if left_out.isdisjoint((each, *each.parents)))
+    if not config.getoption("all"):
+        is_wholly_slow = import_module("tests.support.tiers").is_wholly_slow
+        files = [each for each in files if not is_wholly_slow(each)]
     for file in files[worker::workers]:
         with suppress(Exception, pytest.skip.Exception):  # the collection reports it
             import_module(".".join(file.relative_to(ROOT).with_suffix("").parts))

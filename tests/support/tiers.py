@@ -7,6 +7,7 @@ with `--all`, with `--lf`, or when their file or folder is named.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -17,6 +18,7 @@ TESTS = Path(__file__).parents[1]
 E2E = TESTS / "e2e"
 UNPACKED = TESTS.parent / ".venv-promtool"
 """Where `ops/dev promtool` puts that program."""
+SLOW_MODULE = re.compile(r"^pytestmark = .*\bpytest\.mark\.(slow|e2e)\b", re.MULTILINE)
 HINTS = {
     "chromium": "install the package chromium, or set CHROMIUM",
     "npm": "install the packages nodejs and npm",
@@ -40,8 +42,15 @@ def runs_slow_tests(config: pytest.Config) -> bool:
     return is_named or config.getoption("all") or config.getoption("lf", False)
 
 
+def is_wholly_slow(path: Path) -> bool:
+    """The default tier does not import these modules, and so needs none of their packages."""
+    if path.is_relative_to(E2E):
+        return True
+    return path.match("test_*.py") and bool(SLOW_MODULE.search(path.read_text("utf-8")))
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    return True if collection_path == E2E and not runs_slow_tests(config) else None
+    return True if not runs_slow_tests(config) and is_wholly_slow(collection_path) else None
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` reads the markers

@@ -20,6 +20,7 @@ import trio
 
 from erasure import requests
 from gossip.cores.quarantine import Started
+from mnemesh.__main__ import PACKAGES
 from node.agents.directory import DEFAULT_AGENT
 from node.config.load import Config, ConfigError, load_config, parse_config
 from node.config.reload import Reloader, flatten, is_hot
@@ -37,7 +38,6 @@ from storage.postgres.database_errors import CommitUnknown
 from storage.rows.local.node_state import DatabaseTaken
 from tests.support.erasure_nodes import agent, project, request
 from tests.support.memory import World, config
-from tests.support.promises import PRODUCT
 from tests.support.services import write_config
 
 pytestmark = pytest.mark.postgres
@@ -141,7 +141,7 @@ def parts(value: object) -> Iterator[tuple[str, object]]:
         yield from numbered(value.__self__)
     elif isinstance(value, FunctionType):
         yield from numbered(*(each.cell_contents for each in value.__closure__ or ()))
-    elif type(value).__module__.partition(".")[0] in PRODUCT and not isinstance(value, type):
+    elif type(value).__module__.partition(".")[0] in PACKAGES and not isinstance(value, type):
         names = [name for each in type(value).__mro__ for name in getattr(each, "__slots__", ())]
         yield from ((name, getattr(value, name)) for name in names if hasattr(value, name))
         yield from getattr(value, "__dict__", {}).items()

@@ -13,7 +13,7 @@ from tests.support.sessions import append
 
 __all__ = ["edge", "served"]
 
-pytestmark = [pytest.mark.postgres, needs_browser]
+pytestmark = [pytest.mark.slow, needs_browser]
 
 ANN = "ann&<b>@example.org"
 ALLERGY = "I am allergic to walnuts."

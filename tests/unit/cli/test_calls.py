@@ -8,7 +8,6 @@ from pathlib import Path
 import click
 import pytest
 from click.testing import CliRunner
-from mypy import api
 
 from node.cli.calls import AGENT, Answer, argument, calls, flag, option
 from node.cli.node_api import Api
@@ -75,6 +74,8 @@ def test_mypy_rejects_an_option_that_the_operation_cannot_take(
     file = tmp_path / "commands.py"
     file.write_text("\n".join([*head, *wrong]))
     monkeypatch.chdir(ROOT)
+    from mypy import api  # not installed for the default tier
+
     report, _, _ = api.run([str(file), "--follow-imports=silent", f"--cache-dir={tmp_path}"])
     lines = {int(line.split(":")[1]) for line in report.splitlines() if ": error:" in line}
     assert lines == {len(head) + number for number, _ in enumerate(wrong, 1)}, report

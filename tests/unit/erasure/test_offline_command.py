@@ -23,8 +23,7 @@ ROOT = Path(__file__).parents[3]
 def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """An interpreter beside which there is nothing but the two packages and what they need."""
     place = tmp_path_factory.mktemp("environment")
-    uv = Path(sys.executable).with_name("uv")
-    subprocess.run([uv, "venv", "--quiet", "--python", sys.executable, place], check=True)
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", place], check=True)
     (packages,) = place.glob("lib/*/site-packages")
     for name in ("cryptography", "cffi", "pycparser", "rfc8785"):
         installed = distribution(name)

@@ -120,6 +120,7 @@ def test_the_unit_may_read_the_state_of_the_clock_but_not_set_it() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_the_image_passes_the_linter() -> None:
     done = tool("hadolint", "ops/Dockerfile")
     assert (done.returncode, done.stdout) == (0, "")
@@ -145,6 +146,7 @@ def test_the_image_is_built_from_files_that_suffice(tmp_path: Path) -> None:
     assert wheel.match(f"mnemesh-{VERSION}-cp3*-linux_*.whl")
 
 
+@pytest.mark.slow
 def test_the_compose_file_is_valid_and_names_what_exists() -> None:
     file = OPS / "compose.yaml"
     done = tool("check-jsonschema", "--builtin-schema", "vendor.compose-spec", str(file))

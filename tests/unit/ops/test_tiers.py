@@ -18,6 +18,10 @@ FILES = {
     "pytest.ini": "[pytest]\ntestpaths = tests\nmarkers =\n slow\n e2e\n postgres",
     "tests/conftest.py": "pytest_plugins = ['tests.support.tiers']",
     "tests/e2e/test_nodes.py": "def test_node(): pass",
+    "tests/unit/test_tool.py": """import pytest, sys
+pytestmark = pytest.mark.slow
+assert sys.argv[2:], "the default tier must not import this module"
+""",
     "tests/postgres/test_rows.py": "def test_rows(): pass",
     "tests/unit/test_parts.py": """import pytest
 def test_quick(): pass

@@ -9,7 +9,7 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from rich.console import Console
@@ -23,6 +23,7 @@ from ops.mesh import (
     report,
     setup,
     team_checks,
+    tour,
     writes,
 )
 from ops.mesh.api import ApiError, Unreachable
@@ -32,6 +33,7 @@ from ops.mesh.nodes import NodeFailed, await_exit, create_nodes
 from ops.mesh.writers import ALL_NAMES, NAMES, FeedError, Writer, assign
 
 CEILING = 800  # maximum memories in a node's in-memory index, so that some are evicted
+INTERRUPTED = "interrupted"
 WIDTH = 120  # columns of the output
 FAULTS = (ApiError, Unreachable, NodeFailed, NotInTime, FeedError, EvidenceFault)
 
@@ -42,7 +44,10 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         prog="ops/dev mesh",
         description="Starts real nodes on this machine. Their agents remember, recall, "
         "gossip, forget and erase, and the run checks the results. The exit code is 0 when all "
-        "checks pass.",
+        "checks pass. The default is a short tour; every option but --keep selects the full run.",
+    )
+    parser.add_argument(
+        "--full", action="store_true", help="the full run, with 3,300 texts and killed nodes"
     )
     parser.add_argument(
         "--nodes",
@@ -70,7 +75,9 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         "that it evicts some)",
     )
     parser.add_argument("--seed", type=int, default=0, help="seed for the samples that are checked")
-    return parser.parse_args(arguments)
+    options = parser.parse_args(arguments)
+    options.full = any(not "--keep".startswith(each) for each in arguments)  # it may be shortened
+    return options
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -79,13 +86,26 @@ def main(arguments: Sequence[str] | None = None) -> int:
     console = Console()
     if not console.is_terminal:
         console = Console(width=WIDTH)
+    signal.signal(signal.SIGTERM, _interrupt)
+    if not options.full:
+        return run_tour(console, keep=options.keep)
     try:
         documents = load_folder(options.input, options.seed) if options.input else load_default()
     except CorpusError as error:
         console.print(f"ops/dev mesh: {error}", style="bold red", highlight=False)
         return 2
-    signal.signal(signal.SIGTERM, _interrupt)
     return run(options, documents, console)
+
+
+def run_tour(console: Console, *, keep: bool) -> int:
+    """Take the short tour; returns the exit code."""
+    mesh = tour.prepare(new_root(), console)
+    console.print("[bold]A tour of mnemesh[/], on real nodes. Every step is checked.")
+    seconds = carry_out(mesh, tour.Tour(mesh).run, keep=keep)
+    report.show_verdict(console, mesh.findings, seconds)
+    if mesh.findings.ok:
+        tour.show_next_steps(mesh, is_running=keep)
+    return finish(mesh, keep=keep)
 
 
 def run(options: argparse.Namespace, documents: Sequence[Document], console: Console) -> int:
@@ -95,8 +115,7 @@ def run(options: argparse.Namespace, documents: Sequence[Document], console: Con
     if len({writer.node for writer in writers}) < len(names):
         console.print(f"ops/dev mesh: too few texts for {len(names)} nodes", style="bold red")
         return 2
-    root = Path(tempfile.mkdtemp(prefix="mnm-"))
-    root.chmod(0o755)
+    root = new_root()
     ceiling = options.ceiling or ceiling_for(writers)
     mesh = MeshRun(root, create_nodes(root, names, ceiling, tuned=False), writers, console, ceiling)
     total = sum(len(writer.documents) for writer in writers)
@@ -104,34 +123,53 @@ def run(options: argparse.Namespace, documents: Sequence[Document], console: Con
         f"[bold]mnemesh[/]: {len(names)} nodes, {len(writers)} agents, {total:,} texts; workspaces "
         f"and logs in {root}"
     )
-    begun = time.monotonic()
-    interrupted = False
-    try:
-        run_phases(mesh, random.Random(options.seed))
-    except FAULTS as error:
-        mesh.findings.failure = f"{type(error).__name__}: {error}"
-    except KeyboardInterrupt:
-        interrupted = True
-        mesh.findings.failure = "interrupted"
-    finally:
-        kept = options.keep and not interrupted and mesh.findings.ok
-        if not kept:
-            stop_nodes(mesh)
-    seconds = time.monotonic() - begun
+    rng = random.Random(options.seed)
+    seconds = carry_out(mesh, lambda: run_phases(mesh, rng), keep=options.keep)
     mesh.findings.note("seconds", round(seconds, 1))
     mesh.findings.note("phases", [{"name": n, "seconds": s} for n, s in mesh.phases])
     report.show(console, mesh.findings, seconds)
     if options.json is not None:
         report.write(options.json, mesh.findings)
-    if kept:
+    if options.keep and mesh.findings.ok:
         report.show_nodes(console, mesh.nodes, PROJECT)
-    elif mesh.findings.ok or interrupted:
-        shutil.rmtree(root, ignore_errors=True)
-    else:
-        console.print(f"workspaces and logs are in {root}", highlight=False)
-    if interrupted:
+    return finish(mesh, keep=options.keep)
+
+
+def new_root() -> Path:
+    """A temporary folder for the workspaces and logs."""
+    root = Path(tempfile.mkdtemp(prefix="mnm-"))
+    root.chmod(0o755)
+    return root
+
+
+def carry_out(mesh: MeshRun, steps: Callable[[], None], *, keep: bool) -> float:
+    """Run the steps and return their seconds. The nodes are kept only after a success."""
+    begun = time.monotonic()
+    is_kept = False
+    try:
+        steps()
+        is_kept = keep and mesh.findings.ok
+    except FAULTS as error:
+        mesh.findings.failure = f"{type(error).__name__}: {error}"
+    except KeyboardInterrupt:
+        mesh.findings.failure = INTERRUPTED
+    finally:
+        if not is_kept:
+            stop_nodes(mesh)
+    return time.monotonic() - begun
+
+
+def finish(mesh: MeshRun, *, keep: bool) -> int:
+    """Remove the folders unless they are kept or explain a failure; returns the exit code."""
+    if mesh.findings.failure == INTERRUPTED:
+        shutil.rmtree(mesh.root, ignore_errors=True)
         return 130
-    return 0 if mesh.findings.ok else 1
+    if not mesh.findings.ok:
+        mesh.console.print(f"workspaces and logs are in {mesh.root}", highlight=False)
+        return 1
+    if not keep:
+        shutil.rmtree(mesh.root, ignore_errors=True)
+    return 0
 
 
 def run_phases(mesh: MeshRun, rng: random.Random) -> None:

@@ -152,12 +152,18 @@ def receipts(node: Node, erasure_id: str) -> int:
     return int(have)
 
 
-def verify(mesh: MeshRun, home: Node, erasure_id: str) -> None:
-    """Export the documents and run the offline verifier on them."""
+def export(mesh: MeshRun, home: Node, erasure_id: str) -> Path:
+    """Write the documents of an erasure into a folder, and return that folder."""
     folder = mesh.root / "evidence"
     exported = home.command("certificate", erasure_id, "-o", str(folder))
     if exported.returncode != 0:
         raise EvidenceFault(f"mnemesh certificate ended with {exported.returncode}")
+    return folder
+
+
+def verify(mesh: MeshRun, home: Node, erasure_id: str) -> None:
+    """Export the documents and run the offline verifier on them."""
+    folder = export(mesh, home, erasure_id)
     report, code = offline(folder)
     pending = {item["kind"] for item in report.get("pending", [])}
     verified = code == 0 or (code == 2 and pending <= TOLERATED)

@@ -49,6 +49,7 @@ class MeshRun:
     resident_max: int = 0  # highest number of residents seen on a node
     phases: list[tuple[str, float]] = field(default_factory=list)  # titles and seconds
     stopping: threading.Event = field(default_factory=threading.Event)
+    shows_seconds: bool = True  # after each phase
 
     def node(self, name: str) -> Node:
         """The node with this name."""
@@ -76,7 +77,8 @@ class MeshRun:
         seconds = time.monotonic() - begun
         self.phases.append((title, round(seconds, 2)))
         self.count_residents()
-        self.console.print(f"    [dim]{seconds:.1f} s[/]")
+        if self.shows_seconds:
+            self.console.print(f"    [dim]{seconds:.1f} s[/]")
 
     def say(self, text: str) -> None:
         """Print a line below the heading; the caller escapes texts of memories."""

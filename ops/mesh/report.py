@@ -27,6 +27,11 @@ def show(console: Console, findings: Findings, seconds: float) -> None:
         table.add_row(check.name, shown(check.value), check.limit_text, mark, check.what)
     console.print()
     console.print(table)
+    show_verdict(console, findings, seconds)
+
+
+def show_verdict(console: Console, findings: Findings, seconds: float) -> None:
+    """Print whether the run passed, and otherwise why not."""
     for check in findings.checks:
         if not check.ok:
             console.print(
@@ -39,7 +44,7 @@ def show(console: Console, findings: Findings, seconds: float) -> None:
         console.print(
             f"\n[bold green]All {len(findings.checks)} checks passed[/] ({seconds:.0f} s)"
         )
-    else:
+    elif failed:
         of = f"{failed} of {len(findings.checks)} checks failed"
         console.print(f"\n[bold red]{of}[/] ({seconds:.0f} s)")
 

@@ -183,3 +183,15 @@ def test_numbers_are_shown_for_people() -> None:
 def test_options_have_defaults() -> None:
     options = parse([])
     assert (options.input, options.json, options.keep, options.seed) == (None, None, False, 0)
+
+
+@pytest.mark.parametrize(
+    "line", ["--full", "--nodes 3", "--json r.json", "--keep --seed 0", "--input=a", "--ceiling 9"]
+)
+def test_the_options_of_the_full_run_select_it(line: str) -> None:
+    assert parse(line.split()).full
+
+
+def test_the_tour_is_the_default_and_can_keep_its_nodes() -> None:
+    assert not parse([]).full
+    assert not parse(["--keep"]).full

@@ -14,6 +14,10 @@ operations of the node in `client.api`, with results from `mnemesh.types`. Every
 
 from importlib import import_module
 
+from mnemesh.versions import VERSION as _VERSION
+
+__version__ = _VERSION
+
 TYPE_CHECKING = False  # importing `typing` would cost each hook 5 ms
 if TYPE_CHECKING:
     from mnemesh import types as types
@@ -36,6 +40,7 @@ else:
         "leased_client",
         "scrub",
         "versions",
+        "volumes",
     )
     _EMBEDDED = ("EmbeddedClient", "open", "open_async")
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.folders import workspace_folder
-from mnemesh.lease import PROGRAM, START_TIMEOUT_S, Lease
+from mnemesh.lease import PROGRAM, START_TIMEOUT_S, Lease, cause_of_exit
 
 if TYPE_CHECKING:
     from mnemesh.client.client import Client
@@ -113,10 +113,11 @@ def _init(workspace: Path, model: str) -> None:
         errors="replace",
     ) as process:
         for line in process.stderr or ():
-            if reason or line.startswith("Error: "):
+            if reason or line.startswith(("Error: ", "Traceback ")):
                 reason += line
             else:
                 print(line, end="", file=sys.stderr, flush=True)
     if process.returncode:
-        reason = reason.removeprefix("Error: ").strip()
-        raise InvalidArgument(reason or f"`mnemesh init` exited with status {process.returncode}")
+        cause = cause_of_exit(process.returncode, reason)
+        is_refusal = reason.startswith("Error: ")
+        raise InvalidArgument(cause if is_refusal else f"`mnemesh init` failed: {cause}")

@@ -14,6 +14,8 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -27,6 +29,7 @@ from typing import Final
 
 from mnemesh.client.exceptions import Closed, InvalidArgument, NodeUnavailable
 from mnemesh.client.folders import SOCKET, ownership_fault, short_socket_path
+from mnemesh.volumes import remove_group_access
 
 PROGRAM: Final = (sys.executable, "-P", str(Path(__file__).with_name("__main__.py")))
 """The command that runs this installation of mnemesh from any directory."""
@@ -117,6 +120,7 @@ class Lease:
         outer_mode = 0o711 if os.geteuid() == 0 else 0o700
         folders = {self.workspace: outer_mode, self._daemon: 0o700, self._output.parent: 0o700}
         try:
+            remove_group_access(self.workspace)
             self.workspace.parent.mkdir(parents=True, exist_ok=True)
             for folder, mode in folders.items():
                 with suppress(FileExistsError):
@@ -143,7 +147,11 @@ class Lease:
                     started = None
                 elif started is None:
                     explain_first_start(self.workspace)
-                    started = self._start()
+                    try:
+                        started = self._start()
+                    except OSError as error:
+                        message = f"the node of {self.workspace} did not start: {error}"
+                        raise NodeUnavailable(message) from error
                     self._meanwhile()
                 else:
                     raise NodeUnavailable(self._failure(started.returncode))
@@ -168,9 +176,9 @@ class Lease:
 
     def _failure(self, status: int) -> str:
         output = self._output.read_text(encoding="utf-8", errors="replace")
-        _, marker, reason = f"\n{output.strip()}".rpartition("\nError: ")
-        if not marker:
-            reason = f"it exited with status {status}"
+        reason = cause_of_exit(status, output)
+        if shutil.disk_usage(self._output).free == 0:  # its output may be cut off
+            reason = "its disk is full"
         return f"the node of {self.workspace} did not start: {reason} (see {self._output.parent})"
 
     def _answers(self) -> bool:
@@ -214,6 +222,23 @@ class Lease:
                     f"(see {self._output.parent})"
                 )
             time.sleep(POLL_S)
+
+
+def cause_of_exit(status: int, output: str) -> str:
+    """Why a command of mnemesh failed: its error message, its signal or its last exception."""
+    _, marker, message = f"\n{output.strip()}".rpartition("\nError: ")
+    if marker:
+        return message
+    if status < 0:
+        return f"it was ended by signal {-status} ({signal.strsignal(-status)})"
+    # The traceback of an exception group has a frame around each of its members.
+    unframed = re.sub(r"^ +(\| ?|\+.*)", "", output, flags=re.MULTILINE)
+    _, marker, traceback = unframed.rpartition("Traceback (most recent call last):\n")
+    if marker and (exception := re.search(r"^\S.*", traceback, re.MULTILINE | re.DOTALL)):
+        return " ".join(exception[0].split())
+    if last_line := output.strip().rpartition("\n")[2]:
+        return f"it exited with status {status} after printing: {last_line}"
+    return f"it exited with status {status}"
 
 
 def explain_first_start(workspace: Path) -> None:

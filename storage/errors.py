@@ -12,7 +12,9 @@ import socket
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import ClassVar, Final
+from typing import ClassVar, Final, TypeVar, cast
+
+E = TypeVar("E", bound=BaseException)
 
 MAX_CAUSES: Final = 8  # most causes of one error that are examined
 
@@ -27,13 +29,12 @@ class MnemeshError(Exception):
         super().__init__(message or (type(self).__doc__ or "").strip().splitlines()[0])
 
 
-def first_error(group: BaseExceptionGroup[MnemeshError]) -> MnemeshError:
+def first_error(group: BaseExceptionGroup[E]) -> E:
     """The first error inside a group, however deep."""
     error: BaseException = group
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
-    assert isinstance(error, MnemeshError)
-    return error
+    return cast("E", error)
 
 
 @contextmanager
@@ -49,6 +50,11 @@ def ungrouped() -> Iterator[None]:
         if known is None or others is not None:
             raise
         raise first_error(known) from None
+
+
+def is_disk_full(error: BaseException) -> bool:
+    """Whether a write failed because the disk, or the user's quota on it, is used up."""
+    return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
 def system_reason(error: BaseException) -> str | None:

@@ -79,6 +79,12 @@ def test_only_the_five_packages_are_at_the_top(wheel: zipfile.ZipFile) -> None:
     assert {name for name in top if not name.endswith(".dist-info")} == set(PACKAGES)
 
 
+def test_the_source_archive_has_no_other_folders(tmp_path: Path) -> None:
+    with tarfile.open(build("--sdist", ROOT, tmp_path)) as archive:
+        paths = [Path(name).parts[1:] for name in archive.getnames()]
+    assert {parts[0] for parts in paths if len(parts) > 1} == set(PACKAGES)
+
+
 def test_every_file_of_the_packages_is_inside(wheel: zipfile.ZipFile) -> None:
     wanted = {
         str(file.relative_to(ROOT))
@@ -180,7 +186,8 @@ async def test_what_an_installed_mnemesh_prints_for_hosts_of_a_model_starts_as_p
 def pinned(file: str) -> dict[str, str]:
     """The normal name of each package of a file, with all that belongs to it."""
     text = (ROOT / file).read_text(encoding="utf-8").replace("\\\n", "")
-    return {canonicalize_name(line.split("==")[0]): line for line in text.splitlines()}
+    lines = [line for line in text.splitlines() if not line.startswith("    # via ")]
+    return {canonicalize_name(line.split("==")[0]): line for line in lines}
 
 
 @pytest.mark.parametrize("file", PINS)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shlex
+import stat
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -64,6 +65,11 @@ def ownership_fault(path: Path, found: os.stat_result) -> str | None:
     if found.st_uid not in (os.geteuid(), 0):
         return f"{path} belongs to another user; if it is yours, run `chown -R $(id -u) {place}`"
     if found.st_mode & 0o022:
+        if stat.S_ISDIR(found.st_mode) and found.st_uid != os.geteuid():  # the top of a volume
+            return (
+                f"{path} is writable by other users, and only root can change that; use a folder "
+                f"inside it, such as {path / 'workspace'}"
+            )
         return f"{path} is writable by other users; run `chmod go-w {place}`"
     return None
 

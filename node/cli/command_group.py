@@ -22,7 +22,7 @@ from node.cli.command_help import Command, ConnectionOption
 from node.cli.terminal import allow_all_characters, safe
 from node.cli.user_options import user_option
 from node.process.workspace import Workspace, resolve_workspace
-from storage.errors import MnemeshError
+from storage.errors import MnemeshError, is_disk_full
 from storage.paths import exists
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ class CommandGroup(click.Group):
             click.echo(f"Error: {NOT_UTF8}", err=True)
             code = ERROR
         except OSError as error:
-            if error.filename is None and error.errno != errno.ENOSPC:
+            if error.filename is None and not is_disk_full(error):
                 raise
             place = "cannot write" if error.filename is None else safe(error.filename)
             click.echo(f"Error: {place}: {error.strerror}", err=True)

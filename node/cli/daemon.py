@@ -33,6 +33,7 @@ from node.cli.model_choice import create_with_model
 from node.cli.output_file import new_file
 from node.cli.terminal import print_json, print_pairs, safe
 from node.process.workspace import Workspace
+from storage.errors import is_disk_full
 
 PORT: Final = 3850
 STOP_S: Final = 30
@@ -327,6 +328,11 @@ def up(
     console = None if background or parent else sys.stderr
     try:
         run_node(workspace, announce, console, role, parent, on_demand=background == "on-demand")
+    except OSError as error:
+        if not is_disk_full(error):
+            raise
+        message = f"cannot write to {root}: {error.strerror}; free some space and start again"
+        raise Failure(message) from error
     finally:
         gc.enable()
 

@@ -16,6 +16,7 @@ import msgspec
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.folders import ownership_fault, workspace_folder
 from mnemesh.versions import VERSION_FILE
+from mnemesh.volumes import remove_group_access
 from node.version import VERSION
 from storage.durable_files import write_file
 from storage.errors import StartRefused
@@ -167,6 +168,10 @@ class Workspace(msgspec.Struct, frozen=True):
         another user owns it or can change it, and when `keys`, `ledger`, `.secrets` or `.daemon` is
         a link or accessible to others.
         """
+        try:
+            remove_group_access(self.root)
+        except OSError as error:
+            raise StartRefused(f"{self.root} cannot be made private: {error}") from error
         outer_mode = 0o711 if os.geteuid() == 0 else 0o700
         try:
             self.root.parent.mkdir(parents=True, exist_ok=True)

@@ -54,7 +54,7 @@ from node.workers import statement_scan
 from node.workers.disk_space import WalLimit, check_free_space
 from node.workers.settings import retention_settings
 from storage.activity import REST_S
-from storage.errors import MnemeshError, NotActive, StartRefused, first_error
+from storage.errors import MnemeshError, NotActive, StartRefused, first_error, is_disk_full
 from storage.identity.clock import wall_ms
 from storage.postgres.connector import DatabaseUnreachable
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
@@ -132,13 +132,18 @@ def run_prepared(
             with open_logs(workspace.logs, settings, console=console):
                 trio.run(_main, workspace, reloader, report, start)
         except BaseExceptionGroup as group:
-            known, unknown = group.split(MnemeshError)
+            known, unknown = group.split(_is_expected)
             if known is None or unknown is not None:
                 log.critical("the node ended by a fault of its own", exc_info=group)
                 raise
             error = first_error(known)
             log.error("the node ended: %s", error, exc_info=known)
             raise error from None
+
+
+def _is_expected(error: BaseException) -> bool:
+    """Whether an error is no fault of the program, so that one line explains it."""
+    return isinstance(error, MnemeshError) or is_disk_full(error)
 
 
 def _candidate(config: Config, role: Role, announce: Announce) -> Candidate | None:

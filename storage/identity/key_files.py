@@ -129,7 +129,7 @@ def check_mode(path: Path, mode: int) -> None:
         raise KeyStoreError(f"{path} is a symbolic link")
     if info.st_uid != os.geteuid():
         raise KeyStoreError(f"{path} belongs to user {info.st_uid}, not to this process")
-    if stat.S_IMODE(info.st_mode) & ~mode:
+    if info.st_mode & 0o777 & ~mode:  # the setgid bit of a volume gives nobody access
         raise KeyStoreError(
             f"{path} has mode {stat.S_IMODE(info.st_mode):04o}; it must not be accessible to other "
             f"users: chmod {mode:04o} {path}"

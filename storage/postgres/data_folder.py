@@ -17,9 +17,10 @@ import os
 import re
 import secrets
 import shutil
+import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -29,6 +30,7 @@ from mnemesh import disk
 from storage.durable_files import sync_folder
 from storage.errors import StartRefused
 from storage.postgres.install import MAJOR, Account, account_name
+from storage.postgres.processor import UnsupportedProcessor
 
 ROLE = "mnemesh"
 SUPERUSER = "postgres"
@@ -58,11 +60,15 @@ _INITDB = (
 )
 _FIRST_STATEMENTS = f"""\
 CREATE EXTENSION vector;
+SELECT halfvec_send('[1, 2]');
 CREATE ROLE {ROLE} LOGIN CREATEDB;
 GRANT pg_monitor, pg_checkpoint TO {ROLE};
 CREATE DATABASE {DATABASE} OWNER {ROLE};
 """
-"""Run in template1, so that every database has pgvector; one statement a line."""
+"""Run in template1, so that every database has pgvector; one statement a line.
+
+The SELECT fails on a processor that could not read a stored vector later.
+"""
 
 
 class ServerFolder(msgspec.Struct, frozen=True):
@@ -183,6 +189,8 @@ def _run(command: list[str], folder: ServerFolder, account: Account, stdin: str 
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise StartRefused(f"cannot create the database: {step}: {error}") from error
+    if result.returncode == -signal.SIGILL:
+        raise UnsupportedProcessor("newer instructions")
     if result.returncode != 0:
         lines = [line for line in result.stderr.splitlines() if line.strip()]
         error_lines = [line for line in lines if re.search(r"error:|ERROR:|FATAL:|PANIC:", line)]
@@ -200,13 +208,27 @@ def write_access_rules(data_dir: Path, *others: str) -> None:
     write_configuration(data_dir, rules)
 
 
+def disable_settings(data_dir: Path, names: Iterable[str]) -> None:
+    """Comment out the lines of postgresql.conf for settings that the command line overrides.
+
+    At each reload, PostgreSQL would take some of them for changes that need a restart, and log that
+    the file contains errors.
+    """
+    descriptor = os.open(data_dir / "postgresql.conf", os.O_RDONLY | os.O_NOFOLLOW)
+    with os.fdopen(descriptor, encoding="utf-8", errors="surrogateescape") as file:
+        text = file.read()
+    changed = re.sub(rf"^(?=({'|'.join(names)})\s*=)", "#", text, flags=re.MULTILINE)
+    if changed != text:
+        write_configuration(data_dir, {"postgresql.conf": changed})
+
+
 def write_configuration(data_dir: Path, files: dict[str, str]) -> None:
     """Replace files of the server, given by name."""
     folder = data_dir.stat()
     for name, text in files.items():
         fresh = data_dir / f"{name}.new"
         fresh.unlink(missing_ok=True)
-        with fresh.open("x", encoding="utf-8") as file:
+        with fresh.open("x", encoding="utf-8", errors="surrogateescape") as file:
             os.fchmod(file.fileno(), 0o600)
             if os.geteuid() == 0:
                 os.fchown(file.fileno(), folder.st_uid, folder.st_gid)

@@ -33,6 +33,7 @@ from storage.postgres.data_folder import (
     ROLE,
     SERVER_ENV,
     ServerFolder,
+    disable_settings,
     ensure_data_folder,
     own_folder,
     server_folder,
@@ -40,6 +41,7 @@ from storage.postgres.data_folder import (
     write_configuration,
 )
 from storage.postgres.install import Account, choose_account, programs_for
+from storage.postgres.processor import check_processor
 from storage.settings import EmbeddedSettings
 
 log = logging.getLogger(__name__)
@@ -206,6 +208,7 @@ def run_embedded(
     data_dir: Path, log_file: Path, settings: EmbeddedSettings
 ) -> Iterator[EmbeddedServer]:
     """Blocking form of `open_embedded`."""
+    check_processor()
     data_dir = data_dir.absolute()
     data_dir.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with ExitStack() as stack:
@@ -214,6 +217,7 @@ def run_embedded(
         account = choose_account(settings.run_as)
         programs = programs_for(account)
         ensure_data_folder(data_dir, programs, account, durable=settings.durable)
+        disable_settings(data_dir, server_options(settings))
         socket_dir = stack.enter_context(_socket_dir(data_dir, account))
         connection = {"host": str(socket_dir), "port": PORT, "user": ROLE, "database": DATABASE}
 

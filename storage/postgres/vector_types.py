@@ -51,6 +51,12 @@ def decode_halfvec(data: Any) -> npt.NDArray[np.float32]:
     return np.frombuffer(data, dtype=">f2", offset=_HEAD.size).astype(np.float32)
 
 
+def decode_halfvecs(data: bytes, count: int) -> npt.NDArray[np.float32]:
+    """Concatenated vectors of one dimension, as float32 of shape (count, dim)."""
+    rows = np.frombuffer(data, dtype=">f2").reshape(count, -1)
+    return rows[:, _HEAD.size // rows.itemsize :].astype(np.float32)
+
+
 def encode_vector(vector: npt.ArrayLike) -> bytes:
     """Bytes of a vector of shape (dim,). Raises InvalidInput unless it is finite as float32."""
     array = np.asarray(vector, dtype=np.float32)

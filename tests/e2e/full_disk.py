@@ -64,6 +64,9 @@ def check(node: Node, filler: Path) -> None:
     assert refusal(lambda: api.get("/ready")) == (503, "unavailable")
     wait_until(lambda: str(server) in database_problem(node), HEALED_S, "the reason")
     assert [hit["content"] for hit in api.recall("default", "kettles")]
+    for session in range(300):  # more than the last page of their table has room for
+        asked = {"query": "When do kettles whistle?", "session": str(session)}
+        assert "at noon" in api.post("/api/context", asked)["text"]
 
     for pid in _occupants(server):  # as PostgreSQL ends itself when its log finds no space
         os.kill(pid, signal.SIGKILL)
@@ -77,6 +80,18 @@ def check(node: Node, filler: Path) -> None:
     assert database_problem(node) == ""
 
 
+def check_start(node: Node, filler: Path) -> None:
+    """Wherever the space runs out during a start, one line says so."""
+    node.stop()
+    for free_kib in (0, 4, 8):
+        fill(filler)
+        os.truncate(filler, filler.stat().st_size - free_kib * 1024)
+        done = node.command("up")
+        assert done.returncode == 1
+        assert "Traceback" not in done.stderr, done.stderr
+        assert "No space left on device" in done.stderr.splitlines()[-1]
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="mne-") as disk:
         size = f"size={SIZE_MIB}m,mode=755"
@@ -86,6 +101,7 @@ def main() -> None:
             with programs("1", kind=Node) as (node,):
                 node.start()
                 check(node, Path(disk) / "filler")
+                check_start(node, Path(disk) / "filler")
         finally:
             subprocess.run(["umount", "--lazy", disk], check=True)
 

@@ -25,6 +25,7 @@ from node.telemetry.log_lines import reason
 from storage.errors import MnemeshError, system_reason
 from storage.identity.access_list import AccessList, NodeEntry
 from storage.identity.keyring import NodeIdentity
+from storage.postgres import processor
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.data_folder import DATABASE, ROLE
@@ -54,8 +55,13 @@ async def check_database(
 
     Without a running node the embedded server runs for the checks.
     """
-    if config.database.dsn is None and not (workspace.pg / "PG_VERSION").exists():
-        return [CheckResult("database", "ok", "not created yet; the first start creates it")]
+    if config.database.dsn is None:
+        try:
+            processor.check_processor()
+        except processor.UnsupportedProcessor as error:
+            return [CheckResult("database", "fault", error.problem, processor.REMEDY)]
+        if not (workspace.pg / "PG_VERSION").exists():
+            return [CheckResult("database", "ok", "not created yet; the first start creates it")]
     results: list[CheckResult] = []
     try:
         async with _open_database(workspace, config, running=running) as db:

@@ -10,6 +10,7 @@ from typing import Literal, TypeAlias
 
 import trio
 
+from mnemesh.volumes import is_open_to_group
 from node.access import cluster_keys
 from node.config.load import Config, ConfigError, load_config
 from node.config.ports import listen_addresses, owner, try_listen
@@ -43,6 +44,9 @@ def check_workspace(workspace: Workspace) -> CheckResult:
         return CheckResult(
             "workspace", "fault", f"{workspace.root} is missing", "run `mnemesh init`"
         )
+    if is_open_to_group(workspace.root):
+        text = f"{workspace.root} is open to its group, as after a mount with fsGroup"
+        return CheckResult("workspace", "fault", text, "run `mnemesh init`, which makes it private")
     try:
         workspace.check_folders()
     except StartRefused as error:

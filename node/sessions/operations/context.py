@@ -58,7 +58,8 @@ from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
 from storage.filters import Filters
 from storage.model import AgentProfile, Resident, id_text, iso_time
-from storage.rows.memory.sessions import Session
+from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
+from storage.rows.memory.sessions import Session, SessionKey
 from storage.text.terms import query_words
 
 MIN_TOKENS: Final = 50
@@ -232,7 +233,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     session = background.session
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
-        session = await services.sessions.start(key)
+        session = await _start_if_possible(call, key)
     hidden = None if given.own_turns else session
     recalls = [found, *await _uncrowded(call, asked, found, hidden)]
     recalls += await _following_up(call, asked, background.last_turns, hidden)
@@ -291,6 +292,18 @@ async def _prepare(call: Call) -> None:
     await call.services.spool.catch_up()
     if not tokenizer.cache_info().currsize:
         await trio.to_thread.run_sync(tokenizer)
+
+
+async def _start_if_possible(call: Call, key: SessionKey) -> Session | None:
+    """Start a session to record the context in; None while the database takes no writes.
+
+    The prompt matters more than the record, and the node's status reports the database's fault.
+    """
+    try:
+        call.services.db.check_space()
+        return await call.services.sessions.start(key)
+    except (DatabaseUnavailable, CommitUnknown):
+        return None
 
 
 def _part(entries: Entries, entry: Entry) -> ContextPart:

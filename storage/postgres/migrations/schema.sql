@@ -75,6 +75,12 @@ BEGIN
     RETURN NULL;
 END $$;
 
+CREATE FUNCTION public.avoids_dense_arithmetic() RETURNS boolean
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT version() LIKE '% on aarch64-%linux%' AND current_setting('ssl_library') = ''
+$$;
+
 CREATE TABLE public.entity_attributes (
     id public.memory_id NOT NULL,
     graph_id integer NOT NULL,
@@ -301,6 +307,12 @@ BEGIN
     WHERE entities.id = l.id;
     RETURN NULL;
 END $$;
+
+CREATE FUNCTION public.dot_product(a public.halfvec, b public.halfvec) RETURNS double precision
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT CASE WHEN avoids_dense_arithmetic() THEN sparse_dot_product(a::real[], b::real[]) ELSE inner_product(a, b) END
+$$;
 
 CREATE FUNCTION public.drop_other_vectors() RETURNS trigger
     LANGUAGE plpgsql
@@ -931,6 +943,14 @@ END $$;
 CREATE FUNCTION public.session_is_held(agent bytea, project bytea, owner text, key text) RETURNS boolean
     LANGUAGE sql STABLE
     RETURN ((EXISTS (SELECT FROM public.erasure_holds WHERE (erasure_holds.released_at IS NULL))) AND (public.is_held(NULL::bytea, agent, project) OR (EXISTS (SELECT FROM public.memories m WHERE ((m.sequence = session_is_held.key) AND (public.user_key(m.user_id) = public.user_key(session_is_held.owner)) AND ((m.agent_id)::bytea = session_is_held.agent) AND public.is_held((m.id)::bytea, (m.agent_id)::bytea, (m.project_id)::bytea))))));
+
+CREATE FUNCTION public.sparse_dot_product(a real[], b real[]) RETURNS double precision
+    LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
+    AS $$
+BEGIN
+    RETURN inner_product(a::sparsevec, b::sparsevec);
+END
+$$;
 
 CREATE FUNCTION public.stamp_change() RETURNS trigger
     LANGUAGE plpgsql

@@ -24,6 +24,7 @@ from numpy.typing import NDArray
 from storage.model import MemoryId, MemoryKind, NodeId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
+from storage.postgres.vector_types import decode_halfvecs
 
 SQL = load("cluster_rows")
 
@@ -106,10 +107,22 @@ async def recompute(tx: Tx, now: datetime, limit: int = RECOMPUTE_BATCH) -> int:
     gone = [row["cluster_id"] for row in rows if row["level"] > 1]
     if low:
         await tx.execute(SQL.unassign_moved, ids=low)
-        computed = await tx.fetch(SQL.recompute, ids=low, now=now)
-        gone += set(low) - {row["cluster_id"] for row in computed}
+        gone += set(low) - await _set_centroids(tx, low, now)
     await drop(tx, gone)
     return len(rows)
+
+
+async def _set_centroids(tx: Tx, ids: Sequence[int], now: datetime) -> set[int]:
+    """Store the mean of each cluster's members; returns the clusters that have members.
+
+    The node computes the mean, because `avg` crashes the embedded server on most ARM processors.
+    """
+    updates = []
+    for cluster_id, size, encoded in await tx.fetch(SQL.member_vectors, ids=ids):
+        centroid = decode_halfvecs(encoded, size).mean(axis=0, dtype=np.float64)
+        updates.append({"cluster_id": cluster_id, "centroid": centroid, "size": size, "now": now})
+    await tx.executemany(SQL.set_centroid, updates)
+    return {each["cluster_id"] for each in updates}
 
 
 async def computed_since(

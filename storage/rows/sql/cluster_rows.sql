@@ -57,22 +57,21 @@ WITH moved AS MATERIALIZED (
 UPDATE embeddings e SET cluster_id = NULL FROM moved s
 WHERE e.memory_id = s.memory_id AND e.model = s.model;
 
--- name: recompute
--- Centroid and size from the live members, summed in a fixed order so that equal members give equal
--- bytes. OFFSET 0 forces an index look-up by id, also with stale statistics.
-WITH inputs AS MATERIALIZED (
-    SELECT e.cluster_id, e.vector FROM embeddings e
-    WHERE e.cluster_id = ANY (:ids::bigint[]) AND NOT EXISTS (
-        SELECT FROM memories m
-        WHERE m.id = e.memory_id AND (m.deleted_at IS NOT NULL OR m.superseded_by IS NOT NULL) OFFSET 0
-    )
-    ORDER BY e.cluster_id, e.memory_id
-), means AS MATERIALIZED (
-    SELECT cluster_id, avg(vector::vector) AS centroid, count(*) AS size FROM inputs GROUP BY cluster_id
+-- name: member_vectors
+-- The vectors of the live members of clusters, in the binary format. Their order is fixed, so that equal
+-- members give equal sums. OFFSET 0 forces an index look-up by id, also with stale statistics.
+SELECT e.cluster_id, count(*) AS size, string_agg(halfvec_send(e.vector), ''::bytea ORDER BY e.memory_id) AS vectors
+FROM embeddings e
+WHERE e.cluster_id = ANY (:ids::bigint[]) AND NOT EXISTS (
+    SELECT FROM memories m
+    WHERE m.id = e.memory_id AND (m.deleted_at IS NOT NULL OR m.superseded_by IS NOT NULL) OFFSET 0
 )
-UPDATE clusters c SET centroid = n.centroid, size = n.size, dirty = false, computed_at = :now
-FROM means n WHERE c.cluster_id = n.cluster_id
-RETURNING c.cluster_id;
+GROUP BY e.cluster_id;
+
+-- name: set_centroid
+-- Store the centroid and size of a cluster that was recomputed.
+UPDATE clusters SET centroid = :centroid, size = :size, dirty = false, computed_at = :now
+WHERE cluster_id = :cluster_id;
 
 -- name: unassign_members
 -- Remove all members from clusters.
@@ -130,7 +129,7 @@ ORDER BY cluster_id LIMIT :limit;
 -- name: medoid
 -- The content of the live member nearest to a centroid, among those that do not expire.
 SELECT m.content FROM (
-    SELECT e.memory_id, e.vector <#> :centroid::vector::halfvec AS distance FROM embeddings e
+    SELECT e.memory_id, -dot_product(e.vector, :centroid::vector::halfvec) AS distance FROM embeddings e
     WHERE e.cluster_id = ANY (:ids::bigint[]) OFFSET 0
 ) e CROSS JOIN LATERAL (SELECT m.* FROM live_rows m WHERE m.id = e.memory_id OFFSET 0) m
 WHERE m.superseded_by IS NULL AND m.expires_at IS NULL AND m.visibility = 'global'

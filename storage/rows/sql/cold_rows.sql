@@ -59,7 +59,7 @@ ORDER BY place;
 -- name: candidates
 -- Those of the given memories that are live, with their cosines.
 SELECT m.*, (
-    SELECT -(e.vector <#> :vector) FROM embeddings e WHERE e.memory_id = m.id AND e.model = :model
+    SELECT dot_product(e.vector, :vector) FROM embeddings e WHERE e.memory_id = m.id AND e.model = :model
 ) AS score
 FROM unnest((SELECT :ids::bytea[])) AS a (id) CROSS JOIN LATERAL (
     SELECT m.* FROM live_rows m WHERE m.id = a.id OFFSET 0
@@ -68,7 +68,7 @@ FROM unnest((SELECT :ids::bytea[])) AS a (id) CROSS JOIN LATERAL (
 -- name: records
 -- Those of the given memories that are live, with the fields of a hit; with cosines if `scored`.
 SELECT m.*, (
-    SELECT -(e.vector <#> :vector) FROM embeddings e
+    SELECT dot_product(e.vector, :vector) FROM embeddings e
     WHERE :scored::boolean AND e.memory_id = m.id AND e.model = :model
 ) AS score
 FROM unnest((SELECT :ids::bytea[])) AS a (id) CROSS JOIN LATERAL (
@@ -98,7 +98,7 @@ ON CONFLICT (key) DO UPDATE SET value = excluded.value;
 -- The memories with the nearest vectors of these agents, by a scan; for use without the cold index.
 SELECT e.memory_id FROM embeddings e
 WHERE (:agents::bytea[] IS NULL OR e.agent_id = ANY (:agents::bytea[])) AND coalesce(e.model = :model, false)
-ORDER BY e.vector <#> :vector, e.memory_id LIMIT :limit;
+ORDER BY dot_product(e.vector, :vector) DESC, e.memory_id LIMIT :limit;
 
 -- name: count
 -- The number of vectors of these agents.

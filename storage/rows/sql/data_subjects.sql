@@ -70,12 +70,12 @@ ORDER BY id LIMIT :limit;
 
 -- name: nearest
 -- The memories of agents whose vectors are nearest to a vector, with their cosine.
-SELECT e.memory_id AS id, -(e.vector <#> :vector) AS cosine
+SELECT e.memory_id AS id, dot_product(e.vector, :vector) AS cosine
 FROM embeddings e JOIN memories m ON m.id = e.memory_id
 WHERE e.model = :model AND m.kind = 'cell' AND (:agent::bytea IS NULL OR m.agent_id = :agent)
   AND (:project::bytea IS NULL OR m.project_id = :project) AND (:home::bytea IS NULL OR m.origin_node = :home)
   AND (:within::bytea[] IS NULL OR coalesce(m.project_id, ''::bytea) = ANY (:within))
-ORDER BY e.vector <#> :vector, e.memory_id LIMIT :limit;
+ORDER BY dot_product(e.vector, :vector) DESC, e.memory_id LIMIT :limit;
 
 -- name: homes
 -- The node that hosts the agent of each of these memories; for a replica that is another node.

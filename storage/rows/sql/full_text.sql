@@ -55,7 +55,7 @@ SELECT m.*, b.rank, b.score FROM (
     SELECT r.id, r.rank, e.score
     FROM unnest(:ids::bytea[], :ranks::float8[]) WITH ORDINALITY AS r (id, rank, place)
     LEFT JOIN LATERAL (
-        SELECT -(e.vector <#> :vector) AS score FROM embeddings e
+        SELECT dot_product(e.vector, :vector) AS score FROM embeddings e
         WHERE e.memory_id = r.id AND e.model = :model OFFSET 0
     ) e ON true
     ORDER BY r.place > 2 * :limit::bigint / 3,

@@ -35,7 +35,7 @@ ORDER BY f.hlc DESC;
 -- contains, weighted by their inverse document frequency (as in BM25) among the candidates. The
 -- cosine gives up as much weight as the best coverage earns, so without any match it is the score.
 WITH candidates AS MATERIALIZED (
-    SELECT m.id, -(e.vector <#> :vector) AS cosine
+    SELECT m.id, dot_product(e.vector, :vector) AS cosine
     FROM items m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
     WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
       AND m.project_id IS NOT DISTINCT FROM :project_id

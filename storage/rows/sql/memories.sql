@@ -118,7 +118,7 @@ SET LOCAL plan_cache_mode = force_custom_plan;
 -- name: search_vectors
 -- Exact nearest neighbours by inner product among visible rows.
 WITH near AS MATERIALIZED (
-    SELECT m.id, e.vector <#> :vector AS distance
+    SELECT m.id, -dot_product(e.vector, :vector) AS distance
     FROM embeddings e JOIN live_rows m ON m.id = e.memory_id AND m.agent_id = e.agent_id
     WHERE e.model = :model
       AND m.kind <> 'agent'

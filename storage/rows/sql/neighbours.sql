@@ -1,7 +1,7 @@
 -- name: around
 -- The visible rows near the given positions in sequences, each with its cosine to a vector.
 SELECT n.*, (
-    SELECT -(e.vector <#> :vector) FROM embeddings e WHERE e.memory_id = n.id AND e.model = :model
+    SELECT dot_product(e.vector, :vector) FROM embeddings e WHERE e.memory_id = n.id AND e.model = :model
 ) AS score
 FROM unnest(:agents::bytea[], :users::text[], :sequences::text[], :positions::bigint[])
      AS p (agent_id, user_id, sequence, position)

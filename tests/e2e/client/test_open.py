@@ -175,6 +175,21 @@ def test_a_node_that_cannot_start_says_why(folder: Path) -> None:
         mnemesh.open(folder)
 
 
+def test_a_node_that_crashes_at_its_start_says_why(folder: Path, monkeypatch) -> None:
+    (folder / "hnswlib.py").write_text("raise ImportError('built for another Python')")
+    monkeypatch.setenv("PYTHONPATH", str(folder))
+    with pytest.raises(mnemesh.NodeUnavailable, match="ImportError: built for another Python"):
+        mnemesh.open(folder / "memory")
+
+
+def test_a_workspace_opens_again_after_a_mount_with_fs_group(folder: Path) -> None:
+    with mnemesh.open(folder / "memory") as memory:
+        memory.remember("The pod was moved")
+    subprocess.run(["chmod", "-R", "g+rwXs", folder / "memory"], check=True)
+    with mnemesh.open(folder / "memory") as memory:
+        assert memory.recall("pod").hits[0].content == "The pod was moved"
+
+
 def test_an_unusable_folder_is_refused(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     (tmp_path / "shared").mkdir()

@@ -453,3 +453,15 @@ def test_lock_files_whose_pids_belong_to_other_programs_do_not_block_a_start(fol
 def test_a_user_id_without_a_name_is_refused() -> None:
     with pytest.raises(StartRefused, match="user id 4000000 has no name"):
         account_name(4_000_000)
+
+
+async def test_a_reload_logs_no_error(asyncio_thread: AsyncioThread, folder: Path) -> None:
+    with (folder / "pg" / "postgresql.conf").open("a") as file:
+        file.write("max_connections = 100\ngeqo = off\n")  # of an earlier release, and of a user
+    async with open_embedded(folder / "pg", folder / "pg.log", SETTINGS) as server:
+        embedded.limit_wal(server.data_dir, 100)
+        shown = await asyncio_thread.call(run_sql, server.connect_kwargs, "SHOW geqo")
+    log = (folder / "pg.log").read_text()
+    assert "reloading configuration files" in log
+    assert "contains errors" not in log
+    assert shown[0][0] == "off"

@@ -21,6 +21,15 @@ install_packages() {
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"
 }
 
+# Installs the package of each PROGRAM:PACKAGE whose program is missing.
+install_programs() {
+  local each packages=()
+  for each in "$@"; do
+    command -v "${each%:*}" >/dev/null || packages+=("${each##*:}")
+  done
+  install_packages "${packages[@]}"
+}
+
 # What the README lists as prerequisites.
 install_prerequisites() {
   local packages=() headers
@@ -58,7 +67,6 @@ run_steps() {
     fi
   done
   install_prerequisites
-  ops/dev test --version # creates .venv
   for name in "$@"; do
     started=$SECONDS
     printf '\n==== %s  %s\n' "$(date -u +%Y-%m-%dT%H:%M:%SZ)" "$name"

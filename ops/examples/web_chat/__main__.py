@@ -1,6 +1,7 @@
 """Serves the chat: `python -m ops.examples.web_chat http://localhost:8080/v1 MODEL`.
 
-If the model needs a key, put it in OPENAI_API_KEY.
+A copy of this folder runs anywhere, as `python -m web_chat`. If the model needs a key, put it in
+OPENAI_API_KEY.
 """
 
 from __future__ import annotations
@@ -8,12 +9,14 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+from contextlib import suppress
 
 import httpx
 import uvicorn
 
 import mnemesh
-from ops.examples.web_chat.app import Chat
+
+from .app import Chat
 
 
 async def main() -> None:
@@ -35,4 +38,5 @@ async def main() -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    with suppress(KeyboardInterrupt):  # Ctrl-C is the way to stop it
+        asyncio.run(main())

@@ -37,6 +37,7 @@ def test_a_removal_and_a_new_required_argument_are_noticed() -> None:
 
 
 @pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.slow
 def test_a_configuration_with_every_key_is_accepted(commit: str, tmp_path: Path) -> None:
     example = (unpack(commit, tmp_path) / "agent.example.yaml").read_bytes()
     ignored = 20 if commit == FIRST else 0

@@ -76,6 +76,7 @@ def changed(file: Path, data: bytes, backup: Path, target: Path) -> Result:
         file.write_bytes(whole)
 
 
+@pytest.mark.slow
 def test_a_backup_has_keys_and_settings_for_its_owner_alone(backup: Path) -> None:
     names = {file.relative_to(backup).as_posix() for file in backup.rglob("*") if file.is_file()}
     manifest = json.loads((backup / "manifest.json").read_text())

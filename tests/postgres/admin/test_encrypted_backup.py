@@ -40,7 +40,7 @@ from tests.support.users import OWNER, SECRET, seed
 
 __all__ = ["servers", "site"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 GONE = "quetzalcoatl"
 KEPT = "bob@example.org"
@@ -158,7 +158,6 @@ async def test_erased_data_cannot_be_decrypted_and_all_else_is_restored(site: Si
     assert state.exit_code == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["encrypted", "plain", "standby"])
 async def test_a_restore_repeats_every_protection_since_the_backup(site: Site, kind: str) -> None:
     keyring, site.key = with_keyring(site), CLUSTER_KEY if kind == "standby" else None
@@ -181,7 +180,6 @@ async def test_a_restore_repeats_every_protection_since_the_backup(site: Site, k
         assert (await history._granted(), await history._protected()) == (granted, protected)
 
 
-@pytest.mark.slow
 async def test_a_restore_without_a_keyring_passes_only_on_the_operators_word(site: Site) -> None:
     async with site.node() as edge:
         folder = await site.back_up(edge)
@@ -195,7 +193,6 @@ async def test_a_restore_without_a_keyring_passes_only_on_the_operators_word(sit
         assert (await restore.check_restore(db, ledger)).exit_code == 0
 
 
-@pytest.mark.slow
 async def test_faults_of_the_keyring_the_backup_and_the_disk_are_named(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -254,7 +251,6 @@ async def restore_state(edge: Edge) -> restore.RestoreState:
     return await restore.check_restore(edge.services.db, edge.services.workspace.ledger)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("steps", "is_claimed"),
     [
@@ -277,7 +273,6 @@ async def test_keys_are_only_claimed_for_a_project_that_had_its_memories_at_ever
         await history.take("go_back")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("steps", "is_claimed"),
     [
@@ -301,7 +296,6 @@ async def test_an_erasure_reaches_what_an_import_gave_to_the_user(
         assert await history.edge.world.rows(left) == []
 
 
-@pytest.mark.slow
 async def test_what_the_last_release_shared_is_logged_at_the_upgrade(site: Site) -> None:
     with_keyring(site)
     async with AsyncExitStack() as stack:
@@ -316,7 +310,6 @@ async def test_what_the_last_release_shared_is_logged_at_the_upgrade(site: Site)
         await history.take("go_back")
 
 
-@pytest.mark.slow
 async def test_memories_that_were_shared_in_a_later_mesh_stay_erased(site: Site) -> None:
     with_keyring(site)
     async with AsyncExitStack() as stack:
@@ -333,7 +326,6 @@ async def test_memories_that_were_shared_in_a_later_mesh_stay_erased(site: Site)
         assert await history.edge.world.rows("SELECT content FROM memories") == []
 
 
-@pytest.mark.slow
 async def test_restore_check_names_the_memories_whose_edits_removed_something(site: Site) -> None:
     keyring, text = with_keyring(site), "The office is in Oslo. Grace has diabetes."
     edits = [
@@ -376,7 +368,6 @@ async def test_restore_check_names_the_memories_whose_edits_removed_something(si
         assert (await restore_state(edge)).exit_code == 0
 
 
-@pytest.mark.slow
 async def test_the_register_of_requests_outlasts_a_restore_and_goes_on_counting(site: Site) -> None:
     keyring = with_keyring(site)
     async with AsyncExitStack() as stack:
@@ -387,7 +378,6 @@ async def test_the_register_of_requests_outlasts_a_restore_and_goes_on_counting(
     assert b"quagga" not in keyring.read_bytes()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_keyring_already", [False, True])
 async def test_a_release_that_recorded_no_backups_may_have_made_one_before_the_upgrade(
     site: Site, has_keyring_already: bool
@@ -407,7 +397,6 @@ async def test_a_release_that_recorded_no_backups_may_have_made_one_before_the_u
         assert edge.services.erasure.has_made_backup()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_generated", [False, True])
 async def test_only_a_generated_summary_is_left_out(site: Site, is_generated: bool) -> None:
     keyring, summary = with_keyring(site), site.workspace().memory_summary

@@ -256,6 +256,7 @@ async def test_a_repair_never_changes_a_row(world: World) -> None:
     assert await world.value(digest) == before
 
 
+@pytest.mark.slow
 async def test_a_row_without_a_vector_is_found_by_meaning_after_the_repair(world: World) -> None:
     stored = await filled(world)
     agent = await world.agent("audited")

@@ -131,6 +131,7 @@ def changed_port(services: Services) -> None:
         (changed_port, "restart_needed", "network.port"),
     ],
 )
+@pytest.mark.slow
 async def test_each_cause_is_named(
     edge: Edge, cause: Callable[[Services], None], code: str, words: str
 ) -> None:

@@ -156,6 +156,7 @@ async def test_an_unreadable_memory_md_delays_only_the_certificate(edge: Edge) -
     assert not services.workspace.memory_summary.exists()
 
 
+@pytest.mark.slow
 async def test_an_erasure_leaves_no_trace_in_logs_and_files(edge: Edge) -> None:
     services, alice = edge.services, await edge.world.agent("alice")
     edge.configure(telemetry={"recall_qa_enabled": True}, agent={"name": "alice"})

@@ -174,6 +174,7 @@ async def test_a_ttl_and_given_times_are_kept(port: Port) -> None:
 
 
 @pytest.mark.parametrize("bad", [b"", b"123", b"\x00" * 8, struct.pack("<f", math.nan) * 256])
+@pytest.mark.slow
 async def test_a_bad_vector_is_refused_and_the_connection_goes_on(port: Port, bad: bytes) -> None:
     async with port.client() as client:
         with pytest.raises((Refused, InvalidArgument)):
@@ -191,6 +192,7 @@ async def test_a_request_that_no_frame_can_carry_is_refused_before_it_is_sent(po
         await client.ping()
 
 
+@pytest.mark.slow
 async def test_a_content_of_a_mebibyte_fits(port: Port) -> None:
     async with port.client() as client:
         done = await client.remember(("word " * (1 << 18))[: 1 << 20].strip())
@@ -307,6 +309,7 @@ GARBAGE = {
 
 
 @pytest.mark.parametrize("name", list(GARBAGE))
+@pytest.mark.slow
 async def test_garbage_ends_its_own_connection_with_a_reason(port: Port, name: str) -> None:
     raw = await port.raw(hello=False)
     await raw.say(GARBAGE[name])
@@ -344,6 +347,7 @@ FIRST_DRAFT = ["tea", None, "fact", [], None, 0.5, False, "global", *[None] * 7]
         [4, 1, "tea", None, 10, False, False, None, None],
     ],
 )
+@pytest.mark.slow
 async def test_a_client_of_the_first_release_is_told_to_upgrade(port: Port, sent: Any) -> None:
     raw, body = await port.raw(), msgspec.msgpack.encode(sent)
     await raw.say(len(body).to_bytes(4, "big") + body)
@@ -362,6 +366,7 @@ async def test_a_number_in_use_may_not_be_used_again(port: Port) -> None:
 
 
 @pytest.mark.parametrize("said", [b"", b"\x00\x00", b"\x00\x00\x00\x20abc"])
+@pytest.mark.slow
 async def test_who_says_no_hello_in_time_is_let_go(port: Port, said: bytes) -> None:
     await port.restart(hello_s=0.2)
     raw = await port.raw(hello=False)
@@ -381,6 +386,7 @@ async def test_a_frame_that_does_not_end_in_time_ends_the_connection(port: Port)
     assert reply.code == "protocol"
 
 
+@pytest.mark.slow
 async def test_a_client_that_reads_nothing_is_cut_off_and_the_others_are_served(
     port: Port,
 ) -> None:
@@ -403,6 +409,7 @@ LONG = "tide " * 120_000 + "end"
 
 
 @pytest.mark.parametrize("kind", ["get", "remember"])
+@pytest.mark.slow
 async def test_a_request_keeps_its_slot_until_its_reply_is_sent(port: Port, kind: str) -> None:
     row = await port.edge.world.store(port.edge.world.context.agents.resolve(None), LONG)
     await port.restart(in_flight=1, send_s=0.4)
@@ -416,6 +423,7 @@ async def test_a_request_keeps_its_slot_until_its_reply_is_sent(port: Port, kind
     assert await port.edge.world.rows("SELECT id FROM memories WHERE content LIKE 'the h%'") == []
 
 
+@pytest.mark.slow
 async def test_a_pause_in_reading_does_not_count_for_the_deadline_of_a_frame(port: Port) -> None:
     row = await port.edge.world.store(port.edge.world.context.agents.resolve(None), LONG)
     await port.restart(backlog_bytes=0, frame_s=0.3)

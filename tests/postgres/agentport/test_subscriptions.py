@@ -22,7 +22,7 @@ from tests.support.watching import SEA, announce, happened, lines, sailors
 
 __all__ = ["edge", "port", "served", "world"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 EVENTS = {"Accept": "text/event-stream"}
 
@@ -115,7 +115,6 @@ async def test_what_was_not_dealt_with_before_a_break_comes_again_and_nothing_el
     assert again[:2] == four[2:]
 
 
-@pytest.mark.slow
 async def test_a_resume_over_thousands_reads_page_by_page(port: Port) -> None:
     world = port.edge.world
     project, (ada, _) = await sailors(world, "ada", "bob")
@@ -208,7 +207,6 @@ def prompt(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery_feed, "POLL_S", 0.05)
 
 
-@pytest.mark.slow
 async def test_erasing_an_agent_ends_its_subscriptions_and_no_others(
     port: Port, served: Edge, prompt: None
 ) -> None:

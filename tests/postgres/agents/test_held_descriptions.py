@@ -17,6 +17,7 @@ TEXTS = "SELECT content, deleted_at IS NOT NULL FROM memories ORDER BY content"
 
 
 @pytest.mark.parametrize("end", ["replaced", "removed"])
+@pytest.mark.slow
 async def test_a_held_description_stays_hidden_until_the_release(world: World, end: str) -> None:
     ann = await world.agent("ann", description="harbours")
     hold = await legal_holds.place(world.services.erasure, Scope(ScopeKind.AGENT, ann.id), FACTS)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 
 from gossip.hooks import LocalInterests
 from node.agents.interests import AgentInterests
@@ -23,6 +24,7 @@ async def published(world: World, project: ProjectId, k_min: int = 5) -> LocalIn
     return found
 
 
+@pytest.mark.slow
 async def test_settled_aggregates_follow_the_positions(world: World) -> None:
     project = await world.project("team")
     agent = await world.agent("a1", project_id=project)

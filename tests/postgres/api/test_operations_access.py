@@ -355,6 +355,7 @@ async def unfit(edge: Edge, route: ServedRoute, token: str | None) -> str:
     return "yes"
 
 
+@pytest.mark.slow
 async def test_every_tool_for_models_is_answered_by_the_policy(edge: Edge) -> None:
     await team(edge)
     wanted = policy()

@@ -22,7 +22,7 @@ from tests.support.watching import SEA, announce, sailors
 
 __all__ = ["edge", "port", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 IN_FORCE_S = 5.0
 

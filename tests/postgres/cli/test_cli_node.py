@@ -173,6 +173,7 @@ async def test_agents_are_shown_removed_and_purged(served: Edge) -> None:
     assert (kept.exit_code, kept.stderr) == (1, "Error: the node's own agent cannot be removed\n")
 
 
+@pytest.mark.slow
 async def test_an_agent_leaves_in_a_file_and_is_adopted_from_it_or_by_its_key(
     served: Edge, tmp_path: Path
 ) -> None:
@@ -375,6 +376,7 @@ async def test_an_export_goes_back_in(served: Edge, tmp_path: Path) -> None:
     assert (told["stored"], told["failed"]) == (3, 0)
 
 
+@pytest.mark.slow
 async def test_an_export_does_not_bring_back_what_was_erased_or_forgotten(
     served: Edge, tmp_path: Path
 ) -> None:
@@ -397,6 +399,7 @@ async def test_an_export_does_not_bring_back_what_was_erased_or_forgotten(
     assert await memories(served) == (0, None)
 
 
+@pytest.mark.slow
 async def test_agents_projects_members_and_tokens(served: Edge) -> None:
     await served.world.project("team")
     made = await done(served, "agent", "add", "bob", "--description", "billing")
@@ -427,6 +430,7 @@ async def test_an_unknown_agent_of_an_import_is_one_error(served: Edge, tmp_path
     assert (result.exit_code, result.output.count("not found")) == (1, 1), result.output
 
 
+@pytest.mark.slow
 async def test_an_import_waits_for_its_rate_limit(served: Edge, tmp_path: Path) -> None:
     file = tmp_path / "notes.jsonl"
     file.write_text("".join(f'{{"content": "note {number}"}}\n' for number in range(300)))
@@ -446,6 +450,7 @@ async def test_an_import_waits_for_its_rate_limit(served: Edge, tmp_path: Path) 
     assert "auth.rate_limits.remember allows 1 calls in 2s" in result.stderr
 
 
+@pytest.mark.slow
 async def test_an_erasure_that_cannot_go_on_says_what_it_waits_for(
     served: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -559,6 +564,7 @@ async def test_an_unknown_scope_or_erasure_ends_with_6(served: Edge) -> None:
     assert (unnamed.exit_code, unnamed.stderr) == (6, text)
 
 
+@pytest.mark.slow
 async def test_an_officer_forgets_one_memory_with_a_certificate(served: Edge) -> None:
     gone, stays = [(await done(served, "remember", text))["id"] for text in ("tea", "a bicycle")]
     forget = ("forget", gone, "--evidence")
@@ -595,6 +601,7 @@ async def test_a_users_memories_are_forgotten_with_certificates(
     assert (await run(served, *forget, "--yes")).exit_code == 6
 
 
+@pytest.mark.slow
 async def test_the_approved_erasure_of_a_project_verifies(served: Edge, tmp_path: Path) -> None:
     await served.world.agent("bob", project_id=await served.world.project("red"))
     served.services.erasure.settings = ErasureSettings(two_keys=True)

@@ -98,6 +98,7 @@ async def test_equal_texts_of_two_assistants_are_one_hit(served):
     assert [hit["content"] for hit in found.json()["results"]] == ["We use pnpm, not npm"]
 
 
+@pytest.mark.slow
 async def test_a_listening_node_whose_sharing_agent_was_erased_says_so(served, monkeypatch):
     async def warnings():
         return {each["code"] for each in (await served.get("/api/status")).json()["warnings"]}
@@ -113,6 +114,7 @@ async def test_a_listening_node_whose_sharing_agent_was_erased_says_so(served, m
     assert "not_sharing" in await warnings()
 
 
+@pytest.mark.slow
 async def test_a_switch_of_models_warns_that_it_cuts_a_member_off(served, tmp_path):
     folder = str(write_encoder(tmp_path / "model", {"car": [1, 0, 0], "tea": [0, 1, 0]}))
     await run(served, "project", "create", "team")

@@ -48,6 +48,7 @@ async def test_calls_take_python_values_and_return_records(port: Port) -> None:
         assert [each.agent for each in (await client.api.list(tags=["sea"])).memories] == ["ann"]
 
 
+@pytest.mark.slow
 async def test_a_long_export_arrives_whole_and_can_be_imported(port: Port) -> None:
     texts = [f"note {number} " + "tide " * 4_000 + "end" for number in range(16)]
     async with port.client() as client:

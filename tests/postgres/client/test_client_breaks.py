@@ -29,7 +29,7 @@ from tests.support.watching import SEA, announce, sailors
 
 __all__ = ["edge", "port"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 WELCOME = messages.Welcome(messages.VERSION, bytes(16), "bob", "model", 2, 0)
 

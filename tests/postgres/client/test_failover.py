@@ -36,7 +36,7 @@ from tests.support.sessions import transcript
 
 __all__ = ["edge", "port", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 MARK = "zebra"
 """A proxy fails once a request with this word has passed."""

@@ -50,6 +50,7 @@ def with_client(port: Port, talk: Any) -> Any:
     return trio.to_thread.run_sync(asyncio.run, run())
 
 
+@pytest.mark.slow
 async def test_a_session_takes_entries_of_any_size_and_those_of_earlier_releases(
     port: Port,
 ) -> None:

@@ -247,6 +247,7 @@ def test_paths_select_the_texts_that_langgraph_indexes(path: str) -> None:
     assert found.storage.split() == get_text_at_path(value, path)
 
 
+@pytest.mark.slow
 async def test_a_store_keeps_no_closed_event_loop(port: Port) -> None:
     store, loops = MnemeshStore(f"unix:{port.path}"), weakref.WeakSet()
 

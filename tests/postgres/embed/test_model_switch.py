@@ -217,6 +217,7 @@ async def test_the_node_downloads_nothing(edge: Edge, model: str, said: str) -> 
 
 
 @pytest.mark.parametrize("is_alone", [True, False])
+@pytest.mark.slow
 async def test_a_start_with_the_former_model_follows_the_switch(edge: Edge, is_alone: bool) -> None:
     services = edge.services
     await remember(edge, "tea at five")

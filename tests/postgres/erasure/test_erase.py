@@ -140,6 +140,7 @@ async def test_a_mark_that_consolidation_adds_during_the_removal_is_removed_too(
         assert await origin.one("SELECT count(*) FROM diff_marks") == 0
 
 
+@pytest.mark.slow
 async def test_a_repeated_erase_returns_the_same_certificate_and_writes_no_ledger_entry(
     origin: ErasureNode,
 ) -> None:
@@ -185,6 +186,7 @@ async def test_records_that_appear_later_are_removed_and_stated_in_an_addendum(
         )
 
 
+@pytest.mark.slow
 async def test_records_of_other_agents_and_projects_stay(
     origin: ErasureNode,
 ) -> None:
@@ -211,6 +213,7 @@ async def test_records_of_other_agents_and_projects_stay(
             assert await origin.one("SELECT content FROM live_rows WHERE id = $1", memory.id)
 
 
+@pytest.mark.slow
 async def test_the_certificate_of_a_project_says_that_its_agents_stay(origin: ErasureNode) -> None:
     with trio.fail_after(LIMIT):
         p1 = await join([origin], "p1")
@@ -250,6 +253,7 @@ async def test_an_invalid_basis_or_request_id_is_named(origin: ErasureNode) -> N
         await requests.erase(origin.ctx, request(agent(a1), ""))
 
 
+@pytest.mark.slow
 async def test_a_request_id_belongs_to_one_scope(origin: ErasureNode) -> None:
     with trio.fail_after(LIMIT):
         a1, a2 = await add_agent(origin, "a1"), await add_agent(origin, "a2")
@@ -301,6 +305,7 @@ async def test_a_dry_run_counts_and_changes_nothing(origin: ErasureNode) -> None
         assert origin.ctx.node.keys.leaf_key_ids() == []
 
 
+@pytest.mark.slow
 async def test_an_erased_scope_refuses_writes_until_it_is_reopened(origin: ErasureNode) -> None:
     with trio.fail_after(LIMIT):
         a1 = await add_agent(origin, "a1")
@@ -329,6 +334,7 @@ async def test_an_erased_scope_refuses_writes_until_it_is_reopened(origin: Erasu
         assert await origin.one("SELECT count(*) FROM memories") == 0
 
 
+@pytest.mark.slow
 async def test_a_reopening_beside_another_change_of_the_access_list_changes_nothing(
     origin: ErasureNode,
 ) -> None:
@@ -409,6 +415,7 @@ async def test_a_batch_has_at_most_batch_rows(origin: ErasureNode) -> None:
         assert seen.count("batch:pg.memories") == 4
 
 
+@pytest.mark.slow
 async def test_the_fence_waits_for_an_open_write_whose_row_is_erased_too(
     origin: ErasureNode,
 ) -> None:

@@ -77,6 +77,7 @@ async def test_one_memory_under_a_hold_stays_and_is_named_and_the_rest_goes(
         assert len(origin.graph) == 0
 
 
+@pytest.mark.slow
 async def test_after_the_release_the_memory_goes_and_an_addendum_says_so(
     origin: ErasureNode,
 ) -> None:

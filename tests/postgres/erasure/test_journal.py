@@ -143,6 +143,7 @@ async def test_a_restored_database_gets_its_ledger_back_from_the_file(origin: Er
         assert await ledger_check.check(origin.ctx) == end
 
 
+@pytest.mark.slow
 async def test_an_erasure_that_only_the_ledger_knows_is_repeated_before_the_node_serves(
     origin: ErasureNode,
 ) -> None:

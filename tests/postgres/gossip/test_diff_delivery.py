@@ -60,6 +60,7 @@ async def test_a_memory_reaches_the_peer_that_wants_it_and_no_other(town: Town) 
     assert await a.holders(memory.id) == {b.id: "stored"}
 
 
+@pytest.mark.slow
 async def test_a_private_memory_stays_where_it_is(town: Town) -> None:
     a, b, writer, _ = await pair(town)
     hidden = await a.remember(writer, WORDS, visibility=Visibility.PRIVATE)
@@ -165,6 +166,7 @@ async def test_a_late_member_gets_what_is_no_longer_announced_and_only_once(town
     assert await a.value("SELECT count(*) FROM diffs") == 0
 
 
+@pytest.mark.slow
 async def test_models_that_differ_exchange_tombstones_and_no_content(town: Town) -> None:
     a, b = await town.node("a"), await town.node("b", embedder=OtherEmbedder())
     project = await town.join("p", a, b)

@@ -24,6 +24,8 @@ from tests.support.mesh import MeshNode, Town, town, until
 
 __all__ = ["town"]
 
+pytestmark = pytest.mark.slow
+
 ANN, CANARY = "zanzibar.ann@example.org", "quetzalcoatl"
 MARKS = [
     form

@@ -198,6 +198,7 @@ async def test_a_tombstone_and_its_content_in_any_order_end_in_absence(
 
 
 @pytest.mark.usefixtures("walks_only")
+@pytest.mark.slow
 async def test_a_copy_whose_sending_was_cut_is_followed_by_its_tombstone(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:

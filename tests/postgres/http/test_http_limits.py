@@ -21,7 +21,7 @@ from tests.support.spies import reached, spy
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 JSON = {"Content-Type": "application/json"}
 HEALTH = b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n"

@@ -179,6 +179,7 @@ async def statuses(url: str, *parts: bytes) -> list[bytes]:
 
 
 @pytest.mark.parametrize("framing", ["one read", "two reads", "chunked", "close"])
+@pytest.mark.slow
 async def test_a_request_for_an_upgrade_is_served_with_its_body(
     edge: Edge, url: str, framing: str
 ) -> None:

@@ -25,7 +25,7 @@ from tests.support.services import Edge, asking, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 TLS = {"certificate": "web.pem", "key": "web.key"}
 
@@ -108,7 +108,6 @@ async def test_handshakes_that_do_not_end_make_room_for_new_ones(
         assert waiting.cancelled_caught
 
 
-@pytest.mark.slow
 async def test_an_address_has_a_limited_number_of_connections(
     edge: Edge, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -163,6 +163,7 @@ async def test_a_request_that_a_foreign_page_caused_is_refused(
         "Sec-Fetch-Site: none\r\nSec-Fetch-Site: cross-site",
     ],
 )
+@pytest.mark.slow
 async def test_a_header_that_is_given_twice_is_refused(served: Edge, line: str) -> None:
     """A proxy might judge the one, and the node the other."""
     head = asking(served, "GET /health").removesuffix(b"\r\n")

@@ -211,6 +211,7 @@ async def test_the_budget_of_a_walk_limits_all_but_the_constraints(
     assert sorted(each.content or "" for each in found) == sorted(["no horns", *wanted])
 
 
+@pytest.mark.slow
 async def test_a_walk_that_passes_its_deadline_returns_what_it_has_read(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -133,6 +133,7 @@ async def test_what_is_applied_is_read_by_name_by_id_and_by_path(edge: Edge) -> 
         ("entities/00000000000000000000000000000000", {}, 404, "Entity not found"),
     ],
 )
+@pytest.mark.slow
 async def test_a_refused_read_names_its_field(
     edge: Edge, path: str, query: dict[str, str], status: int, error: str
 ) -> None:
@@ -397,6 +398,7 @@ async def test_an_erasure_removes_the_graph_and_counts_it(edge: Edge, kind: str)
     assert (await read(edge, "stats", agent_id="eve"))["entityCount"] == 2
 
 
+@pytest.mark.slow
 async def test_the_log_ends_with_the_history_of_memories(edge: Edge) -> None:
     world = edge.world
     await apply(edge, *GRAPH)
@@ -411,6 +413,7 @@ async def test_the_log_ends_with_the_history_of_memories(edge: Edge) -> None:
     assert (await read(edge, "stats"))["entityCount"] == 2
 
 
+@pytest.mark.slow
 async def test_the_command_line_builds_and_shows_a_graph(served: Edge) -> None:
     lines = [json.dumps({"operation": name, "payload": payload}) for name, payload in GRAPH]
     bad = [*lines[:2], "{}", *lines[2:]]
@@ -479,6 +482,7 @@ async def test_the_command_line_builds_and_shows_a_graph(served: Edge) -> None:
     assert ("platform" in shown.stdout, "os: Linux" in shown.stdout) == (False, True)
 
 
+@pytest.mark.slow
 async def test_all_proposals_are_applied_oldest_first_also_from_several_pages(
     served: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:

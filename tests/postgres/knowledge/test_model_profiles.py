@@ -23,7 +23,7 @@ from tests.support.sessions import append
 
 __all__ = ["chat", "edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 def claim(quote, aspect, key, value, **more):

@@ -81,6 +81,7 @@ def outline(result: Any) -> dict[str, Any]:
     return kept | {name: len(value) for name, value in result.items() if isinstance(value, list)}
 
 
+@pytest.mark.slow
 async def test_a_batch_stores_what_its_operations_store_one_by_one(world: World) -> None:
     ann, bob = await world.agent("ann"), await world.agent("bob")
     together = await apply_all(world.context, ann, OPERATIONS)

@@ -95,6 +95,7 @@ async def test_recall_returns_the_current_value_alone(world: World) -> None:
     assert await world.found(ann, "lives in Bergen or Oslo", fast=True) == {oslo}
 
 
+@pytest.mark.slow
 async def test_sixteen_writers_leave_one_current_value_and_the_whole_lineage(world: World) -> None:
     ann = await world.agent("ann")
     await change(world, ann, "create_entity", name="Mnemesh")
@@ -126,6 +127,7 @@ async def test_sixteen_writers_leave_one_current_value_and_the_whole_lineage(wor
         ("Mode is enabled", "Mode is disabled", ["Mode is enabled", "Mode is disabled"], "antonym"),
     ],
 )
+@pytest.mark.slow
 async def test_an_added_value_replaces_what_it_corrects(
     world: World, old: str, new: str, left: list[str], reason: str | None
 ) -> None:
@@ -587,6 +589,7 @@ async def test_names_that_refer_to_each_other_are_merged_and_undone(world: World
     assert (again["updated"], again["dependencyId"]) == (True, linked["dependencyId"])
 
 
+@pytest.mark.slow
 async def test_sixteen_writers_of_batches_make_each_name_once(world: World) -> None:
     ann = await world.agent("ann")
     names = ["\u202eHarbour", "Cafe\u0301 Tide", "Café Tide", "東京", "🎉 Pier"]

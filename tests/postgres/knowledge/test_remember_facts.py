@@ -27,7 +27,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge", "port"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 TEXT = "Alice moved to Bergen because of the new harbour"
 HOME = {"entity": "Alice", "aspect": "life", "claim_key": "home", "value": "lives in Bergen"}

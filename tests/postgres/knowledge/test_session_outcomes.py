@@ -18,7 +18,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge", "port"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 async def claim(edge: Edge, aspect: str = "hours", weight: float = 0.5, **user: Any) -> str:
@@ -197,7 +197,6 @@ async def test_a_link_belongs_to_an_aspect_also_after_merges(edge: Edge) -> None
     assert (await edge.post("/api/ontology/operations/apply", unknown)).status_code == 404
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("scope", ["user", "selection"])
 async def test_an_erasure_removes_hints_and_comparisons(
     edge: Edge, scope: str, monkeypatch: pytest.MonkeyPatch

@@ -39,6 +39,7 @@ async def pages(edge: Edge, name: str, **arguments: Any) -> list[dict[str, Any]]
 
 
 @pytest.mark.parametrize("empty", ["", " ", None])
+@pytest.mark.slow
 async def test_empty_optional_arguments_are_absent(edge: Edge, empty: str | None) -> None:
     async def filled(name: str, **given: Any) -> dict[str, Any]:
         blank = {each: empty for each in BY_NAME[name].fields if each != "user_id"}
@@ -126,6 +127,7 @@ async def test_entities_links_and_values_continue_with_a_cursor(edge: Edge) -> N
     assert "cursor must come from an earlier answer" in wrong["structuredContent"]["error"]
 
 
+@pytest.mark.slow
 async def test_a_long_text_and_a_long_history_continue_with_a_cursor(edge: Edge) -> None:
     text = " ".join(f"größe{number}" for number in range(9_000))
     memory = (await fields(edge, "remember", content="Short"))["id"]

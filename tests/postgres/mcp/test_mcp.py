@@ -111,6 +111,7 @@ async def test_every_tool_does_what_http_does(served: Edge, way: str, mode: str)
         assert begin.index("sailor") < begin.index("tea")
 
 
+@pytest.mark.slow
 async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
     await edge.world.agent("ann", project_id=await edge.world.project("red"))
     examples: dict[str, Any] = {
@@ -232,6 +233,7 @@ async def test_an_answer_keeps_to_its_tokens_and_says_what_it_left_out(edge: Edg
     assert len(seen) == len(set(seen)) == 6
 
 
+@pytest.mark.slow
 async def test_an_erased_agent_is_told_so_by_every_tool(edge: Edge) -> None:
     await edge.world.agent("ann")
     token = edge.token("agent", {"agent": "ann"})

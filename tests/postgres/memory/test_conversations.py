@@ -113,6 +113,7 @@ async def test_http_takes_them_in_place_of_a_content(edge: Edge) -> None:
         ),
     ],
 )
+@pytest.mark.slow
 async def test_what_does_not_fit_is_told_and_nothing_is_stored(
     edge: Edge, fields: dict[str, Any], text: str
 ) -> None:

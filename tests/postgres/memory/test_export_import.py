@@ -75,6 +75,7 @@ def exported(edge: Edge, agent: str, file: Path) -> list[dict[str, Any]]:
     return [{name: row[name] for name in row.keys() - OF_THE_COPY} for row in rows]
 
 
+@pytest.mark.slow
 async def test_an_import_gives_what_was_exported(served: Edge, tmp_path: Path) -> None:
     numbers = count()
 

@@ -27,7 +27,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "port", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 TEAM = {"mode": "team"}
 
@@ -138,7 +138,6 @@ async def test_modify_names_the_memory_that_has_the_text(edge: Edge) -> None:
     assert (answer.json()["status"], answer.json()["id"]) == ("duplicate", standing["id"])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "status", "error"),
     [
@@ -241,7 +240,6 @@ async def test_no_filter_ever_means_everything(edge: Edge, verb: str) -> None:
         assert await texts(edge) == ["stays"], body
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("filters", "left"),
     [
@@ -343,7 +341,6 @@ WAYS: tuple[Way, ...] = (
 )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 async def test_after_every_way_out_copies_of_the_old_version_are_refused(
     port: Port, way: Way
@@ -478,7 +475,6 @@ async def test_a_text_in_parts_answers_with_its_group(edge: Edge) -> None:
     assert [one["source_id"].partition(":")[0] for one in parts] == [first["group_id"]] * 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "status", "error"),
     [
@@ -645,7 +641,6 @@ async def test_a_history_has_pages(edge: Edge) -> None:
 # --- texts and names of any kind ------------------------------------------------------------------
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "query"),
     [
@@ -676,7 +671,6 @@ async def test_any_text_is_stored_found_changed_and_forgotten(
     assert await texts(edge) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["team-a", "a:b", 'a"b', "a'b", "a%b", "a b", "名前"])
 async def test_any_name_of_agent_and_scope_works_on_every_route(edge: Edge, name: str) -> None:
     made = await edge.post("/api/agents", {"name": name})
@@ -697,7 +691,6 @@ async def test_any_name_of_agent_and_scope_works_on_every_route(edge: Edge, name
     assert removed.json().get("removed") == name, removed.text
 
 
-@pytest.mark.slow
 async def test_a_mebibyte_is_changed_kept_and_found(edge: Edge) -> None:
     row = await remember(edge, "short")
     words = " ".join(f"word{number:06d}" for number in range(95_000))

@@ -73,6 +73,7 @@ async def test_two_agents_storing_one_text_have_two_memories(edge: Edge) -> None
 
 
 @pytest.mark.parametrize("ttl", ["soon", 0, -1, 1.5, True, [1]])
+@pytest.mark.slow
 async def test_a_ttl_that_is_none_stores_nothing(edge: Edge, ttl: Any) -> None:
     answer = await edge.post("/api/memory/remember", {"content": "x", "ttl_seconds": ttl})
     assert (answer.status_code, answer.json()["error"].partition(" must ")[0]) == (
@@ -105,6 +106,7 @@ async def test_items_of_a_batch_name_their_own_faults(edge: Edge) -> None:
     ]
 
 
+@pytest.mark.slow
 async def test_too_much_is_refused_and_a_mebibyte_is_kept(edge: Edge) -> None:
     huge = await edge.post("/api/memory/remember", {"content": "x" * 5_000_000})
     assert (huge.status_code, huge.json()["error"]) == (413, "the body exceeds 2097152 bytes")
@@ -117,6 +119,7 @@ async def test_too_much_is_refused_and_a_mebibyte_is_kept(edge: Edge) -> None:
 
 
 @pytest.mark.parametrize("query", ['"foo (bar', "c++ -x", "AND", "a:b*", "%", "\\", "'"])
+@pytest.mark.slow
 async def test_no_query_text_is_syntax(edge: Edge, query: str) -> None:
     await remember(edge, "foo bar c++ x and a:b")
     answer = await edge.get("/api/memory/search", params={"q": query})
@@ -229,6 +232,7 @@ async def test_by_text_nothing_is_ended_and_only_own_memories_are_shown(
         ({}, False),
     ],
 )
+@pytest.mark.slow
 async def test_a_session_key_names_the_agent(edge: Edge, body: dict[str, str], seen: bool) -> None:
     await edge.world.agent("a1")
     await remember(edge, "the plan of the garden", agent_id="a1", visibility="private")

@@ -14,7 +14,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 CODE = "The safe opens with 4711."
 SYNC = ("--sync", "--yes")
@@ -29,7 +29,6 @@ async def id_of(served: Edge, part: str) -> str:
     return row["id"].hex()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("visibility", ["private", "archived"])
 async def test_a_hidden_text_stays_hidden(served: Edge, tmp_path: Path, visibility: str) -> None:
     tmp_path /= "notes"

@@ -35,6 +35,7 @@ async def last_words(served: Edge) -> list[str]:
     return sorted(row["content"].split()[-1] for row in await stored(served))
 
 
+@pytest.mark.slow
 async def test_a_sync_deletes_what_is_gone_and_nothing_else(served: Edge, tmp_path: Path) -> None:
     files = {"a.md": "# A\nkept\n# B\ncut", "sub/deep/b.md": "removed", "c.md": "unreadable"}
     notes = write(tmp_path / "notes", files | {"d.md": "emptied", ".e.md": "hidden"})

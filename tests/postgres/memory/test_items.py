@@ -63,6 +63,7 @@ async def test_values_and_keys_come_back_exactly_and_a_new_value_keeps_the_ident
         assert (await client.get_item(ANN, "doc")) is not None
 
 
+@pytest.mark.slow
 async def test_what_does_not_fit_a_message_is_sent_in_several(port: Port) -> None:
     async with port.client() as client:
         large = [

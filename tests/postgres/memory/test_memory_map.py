@@ -70,6 +70,7 @@ async def test_a_map_is_computed_once_and_again_after_a_change(edge: Edge) -> No
     assert (await edge.get(PLACE, params={"dimensions": "4"})).status_code == 400
 
 
+@pytest.mark.slow
 async def test_a_map_with_others_has_only_what_the_credential_may_read(edge: Edge) -> None:
     world = edge.world
     red = await world.project("red")
@@ -120,6 +121,7 @@ async def test_a_map_tells_nothing_of_memories_that_its_agent_cannot_read(edge: 
     assert edge.services.workers.maps.find(isolated, 2, first_page=False, others=True) is None
 
 
+@pytest.mark.slow
 async def test_a_page_of_a_map_links_only_its_own_points(served: Edge) -> None:
     edge = served
     agent = edge.world.context.agents.resolve(None)

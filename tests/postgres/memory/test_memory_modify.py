@@ -255,6 +255,7 @@ async def outbox(world: World) -> list[tuple[str, bytes, bytes, bytes]]:
         {"importance": 0.9, "pinned": True},
     ],
 )
+@pytest.mark.slow
 async def test_a_changed_announced_memory_keeps_its_id_and_holders_get_it(
     world: World, changes: dict[str, Any]
 ) -> None:
@@ -447,6 +448,7 @@ async def hold_and_erase(world: World, memory: Memory) -> None:
     await erase(world, memory.id)
 
 
+@pytest.mark.slow
 async def test_the_text_of_an_erased_memory_under_a_hold_is_refused(world: World) -> None:
     agent = await world.agent("a1")
     memory = await erased_under_hold(world, agent)
@@ -456,6 +458,7 @@ async def test_the_text_of_an_erased_memory_under_a_hold_is_refused(world: World
     assert [Tombstoned] == [*map(type, await check_drafts(world.context, [draft], Usages()))]
 
 
+@pytest.mark.slow
 async def test_a_memory_erased_since_it_was_found_is_not_merged_or_archived(world: World) -> None:
     agent = await world.agent("a1")
     memory = await erased_under_hold(world, agent)

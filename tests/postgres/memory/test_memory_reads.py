@@ -148,6 +148,7 @@ async def test_a_live_memory_is_on_every_path(world: World, path: str) -> None:
 
 
 @pytest.mark.parametrize("state", STATES)
+@pytest.mark.slow
 async def test_a_memory_that_is_over_is_on_no_path(world: World, state: str) -> None:
     agent = await world.agent("a1")
     memory = await world.store(agent, TEXT, expires_at=world.now[0] + timedelta(hours=1))
@@ -172,6 +173,7 @@ async def test_a_superseded_memory_is_exported_and_found_when_asked_for(world: W
 
 
 @pytest.mark.parametrize("path", [name for name in PATHS if name != "hot"])
+@pytest.mark.slow
 async def test_an_evicted_memory_is_found_on_every_path(world: World, path: str) -> None:
     agent = await world.agent("a1")
     memory = await world.store(agent, TEXT)
@@ -248,6 +250,7 @@ async def test_no_reader_sees_archived_rows(world: World, path: str) -> None:
 
 
 @pytest.mark.parametrize("path", LISTS)
+@pytest.mark.slow
 async def test_private_rows_of_others_stay_theirs(world: World, path: str) -> None:
     a1, a2 = await world.agent("a1"), await world.agent("a2", ReadPolicy.SHARED)
     mine = await world.store(a1, "harbour one")
@@ -290,6 +293,7 @@ async def test_meaning_and_words_become_one_list(world: World) -> None:
     assert all(0 <= hit.score <= 1.0001 for hit in hits)
 
 
+@pytest.mark.slow
 async def test_a_hidden_crowd_does_not_crowd_out_my_own_words(world: World) -> None:
     crowd, me = await world.agent("crowd"), await world.agent("me")
     world.configure(word_candidates=20)
@@ -324,6 +328,7 @@ async def test_unspaced_scripts_are_found_by_a_part(world: World) -> None:
 @pytest.mark.parametrize(
     "query", ['"foo (bar', "c++ -x", "AND", "a:b*", "!&|<->", "'", "\\", "((((", "%_", "a" * 16384]
 )
+@pytest.mark.slow
 async def test_no_query_text_is_syntax(world: World, query: str) -> None:
     agent = await world.agent("a1")
     await world.store(agent, "foo bar and c++ x a:b")
@@ -344,6 +349,7 @@ async def test_no_query_text_is_syntax(world: World, query: str) -> None:
         ("x", {"vector": np.full(64, np.inf, np.float32)}, "vector must be"),
     ],
 )
+@pytest.mark.slow
 async def test_a_bad_question_names_its_field(
     world: World, query: str, options: dict[str, object], message: str
 ) -> None:
@@ -375,6 +381,7 @@ async def test_a_question_asked_often_warms_rows_across_a_restart(world: World) 
     assert world.context.residency.take_accesses() == {}
 
 
+@pytest.mark.slow
 async def test_pages_have_no_gap_and_no_repeat_while_others_write(world: World) -> None:
     agent = await world.agent("a1")
     stored = [(await world.store(agent, f"note number {number}")).id for number in range(105)]
@@ -442,6 +449,7 @@ class Stalled:
 
 
 @pytest.mark.parametrize("failure", [DatabaseUnavailable(), None], ids=["fails", "hangs"])
+@pytest.mark.slow
 async def test_a_search_that_fails_or_hangs_is_named_and_residents_answer(
     world: World, failure: MnemeshError | None
 ) -> None:
@@ -504,6 +512,7 @@ FETCHED = (
 
 
 @pytest.mark.parametrize("policy", [ReadPolicy.ISOLATED, ReadPolicy.SHARED])
+@pytest.mark.slow
 async def test_a_page_of_rows_without_statistics_reads_few_of_them(
     world: World, policy: ReadPolicy
 ) -> None:

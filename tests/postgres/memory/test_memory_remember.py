@@ -128,6 +128,7 @@ async def test_c_and_its_children_are_three_rows(world: World) -> None:
     ],
     ids=["l_19", "l_20", "l_21"],
 )
+@pytest.mark.slow
 async def test_spellings_of_one_text_meet(
     world: World, texts: tuple[str, ...], expected: str | None
 ) -> None:
@@ -314,6 +315,7 @@ async def test_limits_name_themselves_and_long_texts_are_found(world: World) -> 
     assert (hit.memory.id, hit.words) == (memory.id, 1.0)
 
 
+@pytest.mark.slow
 async def test_the_terms_of_long_texts_are_never_made_on_an_event_loop(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -374,6 +376,7 @@ async def test_instants_are_kept_and_naive_times_refused(world: World) -> None:
     ],
     ids=lambda value: value if isinstance(value, str) else None,
 )
+@pytest.mark.slow
 async def test_bad_input_names_its_field_and_stores_nothing(
     world: World, options: dict[str, object], field: str
 ) -> None:

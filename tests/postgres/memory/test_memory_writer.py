@@ -20,7 +20,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import scopes
 from tests.support.memory import START, World, statement
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 CELLS = "SELECT count(*) FROM memories WHERE kind = 'cell'"
 WRITERS = """SELECT xmin::text FROM memories WHERE kind = 'cell'

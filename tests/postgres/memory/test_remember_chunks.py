@@ -106,6 +106,7 @@ async def test_one_bad_part_stores_none(world: World) -> None:
     assert len(world.graph) == 0
 
 
+@pytest.mark.slow
 async def test_a_long_text_in_parts_waits_for_its_turn(world: World) -> None:
     """As a long text in one piece does."""
     ann, bob = await world.agent("ann"), await world.agent("bob")

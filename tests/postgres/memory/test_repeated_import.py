@@ -14,7 +14,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 FIRST = "# Deploys\n\nDeploys run on Friday.\n"
 CHANGES: list[tuple[tuple[str, ...], dict[str, Any]]] = [

@@ -22,7 +22,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 OSLO = "Ada lives in Oslo"
 
@@ -120,7 +120,6 @@ async def test_replacements_of_earlier_releases_hold_and_can_be_undone(edge: Edg
     assert await listed(edge) == [nantes]
 
 
-@pytest.mark.slow
 async def test_more_own_memories_than_a_diff_names_do_not_displace_a_colleagues(edge: Edge) -> None:
     await colleagues(edge)
     wrong = await store(edge, NANTES, agent_id="ann")

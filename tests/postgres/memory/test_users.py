@@ -50,6 +50,7 @@ def evict_all(edge: Edge) -> None:
 
 
 @pytest.mark.parametrize("where", ["hot", "cold"])
+@pytest.mark.slow
 async def test_a_call_sees_its_user_and_the_general_memories(edge: Edge, where: str) -> None:
     for text, user in ((GENERAL, None), (ADAS, "ada"), (BOBS, "bob")):
         await remember(edge, text, user, tags=["all"])
@@ -92,6 +93,7 @@ async def test_scores_do_not_depend_on_other_users(edge: Edge) -> None:
     assert await scores() == alone
 
 
+@pytest.mark.slow
 async def test_duplicates_sources_and_keys_are_per_user(edge: Edge) -> None:
     turn = {"messages": [{"role": "user", "content": "Hi"}], "sequence": "chat", "position": 0}
     for given in (
@@ -210,6 +212,7 @@ async def test_each_user_has_a_graph_beside_the_general_one(edge: Edge) -> None:
     assert "Ada owes it ten" in shown.text
 
 
+@pytest.mark.slow
 async def test_a_map_is_of_one_user(edge: Edge) -> None:
     for text, user in ((GENERAL, None), (ADAS, "ada"), (BOBS, "bob")):
         await remember(edge, text, user)

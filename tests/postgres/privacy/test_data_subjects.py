@@ -128,6 +128,7 @@ async def test_an_officer_finds_and_erases_only_what_the_credential_is_for(edge:
     assert [each["kind"] for each in listed] == ["selection"]
 
 
+@pytest.mark.slow
 async def test_what_the_knowledge_graph_says_about_a_person_is_found_and_erased(edge: Edge) -> None:
     await crew(edge)
     await claim(edge)
@@ -145,6 +146,7 @@ async def test_what_the_knowledge_graph_says_about_a_person_is_found_and_erased(
         assert await edge.world.value(f"SELECT count(*) FROM {table}") == 0
 
 
+@pytest.mark.slow
 async def test_a_logged_question_about_a_person_is_found_and_erased(edge: Edge) -> None:
     await crew(edge)
     edge.configure(telemetry={"recall_qa_enabled": True})
@@ -186,6 +188,7 @@ async def test_what_was_made_of_a_text_is_found_and_erased_with_it(edge: Edge) -
         assert await edge.world.value(f"SELECT count(*) FROM {table}") == 0, table
 
 
+@pytest.mark.slow
 async def test_from_a_list_to_evidence_by_commands(served: Edge, tmp_path: Path) -> None:
     ids = await crew(served)
     file, evidence = str(tmp_path / "ann.jsonl"), str(tmp_path / "evidence")

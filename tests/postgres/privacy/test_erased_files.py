@@ -21,7 +21,7 @@ from tests.support.memory import World, config, make_workspace, world
 
 __all__ = ["world"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 def write_identity(world: World, agent: AgentProfile, text: str = "I am bob") -> Path:
@@ -99,7 +99,6 @@ async def test_a_node_starts_while_its_own_agent_is_being_erased(world: World) -
     assert world.context.agents.resolve(None).id != own.id
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("point", ["quiesced", "batch:mem.words", "aggregated"])
 async def test_files_are_found_after_a_crash_at_any_point(world: World, point: str) -> None:
 

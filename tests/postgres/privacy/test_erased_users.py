@@ -150,6 +150,7 @@ async def test_a_returning_user_starts_empty_and_can_be_erased_again(node: Edge)
     assert await texts(node, ANN, "sales") == ["Ann bought a kettle"]
 
 
+@pytest.mark.slow
 async def test_an_old_export_is_refused_after_its_tombstones_are_gone(node: Edge) -> None:
     async def imported(lines: bytes) -> tuple[int, int]:
         headers = {"Content-Type": "application/x-ndjson"}
@@ -250,6 +251,7 @@ async def test_a_hold_refuses_the_erasure_and_covers_later_memories(node: Edge) 
     assert (await erase(node))["held"] == []
 
 
+@pytest.mark.slow
 async def test_a_held_memory_stays_hidden_and_goes_after_its_release(node: Edge) -> None:
     kept = await remember(node, ANN, f"Ann owes {CANARY}")
     await remember(node, ANN, "Ann likes tea")

@@ -14,7 +14,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 async def test_an_agents_token_does_not_read_the_erasure_by_an_officer(edge: Edge) -> None:

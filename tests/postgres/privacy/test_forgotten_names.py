@@ -25,7 +25,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 QUOTE = {"entity": "Orbit", "predicate": "claims", "content": "the ferry is late"}
 
@@ -75,7 +75,6 @@ async def test_an_entity_that_goes_with_its_last_text_leaves_no_name(
     assert await tables_with(world, "orbit") == ["entities", "ontology_proposals"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way", ["forget", "erase"])
 async def test_an_aspect_and_a_link_leave_no_log_while_their_entities_stay(
     edge: Edge, way: str
@@ -139,7 +138,6 @@ async def test_the_reason_of_a_rejection_goes_with_the_text(edge: Edge) -> None:
     assert await tables_with(edge.world, "alice") == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way", ["forget", "claims first", "tombstone of a peer", "after a hold"])
 async def test_what_was_made_of_a_text_goes_with_it(world: World, way: str) -> None:
     team = await world.project("team")

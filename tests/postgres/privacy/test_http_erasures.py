@@ -334,6 +334,7 @@ async def test_an_erased_agent_can_be_reopened(edge: Edge) -> None:
         f"-1-er_{'a' * 52}",
     ],
 )
+@pytest.mark.slow
 async def test_a_cursor_out_of_range_is_refused(edge: Edge, cursor: str) -> None:
     answer = await edge.get("/api/erasures", params={"cursor": cursor})
     assert (answer.status_code, answer.json()["error"].partition(" must ")[0]) == (400, "cursor")

@@ -29,6 +29,7 @@ async def status_of(edge: Edge, erasure_id: str, memory_id: str) -> int:
     return answer.status_code
 
 
+@pytest.mark.slow
 async def test_the_verifier_accepts_an_opening_and_no_changed_one(
     served: Edge, tmp_path: Path
 ) -> None:
@@ -50,6 +51,7 @@ async def test_the_verifier_accepts_an_opening_and_no_changed_one(
     assert await served.world.value(OPENED) == 1
 
 
+@pytest.mark.slow
 async def test_only_a_memory_of_a_certificate_has_an_opening(edge: Edge) -> None:
     (own,), (other,) = await notes(edge, "bob", 1), await notes(edge, "eve", 1)
     begun = await edge.post("/api/erasures", {"scope": {"kind": "agent", "id": "bob"}})

@@ -42,6 +42,7 @@ async def graph(edge: Edge) -> str:
     return "\n".join(answer.text for answer in answers)
 
 
+@pytest.mark.slow
 async def test_a_restricted_memory_outlasts_its_agent_and_retention_and_comes_back(
     served: Edge, tmp_path: Path
 ) -> None:

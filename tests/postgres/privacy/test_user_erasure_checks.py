@@ -22,6 +22,7 @@ __all__ = ["edge"]
 
 
 @pytest.mark.parametrize("table", ["sessions", "recall_log"])
+@pytest.mark.slow
 async def test_a_row_that_names_only_the_user_prevents_the_certificate(
     edge: Edge, monkeypatch: pytest.MonkeyPatch, table: str
 ) -> None:

@@ -18,7 +18,7 @@ from tests.support.sessions import call
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 ANN, CANARY = "zanzibar.ann@example.org", "quetzalcoatl"
 WHOSE = {"agent_id": "support", "user_id": ANN, "session": "chat"}
@@ -29,7 +29,6 @@ def turn(edge: Edge, text: str, minutes_ago: int) -> dict[str, Any]:
     return {"role": "user", "content": text, "created_at": iso_time(at)}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("erased", ["user", "project's user", "agent", "project"])
 async def test_what_was_captured_before_an_erasure_is_refused(edge: Edge, erased: str) -> None:
     team = Scope(ScopeKind.PROJECT, await edge.world.project("team"))

@@ -78,6 +78,7 @@ async def test_hits_and_scores_are_the_same_hot_and_cold(world: World) -> None:
 
 
 @pytest.mark.parametrize("fast", [False, True])
+@pytest.mark.slow
 async def test_a_memory_is_found_once_after_an_eviction_a_load_or_an_erasure(
     world: World, fast: bool
 ) -> None:

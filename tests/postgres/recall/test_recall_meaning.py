@@ -48,6 +48,7 @@ async def hits(world, agent, query, tier="hot", **options):
 
 
 @pytest.mark.parametrize("tier", ["hot", "cold", "user"])
+@pytest.mark.slow
 async def test_meaning_names_and_questions_beside_a_log(world, tier):
     user, tier = ("ada", "hot") if tier == "user" else (None, tier)
     agent = (await agent_with(world, "a1", NOTES, user_id=user)).for_user(user)
@@ -147,6 +148,7 @@ async def test_an_update_in_other_words_or_in_a_long_message_comes_first(world):
 
 
 @pytest.mark.parametrize("tier", ["hot", "cold"])
+@pytest.mark.slow
 async def test_a_change_of_a_known_subject_is_found_behind_many_better_hits(world, tier):
     others = [f"The {each} stream is live" for each in ("audio", "video", "log", "event", "metric")]
     others += [f"{each} lives next door" for each in ("Ann", "Raj", "Tom", "Eva", "Kim")]

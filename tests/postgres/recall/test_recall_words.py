@@ -43,6 +43,7 @@ async def test_residents_answer_without_the_database(
 
 
 @pytest.mark.parametrize("query", ["harbours", "ERR-17", "天気", "opening"])
+@pytest.mark.slow
 async def test_a_memory_is_found_by_the_same_words_hot_and_cold(world: World, query: str) -> None:
     agent = await world.agent("a1")
     memories = [
@@ -56,6 +57,7 @@ async def test_a_memory_is_found_by_the_same_words_hot_and_cold(world: World, qu
     assert {hit.memory.id: hit.words for hit in answer.hits} == pytest.approx(hot, abs=0.02)
 
 
+@pytest.mark.slow
 async def test_a_long_text_is_the_first_hit_for_itself_among_many_that_begin_alike(
     world: World,
 ) -> None:
@@ -157,6 +159,7 @@ async def test_words_of_forgotten_and_erased_memories_leave_the_snapshot(world: 
     assert saved() == words[2:]
 
 
+@pytest.mark.slow
 async def test_a_selection_deletes_a_snapshot_with_a_text_that_was_forgotten_before(
     world: World,
 ) -> None:
@@ -171,6 +174,7 @@ async def test_a_selection_deletes_a_snapshot_with_a_text_that_was_forgotten_bef
     assert snapshots.folder.file_names() == []
 
 
+@pytest.mark.slow
 async def test_a_filter_comes_before_the_limit(world: World) -> None:
     agent = await world.agent("a1")
     await crowd(world, agent)

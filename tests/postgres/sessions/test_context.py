@@ -114,6 +114,7 @@ async def test_a_session_shows_what_a_prompt_received_except_what_was_forgotten(
     assert await edge.world.rows(ROWS) == [(2, 1, 1)]
 
 
+@pytest.mark.slow
 async def test_retention_removes_old_records_unless_they_are_held(edge: Edge) -> None:
     await edge.world.agent("bob")
     await append(edge, "old", "The boat is red", agent_id="bob")

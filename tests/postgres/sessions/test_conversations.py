@@ -57,6 +57,7 @@ async def test_a_short_history_goes_in_whole(edge: Edge) -> None:
 
 @pytest.mark.parametrize("user", ["ann", None])
 @pytest.mark.parametrize("is_cold", [False, True])
+@pytest.mark.slow
 async def test_short_facts_survive_a_long_history(edge: Edge, user, is_cold) -> None:
     await say(edge, DAYS[0], "hello", "Any allergies?", "Yes, prawns.", "Noted.", user_id=user)
     await say(edge, DAYS[1], "the boiler is a Vaillant from 2009", "Thanks.", user_id=user)
@@ -97,6 +98,7 @@ async def test_the_best_entries_come_with_a_later_long_message_on_their_subject(
     assert "19th of june" in found
 
 
+@pytest.mark.slow
 async def test_an_old_fact_does_not_stand_alone(edge: Edge) -> None:
     changes = [
         ("My address is Lindenweg 14.", "btw we moved to Rostock", "Is Lindenweg my address?"),
@@ -174,6 +176,7 @@ async def test_a_statement_keeps_the_words_that_deny_it(edge: Edge) -> None:
 
 
 @pytest.mark.parametrize("prompt", ["ok go ahead", "which one do you recommend?", "ja bitte"])
+@pytest.mark.slow
 async def test_a_follow_up_is_searched_with_the_last_turns(edge: Edge, prompt: str) -> None:
     answer = "The office printer, a Kyocera P2040, takes the toner cartridge with the code TK-1160."
     await say(edge, DAYS[0], "what fits this machine", answer)

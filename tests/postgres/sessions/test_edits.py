@@ -27,6 +27,7 @@ async def later(edge: Edge, **body) -> str:
 
 
 @pytest.mark.parametrize("way", ["history", "window", "position", "history and position"])
+@pytest.mark.slow
 async def test_an_edit_supersedes_the_turns_from_there_on(edge: Edge, way: str) -> None:
     async def send(*turns: str) -> dict:
         first = {"window": 1, "position": 4}.get(way, 0)
@@ -46,6 +47,7 @@ async def test_an_edit_supersedes_the_turns_from_there_on(edge: Edge, way: str) 
 
 
 @pytest.mark.parametrize("before", [(), START])
+@pytest.mark.slow
 async def test_only_the_last_of_several_answers_stays(edge: Edge, before) -> None:
     for name in ("Bubbles", "Gustav", "Bubbles", "Olga"):
         await append(edge, "s", *before, "Name my starter.", f"Call it {name}.")
@@ -94,6 +96,7 @@ async def test_the_same_request_again_is_no_edit(edge: Edge) -> None:
     assert await texts(edge) == [*START, "continue", "Part one.", "continue", "Part two."]
 
 
+@pytest.mark.slow
 async def test_a_guests_memory_goes_to_their_account(served: Edge) -> None:
     await append(served, "main", *START, user_id="ann")
     served.world.pass_time(minutes=5)

@@ -110,6 +110,7 @@ def prompt(text: str, folder: Path, session: str = "s") -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("harness", ["claude-code", "codex"])
+@pytest.mark.slow
 async def test_a_recorded_session_gets_its_own_repository_once(
     fire: Fire, tmp_path: Path, harness: str
 ) -> None:
@@ -245,6 +246,7 @@ async def test_events_of_an_unknown_agent_wait_and_are_reported(edge: Edge) -> N
 
 
 @pytest.mark.parametrize("kind", ["agent", "user"])
+@pytest.mark.slow
 async def test_an_erasure_removes_sessions_and_waiting_turns(edge: Edge, kind: str) -> None:
     await edge.world.agent("bob")
     bob = Harness.installed(edge, "claude-code", "--agent", "bob", "--user", "ann")
@@ -285,6 +287,7 @@ async def test_a_compaction_gives_a_summary_unless_text_was_private(
 
 
 @pytest.mark.parametrize("given", [b"", b"[]", b'{"hook_event_name": "UserPromptSubmit"}', b"\xff"])
+@pytest.mark.slow
 async def test_a_hook_reports_bad_input_without_failing(edge: Edge, given: bytes) -> None:
     answer = await Harness.installed(edge, "codex").run("UserPromptSubmit", given)
     assert list(answer) == ["systemMessage"]
@@ -302,6 +305,7 @@ async def test_a_ticket_piped_into_a_headless_session_is_nobodys_profile(
 
 
 @pytest.mark.parametrize("way", ["no transcript", "tool", "command", "url"])
+@pytest.mark.slow
 async def test_an_exchange_in_which_the_assistant_forgets_is_not_kept(
     served: Edge, fire: Fire, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, way: str
 ) -> None:

@@ -105,6 +105,7 @@ async def test_a_context_is_the_same_when_its_memories_are_cold(edge: Edge) -> N
     assert await sections(edge, "hello!", user_id="ann", session="new") == hot
 
 
+@pytest.mark.slow
 async def test_erasures_at_once_each_end_with_a_certificate_and_no_profile(edge: Edge) -> None:
     users = ["ann", "bob", "cleo", "never seen"]
     for user in users[:-1]:

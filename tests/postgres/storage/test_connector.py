@@ -23,7 +23,7 @@ from storage.settings import DatabaseSettings
 from tests.support.cluster import PostgresServer, make_server, readable_folder
 from tests.support.pooler import Pooler
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 SETTINGS = DatabaseSettings(connect_retry_s=0, connect_timeout=60)
 

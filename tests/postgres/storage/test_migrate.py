@@ -50,6 +50,7 @@ async def test_all_are_applied_once_and_reported(
     assert (first, again, tuple(said)) == (names, (), names)
 
 
+@pytest.mark.slow
 async def test_a_time_out_of_the_role_does_not_end_a_long_migration(
     asyncio_thread: AsyncioThread, empty_database: dict[str, Any], files: Path
 ) -> None:
@@ -116,6 +117,7 @@ async def test_two_at_once_apply_each_migration_once(
     assert sorted(applied) == ["0001_pre_one", "0002_post_two"]
 
 
+@pytest.mark.slow
 async def test_a_migration_under_way_is_waited_for_with_a_bound(
     asyncio_thread: AsyncioThread,
     empty_database: dict[str, Any],
@@ -160,6 +162,7 @@ async def run_sql_script(target: dict[str, Any], script: str) -> None:
         await connection.close()
 
 
+@pytest.mark.slow
 async def test_the_shipped_migrations_apply_to_an_empty_database(
     asyncio_thread: AsyncioThread, empty_database: dict[str, Any]
 ) -> None:

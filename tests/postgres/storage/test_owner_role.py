@@ -106,6 +106,7 @@ TAMPERING = (
 """Changes of the rows of EVIDENCE that no node needs to make."""
 
 
+@pytest.mark.slow
 async def test_the_role_of_the_node_cannot_delete_or_rewrite_evidence(
     asyncio_thread: AsyncioThread, server: EmbeddedServer
 ) -> None:

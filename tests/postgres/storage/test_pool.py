@@ -282,6 +282,7 @@ async def test_a_unit_that_always_loses_gives_up(notes: Database) -> None:
     assert (attempts, conflict.value.sqlstate, conflict.value.retryable) == (4, "40001", True)
 
 
+@pytest.mark.slow
 async def test_a_deadlock_is_resolved_by_running_one_unit_again(notes: Database) -> None:
     met = asyncio.Event()
     waiting = 0

@@ -108,6 +108,7 @@ async def test_every_shared_cell_gets_a_cluster_and_each_centroid_is_the_mean_of
         np.testing.assert_allclose(centroid, await mean_of(world, cluster_id), atol=1e-5)
 
 
+@pytest.mark.slow
 async def test_a_group_that_grows_is_cut_and_near_memories_share_a_cluster(world: World) -> None:
     project = await world.project("team")
     a1 = await world.agent("a1", project_id=project)

@@ -70,6 +70,7 @@ async def test_a_memory_deleted_long_ago_goes_with_vector_and_texts(world: World
         (timedelta(days=30, milliseconds=1), 1),
     ],
 )
+@pytest.mark.slow
 async def test_the_recovery_window_is_kept_to_its_end(
     world: World, age: timedelta, gone: int
 ) -> None:
@@ -96,6 +97,7 @@ async def test_a_clock_that_is_ahead_of_other_nodes_ends_no_recovery_window(
     assert (await ending.recover(world.context, agent, memory.id)).id == memory.id
 
 
+@pytest.mark.slow
 async def test_a_run_repeats_its_batches_until_nothing_is_due(world: World) -> None:
     agent = await world.agent("a1")
     world.retention_settings = replace(world.retention_settings, batch_limit=5)
@@ -106,6 +108,7 @@ async def test_a_run_repeats_its_batches_until_nothing_is_due(world: World) -> N
     assert counts == [12, 0]
 
 
+@pytest.mark.slow
 async def test_slices_add_up_to_the_batch_and_leave_no_vector(world: World) -> None:
     agent = await world.agent("a1")
     world.retention_settings = replace(world.retention_settings, batch_limit=20)
@@ -557,6 +560,7 @@ AWAITED = ("pending", "partial", "unreachable")
 @pytest.mark.parametrize(
     "case", ["young", "unpurged", "unacked member", "never met", "unknown home", *AWAITED]
 )
+@pytest.mark.slow
 async def test_an_unstable_tombstone_stays(world: World, case: str) -> None:
     await member(world, PEER, acked={"unacked member": 0, "never met": None}.get(case, 100))
     if case in AWAITED:
@@ -687,6 +691,7 @@ async def test_every_step_succeeds_at_every_tick_while_others_write(world: World
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_only_one_run_is_under_way(world: World) -> None:
     agent = await world.agent("a1")
     for number in range(5):

@@ -9,6 +9,7 @@ from tests.support.memory import World, lit
 
 
 @pytest.mark.parametrize("slowest", [None, 0, 1], ids=["never met", "none", "the first"])
+@pytest.mark.slow
 async def test_tombstones_wait_for_the_slowest_member(world: World, slowest: int | None) -> None:
     for number in (1, 2):
         await tombstone(world, number)

@@ -103,6 +103,7 @@ def no_reranker(workspace: Workspace) -> None:
         (no_reranker, "reranker", "fault", "ws/none/model.onnx is missing"),
     ],
 )
+@pytest.mark.slow
 def test_each_cause_is_found(
     workspace: Workspace,
     cause: Callable[[Workspace], None],

@@ -27,6 +27,7 @@ def run(*args: str, **options: str) -> Result:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
+@pytest.mark.slow
 def test_every_command_explains_itself(name: str) -> None:
     result = run(*name.split(), "--help")
     assert result.exit_code == 0

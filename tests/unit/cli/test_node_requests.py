@@ -20,6 +20,8 @@ from node.cli.progress import shown_progress
 from node.mcp.stdio_server import NoNode
 from tests.unit.cli.test_watch_resumes import SILENCE, a_node_that_says
 
+pytestmark = pytest.mark.slow
+
 BREAKS = "a\u2028b\u2029c\x85d"
 """Characters at which Python's `splitlines` splits, too."""
 URL = "http://127.0.0.1:1"

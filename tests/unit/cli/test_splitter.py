@@ -110,6 +110,7 @@ TITLE = st.tuples(st.integers(1, 4), st.sampled_from(["Status", "Plan", "Owner"]
 
 
 @given(st.lists(TITLE | PARAGRAPH | CODE | ITEMS | TABLE, max_size=14))
+@pytest.mark.slow
 def test_code_lists_and_tables_stay_whole(parts: list[str]) -> None:
     found = list(split(parts_of("\n\n".join(parts))))
     texts = [piece.text for piece in found]

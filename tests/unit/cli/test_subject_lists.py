@@ -15,6 +15,8 @@ from node.cli.privacy.subject_list import read_list
 from storage.model import id_text
 from tests.unit.cli.test_watch_resumes import a_node_that_says
 
+pytestmark = pytest.mark.slow
+
 HERE, THERE, LIAR = "a" * 32, "b" * 32, "c" * 32
 COPY, OWN, FOREIGN = (id_text(bytes([n]) * 16) for n in (1, 2, 3))
 

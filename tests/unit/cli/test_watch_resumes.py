@@ -19,6 +19,8 @@ from click.testing import CliRunner
 from node.cli import watch
 from node.cli.main import cli
 
+pytestmark = pytest.mark.slow
+
 Script = list[tuple[int, list[object]]]
 SILENCE = 0
 """The status of no answer for a second."""

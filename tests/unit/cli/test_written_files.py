@@ -18,6 +18,8 @@ from node.importing.sources import ImportFault, ImportItem, read_items
 from ops.reference import commands
 from tests.unit.cli.test_watch_resumes import a_node_that_says
 
+pytestmark = pytest.mark.slow
+
 CONTROLS = "\x1b]0;owned\x07\x9b31m\x7f"
 TIERS = b64encode(b'{"predicate": {"tiers": {}}}').decode()
 WRITING: dict[str, tuple[tuple[str, ...], dict[str, Any]]] = {

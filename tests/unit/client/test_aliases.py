@@ -23,6 +23,7 @@ def test_every_module_has_its_earlier_name(package: str) -> None:
         assert module.__spec__.name == name
 
 
+@pytest.mark.slow
 def test_an_earlier_name_can_be_imported_first() -> None:
     program = (
         "import node.client.wire.values, mnemesh;"

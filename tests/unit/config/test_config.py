@@ -337,6 +337,7 @@ def test_a_problem_never_shows_the_value() -> None:
         max_leaves=12,
     )
 )
+@pytest.mark.slow
 def test_always_valid_or_config_error(raw: object) -> None:
     if isinstance(raw, dict):
         with suppress(ConfigError):

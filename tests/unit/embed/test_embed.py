@@ -129,6 +129,7 @@ async def test_bundled_loads_and_embeds_without_a_socket(monkeypatch: pytest.Mon
     assert vectors.shape == (1, 256)
 
 
+@pytest.mark.slow
 def test_bundled_imports_no_http_client_and_no_package_code() -> None:
     script = (
         "import sys; from node.embed.embedder import load_bundled; load_bundled();"

@@ -20,6 +20,7 @@ def test_good_files_alone_have_no_cause(beside: tuple[str, ...], tmp_path: Path)
 
 
 @pytest.mark.parametrize("name", INDEX)
+@pytest.mark.slow
 def test_bad_file_ends_with_its_exit_code(name: str, tmp_path: Path) -> None:
     folder = Folder(tmp_path).keep(*INDEX[name]["beside"])
     folder.files[INDEX[name]["place"]] = (BAD / name).read_bytes()

@@ -28,6 +28,7 @@ def dials(redials: Redials, until_ms: int, lasted_ms: int = 0) -> list[int]:
 
 @pytest.mark.parametrize("lasted_ms", [0, 20, 59_999])
 @each_seed(range(5))
+@pytest.mark.slow
 def test_a_peer_that_refuses_or_cuts_each_link_is_dialled_more_and_more_rarely(
     lasted_ms: int, seed: int
 ) -> None:

@@ -196,6 +196,7 @@ def test_without_a_file_nothing_is_read(folder):
         (replace(OWNER, schema=2), "foreign: schema"),
     ],
 )
+@pytest.mark.slow
 def test_a_foreign_file_is_refused_by_what_differs(folder, full, owner, reason):
     folder.write(full, STAMP)
     with pytest.raises(SnapshotRefused, match=reason):
@@ -210,6 +211,7 @@ def test_a_foreign_file_is_refused_by_what_differs(folder, full, owner, reason):
         ({"ceiling": 500}, "ceiling"),
     ],
 )
+@pytest.mark.slow
 def test_settings_that_the_file_does_not_fit_refuse_it(folder, full, graph, changed, reason):
     folder.write(full, STAMP)
     image, _ = folder.read()
@@ -229,6 +231,7 @@ def test_settings_that_the_file_does_not_fit_refuse_it(folder, full, graph, chan
     ],
     ids=["row twice", "no such row", "no serial number", "serial number to come"],
 )
+@pytest.mark.slow
 def test_labels_that_name_no_row_of_their_own_refuse_the_image(folder, full, graph, change):
     folder.write(full, STAMP)
     image, _ = folder.read()

@@ -53,6 +53,7 @@ def restarted(graph, tmp_path):
 @pytest.mark.parametrize("is_restored", [False, True])
 @pytest.mark.parametrize("user_id", [None, "ann"])
 @pytest.mark.parametrize("removal", ["evict", "hide", "forget", "purge", "replace"])
+@pytest.mark.slow
 def test_nothing_derived_from_a_memory_stays_in_ram_or_in_the_snapshot(
     graph, turn, restarted, rng, removal, user_id, is_restored
 ):
@@ -101,6 +102,7 @@ def test_a_column_that_differs_from_its_record_is_a_fault(graph, turn, rng, name
 @pytest.mark.parametrize("is_restored", [False, True])
 @pytest.mark.parametrize("user_id", [None, "ann", "bob", "nobody"])
 @pytest.mark.parametrize("agent", [0, 1])
+@pytest.mark.slow
 def test_vectors_words_and_speakers_are_those_of_the_viewers_agent_and_user(
     graph, turn, restarted, rng, agent, user_id, is_restored
 ):

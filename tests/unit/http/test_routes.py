@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from node.access.authority import OPEN
 from node.http.api_subjects import SUBJECTS
 from node.http.openapi import ALL_ROUTES, page, schema
@@ -20,6 +22,7 @@ def test_no_two_routes_are_the_same() -> None:
     assert len(places) == len(set(places))
 
 
+@pytest.mark.slow
 def test_every_route_is_described() -> None:
     paths = schema("1", 64)["paths"]
     assert {(route.method.lower(), route.path) for route in ALL_ROUTES} == {

@@ -86,6 +86,7 @@ async def test_a_failure_drops_the_expired_ones(
         ("import os\ndef UMAP(**options): os.kill(os.getpid(), 9)", "exit status -9"),
     ],
 )
+@pytest.mark.slow
 async def test_a_map_is_drawn_when_umap_is_installed_and_cannot_run(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, source: str, reason: str
 ) -> None:

@@ -104,6 +104,7 @@ def test_few_secrets_stay(cases: list[tuple[str, str]], most_missed: float) -> N
     assert missed.total() <= most_missed * len(cases) * SAMPLES, +missed
 
 
+@pytest.mark.slow
 def test_nothing_is_removed_from_logs_with_hashes_and_ids() -> None:
     assert [line for line in _logs(random.Random(0)) if without_credentials(line) != line] == []
 

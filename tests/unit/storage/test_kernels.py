@@ -119,6 +119,7 @@ def test_every_kind_of_search_finds_exactly_the_rows_that_pass(seed):
 
 @pytest.mark.parametrize("dimension", [128, 200, 384])
 @pytest.mark.parametrize("by", ["classes", "rows", "chosen", "created", "accept"])
+@pytest.mark.slow
 def test_a_short_list_has_the_nearest_however_few_rows_pass(rng, dimension, by):
     vectors, size = units(rng, 6_000, dimension), 6_000
     levels = rng.integers(0, 1_000, size, np.int32)

@@ -140,6 +140,7 @@ def test_digests_and_queries_keep_the_stems_that_earlier_releases_use(
 
 
 @given(st.text() | st.text("dl'üéßăations\u0301ﷺﹰﬃ＼وبالשה", max_size=300))
+@pytest.mark.slow
 def test_the_terms_of_any_query_fit_the_wire_and_sql(query: str) -> None:
     words = query_words(query, LANGUAGES.split())
     assert msgspec.convert(words, Words) == tuple(words)

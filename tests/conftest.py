@@ -38,7 +38,7 @@ pytest_plugins = [
     "tests.support.tiers",
 ]
 collect_ignore = ["install", "network", "processors", "unit/ops/test_promises.py"]
-"""These run only when named: the folders need root or an index, and `ops/dev check` has the file."""
+"""These run only when named. The folders need root or an index; `ops/dev check` runs the file."""
 
 
 def pytest_configure() -> None:

@@ -1,6 +1,6 @@
 """The embedded server of the pinned wheel on other processors, under qemu-user.
 
-These tests need Debian on x86-64, qemu-user and the package index, and run only when they are named.
+These tests need Debian on x86-64, qemu-user and the package index, and run only when named.
 """
 
 from __future__ import annotations
@@ -20,7 +20,15 @@ from ops.mesh.nodes import COMMAND, ROOT
 from storage.postgres.install import FOLDER, WHEEL
 from tests.processors.query_log import vector_queries
 
-VECTOR_TESTS = ()
+VECTOR_TESTS = (
+    "agents/test_interests.py::test_aggregates_of_memories_from_peers_are_no_interest",
+    "embed/test_model_switch.py::test_an_erasure_clears_the_new_vectors_and_their_index",
+    "memory/test_items.py::test_a_search_over_http_ranks_by_words_and_takes_any_query",
+    "privacy/test_data_subjects.py::test_memories_of_all_agents_are_found_with_the_reasons",
+    "recall/test_recall_meaning.py::test_rewordings_leave_room_for_other_facts",
+    "sessions/test_conversations.py::test_a_vital_answer_outlasts_the_newest_memories",
+    "storage/test_vector_arithmetic.py",
+)
 """Together they run every query that computes with vectors."""
 
 

@@ -25,7 +25,7 @@ from tests.support.spies import reached
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 Plant = Callable[[World, Memory], Awaitable[None]]
 
@@ -224,7 +224,6 @@ async def test_a_memory_that_is_being_stored_is_no_drift(
     assert seen == [True, False]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PLANTED)
 async def test_planted_drift_is_found_named_and_repaired(world: World, name: str) -> None:
     plant, kind = PLANTED[name]
@@ -256,7 +255,6 @@ async def test_a_repair_never_changes_a_row(world: World) -> None:
     assert await world.value(digest) == before
 
 
-@pytest.mark.slow
 async def test_a_row_without_a_vector_is_found_by_meaning_after_the_repair(world: World) -> None:
     stored = await filled(world)
     agent = await world.agent("audited")

@@ -35,7 +35,7 @@ from tests.support.services import Edge, edge, served, write_config
 
 __all__ = ["edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 PEER = b"\x07" * 16
 
@@ -131,7 +131,6 @@ def changed_port(services: Services) -> None:
         (changed_port, "restart_needed", "network.port"),
     ],
 )
-@pytest.mark.slow
 async def test_each_cause_is_named(
     edge: Edge, cause: Callable[[Services], None], code: str, words: str
 ) -> None:

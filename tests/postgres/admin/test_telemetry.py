@@ -24,7 +24,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 CANARY = "the canary sings at dawn"
 
@@ -156,7 +156,6 @@ async def test_an_unreadable_memory_md_delays_only_the_certificate(edge: Edge) -
     assert not services.workspace.memory_summary.exists()
 
 
-@pytest.mark.slow
 async def test_an_erasure_leaves_no_trace_in_logs_and_files(edge: Edge) -> None:
     services, alice = edge.services, await edge.world.agent("alice")
     edge.configure(telemetry={"recall_qa_enabled": True}, agent={"name": "alice"})

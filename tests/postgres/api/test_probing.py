@@ -14,7 +14,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge", "port"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 async def imported(edge: Edge, line: dict[str, Any], token: str | None = None) -> dict[str, Any]:

@@ -20,7 +20,7 @@ from tests.support.services import Edge, asking, config, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -179,7 +179,6 @@ async def statuses(url: str, *parts: bytes) -> list[bytes]:
 
 
 @pytest.mark.parametrize("framing", ["one read", "two reads", "chunked", "close"])
-@pytest.mark.slow
 async def test_a_request_for_an_upgrade_is_served_with_its_body(
     edge: Edge, url: str, framing: str
 ) -> None:

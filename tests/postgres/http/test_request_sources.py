@@ -19,7 +19,7 @@ from tests.support.services import LOCAL, Edge, asking, edge, served
 
 __all__ = ["edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 OWN = "http://localhost:3850"
 LISTED = "https://notes.example:8443"
@@ -43,7 +43,6 @@ async def test_the_local_credential_admits_the_user_of_the_node(
     assert (await edge.get("/api/memories", token=f"{LOCAL}x")).status_code == 401
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "header",
     ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP"],
@@ -84,7 +83,6 @@ async def test_metrics_need_a_credential_unless_they_are_opened(edge: Edge) -> N
     assert (await edge.get("/api/status")).status_code == 401
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "origin",
     [
@@ -163,7 +161,6 @@ async def test_a_request_that_a_foreign_page_caused_is_refused(
         "Sec-Fetch-Site: none\r\nSec-Fetch-Site: cross-site",
     ],
 )
-@pytest.mark.slow
 async def test_a_header_that_is_given_twice_is_refused(served: Edge, line: str) -> None:
     """A proxy might judge the one, and the node the other."""
     head = asking(served, "GET /health").removesuffix(b"\r\n")

@@ -12,7 +12,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 SLOT = {"entity": "Ada", "aspect": "life", "claim_key": "city"}
 LINK = {"source_entity": "Ada", "link_type": "uses", "target_entity": "Vim"}
@@ -69,7 +69,6 @@ async def test_a_value_can_name_the_one_that_it_replaces(edge: Edge) -> None:
 
 
 @pytest.mark.parametrize("how", ["add", "set"])
-@pytest.mark.slow
 async def test_values_are_ordered_by_when_they_were_true(edge: Edge, how: str) -> None:
     cities = {"2025": "Nantes", "2022": "Nantes", "2024": "Graz", "2023": "Oslo"}
     for year, city in [*cities.items()] * 2:
@@ -92,7 +91,6 @@ async def test_a_claim_has_the_time_of_its_source(edge: Edge) -> None:
     assert await values(edge, as_of="2023-06-01") == {"lives in Nantes"}
 
 
-@pytest.mark.slow
 async def test_claims_and_links_end_when_their_source_is_replaced(edge: Edge) -> None:
     old = await store(edge, "Ada uses Vim in Nantes", "2023-01-01", facts=facts("Nantes"))
     new = await store(edge, "Ada left", "2024-01-01", replaces=old)

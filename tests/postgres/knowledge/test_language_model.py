@@ -23,7 +23,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["chat", "edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 WORKS: Final = "Mira Holt has worked at Acme since March 2024."
 REPORTS: Final = "She reports to Jon Beck, and I doubt that he will stay."
@@ -148,7 +148,6 @@ async def test_what_must_not_leave_the_node_is_never_sent(edge: Edge, chat: Chat
     assert (found["textCount"], found["modelTextCount"], len(chat.requests)) == (1, 0, 1)
 
 
-@pytest.mark.slow
 async def test_each_user_gets_a_request_and_a_graph(edge: Edge, chat: ChatServer) -> None:
     await turn_on(edge, chat, private=True, apply=True)
     await store(edge, WORKS, user_id="u1")
@@ -285,7 +284,6 @@ async def test_parameters_that_a_server_refuses_are_dropped(
     assert len(chat.requests) == 6
 
 
-@pytest.mark.slow
 async def test_certificates_name_a_provider_that_is_no_longer_configured(
     edge: Edge, chat: ChatServer
 ) -> None:
@@ -304,7 +302,6 @@ async def test_certificates_name_a_provider_that_is_no_longer_configured(
     assert await edge.world.value("SELECT count(*) FROM memory_jobs") == 0
 
 
-@pytest.mark.slow
 async def test_a_sessions_summary_goes_with_any_of_its_turns(edge: Edge, chat: ChatServer) -> None:
     await turn_on(edge, chat)
     said = [{"role": "user", "content": WORKS}, {"role": "assistant", "content": REPORTS}]
@@ -340,7 +337,6 @@ async def test_a_sessions_summary_goes_with_any_of_its_turns(edge: Edge, chat: C
     assert not await edge.world.rows("SELECT FROM ontology_proposals WHERE payload::text ~ 'Mira'")
 
 
-@pytest.mark.slow
 async def test_a_dreaming_pass_summarises_and_proposes_corrections(
     edge: Edge, chat: ChatServer
 ) -> None:

@@ -21,7 +21,7 @@ from storage.rows.knowledge.claims import Claim
 from storage.rows.knowledge.proposals import Proposal
 from tests.support.memory import World
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 DATABASE = {"entity": "Mnemesh", "aspect": "runtime", "claim_key": "db"}
 
@@ -95,7 +95,6 @@ async def test_recall_returns_the_current_value_alone(world: World) -> None:
     assert await world.found(ann, "lives in Bergen or Oslo", fast=True) == {oslo}
 
 
-@pytest.mark.slow
 async def test_sixteen_writers_leave_one_current_value_and_the_whole_lineage(world: World) -> None:
     ann = await world.agent("ann")
     await change(world, ann, "create_entity", name="Mnemesh")
@@ -127,7 +126,6 @@ async def test_sixteen_writers_leave_one_current_value_and_the_whole_lineage(wor
         ("Mode is enabled", "Mode is disabled", ["Mode is enabled", "Mode is disabled"], "antonym"),
     ],
 )
-@pytest.mark.slow
 async def test_an_added_value_replaces_what_it_corrects(
     world: World, old: str, new: str, left: list[str], reason: str | None
 ) -> None:
@@ -213,7 +211,6 @@ async def test_forget_takes_the_text_of_a_claim_out_of_the_log(world: World) -> 
     assert not any("4711" in row["text"] for row in rows)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "operation, payload, error, complaint",
     [
@@ -589,7 +586,6 @@ async def test_names_that_refer_to_each_other_are_merged_and_undone(world: World
     assert (again["updated"], again["dependencyId"]) == (True, linked["dependencyId"])
 
 
-@pytest.mark.slow
 async def test_sixteen_writers_of_batches_make_each_name_once(world: World) -> None:
     ann = await world.agent("ann")
     names = ["\u202eHarbour", "Cafe\u0301 Tide", "Café Tide", "東京", "🎉 Pier"]

@@ -11,7 +11,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 LONG = "\U0001d7d8" * 160
 """A label of 640 bytes."""

@@ -17,7 +17,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 async def test_retention_counts_each_link_and_keeps_what_has_structure(world: World) -> None:

@@ -16,7 +16,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 def write(folder: Path, files: dict[str, str]) -> str:
@@ -35,7 +35,6 @@ async def last_words(served: Edge) -> list[str]:
     return sorted(row["content"].split()[-1] for row in await stored(served))
 
 
-@pytest.mark.slow
 async def test_a_sync_deletes_what_is_gone_and_nothing_else(served: Edge, tmp_path: Path) -> None:
     files = {"a.md": "# A\nkept\n# B\ncut", "sub/deep/b.md": "removed", "c.md": "unreadable"}
     notes = write(tmp_path / "notes", files | {"d.md": "emptied", ".e.md": "hidden"})

@@ -17,7 +17,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "port", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 OPEN, DONE = {"status": "open", "year": 2024}, {"status": "done", "year": 2026, "parts": [1, 2]}
 
@@ -32,7 +32,6 @@ def texts(rows: list[dict[str, Any]]) -> list[str]:
     return [row["content"].rpartition(" ")[2] for row in rows]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wanted", "expected"),
     [

@@ -13,7 +13,7 @@ from tests.support.sessions import append
 
 __all__ = ["edge", "node", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 ODD = "Zoë 100%_<b>"
 
@@ -60,7 +60,6 @@ async def test_users_are_listed_by_activity_with_their_counts(node: Edge) -> Non
     assert (await node.get("/api/users", params={"cursor": "ann"})).status_code == 400
 
 
-@pytest.mark.slow
 async def test_users_without_readable_data_are_not_listed(node: Edge) -> None:
     await populate(node)
     gone = await remember(node, "fay", "Fay moved")

@@ -33,7 +33,7 @@ from tests.support.watching import SEA, announce, happened, lines, sailors
 
 __all__ = ["edge", "port", "served", "world"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 
 async def deliveries_to(world: World, agent: AgentProfile, after: int = 0) -> list[DeliveredMemory]:
@@ -48,7 +48,6 @@ async def ids(world: World, agent: AgentProfile, after: int = 0) -> list[MemoryI
 # --- recipients --------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 async def test_an_announced_memory_is_delivered_to_near_agents_that_may_read_it(
     world: World,
 ) -> None:
@@ -162,7 +161,6 @@ async def evicted(world: World, agent: AgentProfile, memory: Memory) -> None:
     world.context.residency.evict([memory.id])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("happen", "seen"),
     [
@@ -191,7 +189,6 @@ async def test_a_feed_resumes_behind_its_number(world: World) -> None:
     assert (await follow(world.context, lambda: bob, None)).after == first.seq + 2
 
 
-@pytest.mark.slow
 async def test_a_feed_passes_over_a_long_run_of_gone_memories(world: World) -> None:
     project, (ada, bob) = await sailors(world, "ada", "bob")
     rows = [await announce(world, ada, project, f"{SEA} {number}") for number in range(40)]
@@ -281,7 +278,6 @@ async def stalled_in_a_delivery(port: Port) -> Raw:
         ((messages.Hello(1),), messages.Failed),
     ],
 )
-@pytest.mark.slow
 async def test_a_watch_that_ends_during_a_write_completes_the_frame(
     port: Port, said: tuple[messages.Request, ...], last: type[messages.Reply]
 ) -> None:
@@ -388,7 +384,6 @@ async def stop(served: Edge) -> None:
 
 
 @pytest.mark.parametrize("end", [erase_bob, stop])
-@pytest.mark.slow
 async def test_a_stream_ends_complete_with_its_agent_and_with_the_node(
     served: Edge, end: Callable[[Edge], Awaitable[None]], caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -413,7 +408,6 @@ async def test_a_stream_ends_complete_with_its_agent_and_with_the_node(
     assert [record for record in caplog.records if record.levelno > logging.INFO] == []
 
 
-@pytest.mark.slow
 async def test_a_watch_ends_with_its_token_and_one_plain_line(
     served: Edge, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -455,7 +449,6 @@ async def test_a_watch_ends_with_its_token_and_one_plain_line(
         ),
     ],
 )
-@pytest.mark.slow
 async def test_a_bad_watch_is_refused_before_the_stream_begins(
     edge: Edge, query: dict[str, str], headers: dict[str, str], text: str
 ) -> None:
@@ -463,7 +456,6 @@ async def test_a_bad_watch_is_refused_before_the_stream_begins(
     assert (answer.status_code, answer.json()["error"]) == (400, text)
 
 
-@pytest.mark.slow
 async def test_erasing_an_agent_takes_its_deliveries_along(edge: Edge) -> None:
     world = edge.world
     project, (ada, _) = await sailors(world, "ada", "bob")

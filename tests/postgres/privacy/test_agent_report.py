@@ -19,7 +19,7 @@ from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 PEER = bytes([7]) * 16
 
@@ -89,7 +89,6 @@ async def test_the_report_of_an_erased_agent_has_its_erasure_alone(edge: Edge) -
     ]
 
 
-@pytest.mark.slow
 async def test_the_report_of_an_erased_agent_counts_what_a_hold_keeps(served: Edge) -> None:
     await team(served)
     await erase(served, "ann")

@@ -13,7 +13,7 @@ from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = pytest.mark.slow
 
 TEXT = "I am allergic to penicillin"
 
@@ -38,7 +38,6 @@ async def users(edge: Edge) -> list[str]:
         {"messages": [{"role": "user", "content": TEXT}]},
     ],
 )
-@pytest.mark.slow
 async def test_equal_texts_with_conflicting_metadata_are_separate_memories(
     edge: Edge, text: dict[str, Any]
 ) -> None:
@@ -121,7 +120,6 @@ async def test_claims_and_constraints_are_found_by_their_user_alone(edge: Edge, 
 
 
 @pytest.mark.parametrize("way", ["scope", "metadata"])
-@pytest.mark.slow
 async def test_each_user_has_their_own_values_of_a_claim(edge: Edge, way: str) -> None:
     u1, u2, u3 = (labels(way, user) for user in ("u1", "u2", "u3"))
     for user in (u1, u2, u3):

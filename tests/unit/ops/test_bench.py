@@ -74,6 +74,7 @@ def test_an_unknown_benchmark_is_refused(capsys: pytest.CaptureFixture[str]) -> 
 
 
 @pytest.mark.parametrize("name", sorted(NAMES.keys() - {"smoke"}))
+@pytest.mark.slow
 def test_each_benchmark_loads_and_takes_the_options_of_its_smallest_run(name: str) -> None:
     for options in smoke.SMALLEST[name]:
         run, given = parse([name, *options.split()])

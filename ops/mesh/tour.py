@@ -129,7 +129,7 @@ class Tour:
             f"The manager adds {len(BOOKINGS)} private notes, but A may keep only {CEILING} in RAM."
         )
         self._say(
-            f"Of {len(self.ids)} memories, {resident} are in RAM. The others are cold: only on disk."
+            f"Of {len(self.ids)} memories, {resident} are in RAM. The others are cold, on disk."
         )
         self._expect("that A stays within its ceiling", resident <= CEILING, True)
 

@@ -1,8 +1,8 @@
 """Tells whether this processor can run the embedded PostgreSQL.
 
 Its pgvector was compiled for the machine that built the wheel. On x86-64 it cannot even send a
-vector without AVX2 and the instructions of that generation. On ARM only its arithmetic is affected,
-which the SQL function `dot_product` avoids.
+vector without AVX2 and the instructions of that generation. On ARM it needs the half-precision
+instructions of ARMv8.2. Its arithmetic there also needs SVE, which `dot_product` in SQL avoids.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final
 
 from storage.errors import StartRefused
 
-NEEDED_ON_X86: Final = ("AVX2", "FMA3", "F16C")
+NEEDED: Final = {"x86_64": ("AVX2", "FMA3", "F16C"), "aarch64": ("FPHP",)}
 REMEDY: Final = (
     "install PostgreSQL with pgvector and set database.dsn in agent.yaml, or give a virtual "
     "machine the processor type of its host"
@@ -30,9 +30,9 @@ class UnsupportedProcessor(StartRefused):
 
 def check_processor() -> None:
     """Raise UnsupportedProcessor if instructions are missing that the server is known to use."""
-    if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
+    if platform.system() != "Linux":
         return
     # NumPy has asked the processor itself; under an emulator, /proc/cpuinfo describes the host.
     features = import_module("numpy._core._multiarray_umath").__cpu_features__
-    if missing := [name for name in NEEDED_ON_X86 if not features[name]]:
+    if missing := [name for name in NEEDED.get(platform.machine(), ()) if not features[name]]:
         raise UnsupportedProcessor(f"the instructions {', '.join(missing)}")

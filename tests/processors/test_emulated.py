@@ -85,7 +85,6 @@ def run(*command: object, environment: dict[str, str] | None = None) -> tuple[in
     [
         ("aarch64", "neoverse-n1"),
         ("aarch64", "cortex-a76"),
-        ("aarch64", "cortex-a72"),
         ("x86_64", "Haswell"),
     ],
 )
@@ -110,8 +109,13 @@ def test_a_start_and_the_doctor_name_the_way_out(folder: Path, cpu: str) -> None
         assert "AVX2" in output
         assert "database.dsn" in output
 
-    # Only the server is emulated here, as if the node had overlooked a missing instruction.
-    environment = emulated_server(folder, "x86_64", cpu)
+
+@pytest.mark.parametrize(("machine", "cpu"), [("x86_64", "IvyBridge"), ("aarch64", "cortex-a72")])
+def test_a_first_start_notices_a_server_that_cannot_run(folder: Path, machine, cpu) -> None:
+    """Only the server is emulated here, as if the node had overlooked a missing instruction."""
+    workspace = ("--path", folder / "workspace")
+    assert run(*COMMAND, "init", "--port", "0", *workspace)[0] == 0
+    environment = emulated_server(folder, machine, cpu)
     code, output = run(*COMMAND, "up", *workspace, environment=environment)
     assert code == 1
     assert "which this processor lacks" in output

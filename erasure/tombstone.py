@@ -2,7 +2,8 @@
 
 A tombstone is inserted before the purge, so that copies that commit later are refused. Peers with
 copies get it through the outbox. The caller removes the memories from the in-memory index after
-the commit.
+the commit. Forgets, deletions by peers, replays and retention all go through `purge_with_derived`,
+so that they have the same consequences for derived data.
 
 An erasure is the certified deletion of a scope: an agent, a project or a set of memories. Its
 notice asks a peer to erase its copies.
@@ -11,7 +12,7 @@ notice asks a peer to erase its copies.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Final, Literal
 
@@ -38,7 +39,7 @@ from storage.model import (
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.deletion.tombstones import Tombstone
-from storage.rows.knowledge import derived_memories
+from storage.rows.knowledge import derived_memories, entity_links
 from storage.rows.memory import history, memories
 from storage.rows.mesh import deliveries, diffs, outbox, registry
 from storage.rows.mesh.outbox import OutboxTopic
@@ -65,6 +66,14 @@ class ForgetResult:
     kept: tuple[MemoryId, ...] = ()  # hidden, their rows kept by a legal hold
     held: tuple[MemoryId, ...] = ()  # local rows named by a peer's tombstones, and derived ones
     void: tuple[bytes, ...] = ()  # a peer's tombstones that name the wrong agent or project
+
+
+class Purged(msgspec.Struct, frozen=True):
+    """Result of `purge_with_derived`."""
+
+    kept: set[MemoryId]  # those of the given rows that a legal hold keeps
+    derived: ForgetResult
+    entities: int  # deleted, since they had no other data
 
 
 class SignedTombstone(msgspec.Struct, frozen=True):
@@ -143,12 +152,31 @@ async def forget(
     *,
     actor: str,
     reason: str | None = None,
+    has_graph: bool = True,
 ) -> ForgetResult:
-    """Forget memories of this node.
+    """Forget memories of this node; the result includes the memories derived from them.
 
     `reason` is kept with the texts, so only for memories under a legal hold. Idempotent. Raises
     NoSigningKey.
     """
+    own = await _write_tombstones(tx, node, access, targets)
+    purged = await purge_with_derived(
+        tx, node, targets, actor=actor, reason=reason, access=access, has_graph=has_graph
+    )
+    derived = purged.derived
+    return ForgetResult(
+        gone=own.gone + derived.gone,
+        already=own.already + derived.already,
+        enqueued=own.enqueued + derived.enqueued,
+        tombstones={**own.tombstones, **derived.tombstones},
+        kept=tuple(sorted({*purged.kept, *derived.kept})),
+    )
+
+
+async def _write_tombstones(
+    tx: Tx, node: LocalNode, access: AccessList, targets: Sequence[Memory]
+) -> ForgetResult:
+    """Store the missing tombstones of memories, and queue them for the peers with copies."""
     now = node.wall()
     existing = await tombstones.existing(tx, [memory.id for memory in targets])
     new = [memory for memory in targets if memory.id not in existing]
@@ -163,13 +191,11 @@ async def forget(
         rows.append(signed[memory.id].row(now, held=True))
     await tombstones.insert_all(tx, rows)
     enqueued = await forward(tx, node, signed, None, now)
-    kept = await purge(tx, targets, now=now, actor=actor, reason=reason)
     return ForgetResult(
         gone=tuple(memory.id for memory in new),
         already=tuple(sorted(existing)),
         enqueued=enqueued,
         tombstones={one: each.wire for one, each in signed.items()},
-        kept=tuple(sorted(kept)),
     )
 
 
@@ -197,15 +223,15 @@ async def apply_tombstones(
         for one in gone
         if one in rows and one not in erased and (one in new or rows[one].deleted_at is None)
     ]
-    _, derived = await purge_with_derived(tx, node, due, actor=f"peer:{peer.hex()}")
+    purged = await purge_with_derived(tx, node, due, actor=f"peer:{peer.hex()}")
     # A diff (signed version) may be here although its memory was not stored.
     await diffs.purge_unstored(tx, [(each.body.target, each.body.agent) for each in valid])
     return ForgetResult(
         gone=tuple(new),
         already=tuple(one for one in gone if one not in new),
-        enqueued=enqueued + derived.enqueued,
+        enqueued=enqueued + purged.derived.enqueued,
         tombstones={one: each.wire for one, each in new.items()},
-        held=(*(one for one in gone if one in rows), *derived.gone),
+        held=(*(one for one in gone if one in rows), *purged.derived.gone),
         void=tuple(each.wire for each in void),
     )
 
@@ -254,10 +280,10 @@ async def finish_unpurged(tx: Tx, node: LocalNode, limit: int) -> list[MemoryId]
     ids = await tombstones.unpurged(tx, node.wall() - NOTICE_WAIT, limit)
     await derived_memories.lock_graphs(tx, ids)
     rows = await memories.by_ids(tx, ids, lock=True)
-    kept, derived = await purge_with_derived(tx, node, rows, actor="restart")
-    done = [memory_id for memory_id in ids if memory_id not in kept]
+    purged = await purge_with_derived(tx, node, rows, actor="restart")
+    done = [memory_id for memory_id in ids if memory_id not in purged.kept]
     await tombstones.mark_purged(tx, done, node.wall())
-    return [*done, *derived.gone]
+    return [*done, *purged.derived.gone]
 
 
 def sign_tombstone(
@@ -308,40 +334,74 @@ def _unsigned(node: LocalNode, memory: Memory, stamp: Hlc, now: datetime) -> Tom
 
 
 async def purge_with_derived(
-    tx: Tx, node: LocalNode, rows: Sequence[Memory], *, actor: str
-) -> tuple[set[MemoryId], ForgetResult]:
-    """`purge` rows that a peer deleted, and the data that local knowledge graphs derived from them.
+    tx: Tx,
+    node: LocalNode,
+    rows: Sequence[Memory],
+    *,
+    actor: str,
+    reason: str | None = None,
+    access: AccessList | None = None,
+    has_graph: bool = True,
+    with_event: bool = True,
+) -> Purged:
+    """`purge` rows, and the data that local knowledge graphs derived from them.
 
-    Returns the ids under a legal hold, and the result of forgetting the derived memories whose home
-    is this node. Those restricted from processing stay, as after a local forget.
+    Derived memories are forgotten, also at peers, unless they are restricted from processing.
+    Without `access` only agents' keys can sign for that, so those of agents on other nodes merely
+    leave the graph. `has_graph=False` saves the search for derived data. The caller locks the
+    graphs before the rows.
     """
+    now = node.wall()
+    sources = [memory.id for memory in rows] if has_graph else []
     derived = ForgetResult()
-    async with derived_memories.purging(tx, [memory.id for memory in rows]) as made:
-        if made and (own := await _at_home(tx, node, made)):
-            derived = await forget(tx, node, AccessList(), own, actor=actor)  # agent keys sign
-        await restrictions.keep_deleted(tx, made)
-        kept = await purge(tx, rows, now=node.wall(), actor=actor, reason=None)
-    return kept, derived
+    async with derived_memories.purging(tx, sources) as graph:
+        if graph.derived:
+            derived = await _forget_derived(tx, node, access, graph.derived, actor, reason)
+        kept = await purge(tx, rows, now=now, actor=actor, reason=reason, with_event=with_event)
+    if held := [*kept, *derived.kept]:
+        await entity_links.end_with_sources(tx, held, now, actor, entity_links.SOURCE_DELETED)
+    return Purged(kept, derived, graph.entities)
 
 
-async def _at_home(tx: Tx, node: LocalNode, ids: Sequence[MemoryId]) -> list[Memory]:
+async def _forget_derived(
+    tx: Tx,
+    node: LocalNode,
+    access: AccessList | None,
+    ids: Sequence[MemoryId],
+    actor: str,
+    reason: str | None,
+) -> ForgetResult:
     rows = await memories.by_ids(tx, ids, lock=True)
     restricted = await restrictions.among(tx, ids)
-    return [row for row in rows if node.keys.has_agent(row.agent_id) and row.id not in restricted]
+    await restrictions.keep_deleted(tx, sorted(restricted))
+    rows = [row for row in rows if row.id not in restricted]
+    if access is None:
+        access = AccessList()
+        rows = [row for row in rows if node.keys.has_agent(row.agent_id)]
+    done = await _write_tombstones(tx, node, access, rows)
+    kept = await purge(tx, rows, now=node.wall(), actor=actor, reason=reason)
+    return replace(done, kept=tuple(sorted(kept)))
 
 
 async def purge(
-    tx: Tx, rows: Sequence[Memory], *, now: datetime, actor: str, reason: str | None
+    tx: Tx,
+    rows: Sequence[Memory],
+    *,
+    now: datetime,
+    actor: str,
+    reason: str | None,
+    with_event: bool = True,
 ) -> set[MemoryId]:
     """Delete rows, vectors, diffs and history texts; returns ids on legal hold.
 
     Those rows are soft-deleted without their vectors; retention purges them after the release.
+    `with_event=False` is for rows whose history already records their deletion.
     """
     if not rows:
         return set()
     kept = await tombstones.under_hold(tx, [memory.id for memory in rows])
     free = [memory.id for memory in rows if memory.id not in kept]
-    await tombstones.purge(tx, free, now, changed_by=actor)
+    await tombstones.purge(tx, free, now, changed_by=actor if with_event else None)
     if kept:
         await diffs.purge_of_memories(tx, sorted(kept))
         await memories.purge_vectors(tx, sorted(kept))

@@ -213,31 +213,29 @@ async def _forget_ids(
 
     async def work(tx: Tx) -> ForgetResult:
         has_graph = agent.id in context.graph_owners
-        if has_graph and agent.users.all_users:  # lock order: knowledge graph, then memory rows
-            await graphs.lock_all(tx, agent.id)
-        elif has_graph:
-            await graphs.lock_user(tx, agent.id, agent.user_id)
+        if has_graph:
+            await _lock_graphs(tx, agent)
         rows = await _own_rows(tx, agent, ids)
         absent = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
-        if has_graph:
-            # `candidates`: graph rows that may be orphaned.
-            derived, candidates = await derived_memories.prepare_deletion(
-                tx, [row.id for row in rows]
-            )
-            rows += await _own_rows(tx, agent, derived)
-            await restrictions.keep_deleted(tx, derived)
-            touched.extend(derived)
         await _check_forgotten(tx, context, agent, absent)
-        shared = [row.id for row in rows if row.announced_at is not None and row.project_id]
+        derived = await _derived_rows(tx, rows) if has_graph else []
+        touched.extend(row.id for row in derived)
+        shared = [
+            row.id for row in rows + derived if row.announced_at is not None and row.project_id
+        ]
         whereabouts.update(await repair.whereabouts(tx, shared, context.embedder.model_id))
         marks = await marks_to_keep(tx, context, rows)
         done = await tombstone.forget(
-            tx, context.node, context.access.current, rows, actor=actor, reason=reason
+            tx,
+            context.node,
+            context.access.current,
+            rows,
+            actor=actor,
+            reason=reason,
+            has_graph=has_graph,
         )
         for memory_id, its_marks in marks.items():
             await imported.set_marks(tx, memory_id, its_marks)
-        if has_graph:
-            await derived_memories.erase(tx, candidates)
         return replace(done, already=tuple(sorted({*done.already, *absent})))
 
     done = await context.residency.change(context.db, touched, work)
@@ -291,6 +289,19 @@ async def missing(
                 "forget it; to correct it, remember the right statement with its id in `replaces`"
             )
     return NotFound("memory not found")
+
+
+async def _lock_graphs(tx: Tx, agent: AgentProfile) -> None:
+    """Lock the knowledge graphs that the agent acts on; they come before any memory row."""
+    if agent.users.all_users:
+        await graphs.lock_all(tx, agent.id)
+    else:
+        await graphs.lock_user(tx, agent.id, agent.user_id)
+
+
+async def _derived_rows(tx: Tx, rows: Sequence[Memory]) -> list[Memory]:
+    ids = await derived_memories.derived_from(tx, [row.id for row in rows])
+    return await memories.by_ids(tx, ids, lock=True) if ids else []
 
 
 async def _own_rows(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> list[Memory]:

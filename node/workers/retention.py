@@ -2,7 +2,8 @@
 
 A run repeats its steps, a batch at a time, until nothing is due. A failed step is named in the
 report and the others still run, except that the steps about soft-deleted memories depend on each
-other. Live memories are never removed; an expired one is soft-deleted.
+other. An expired memory is soft-deleted. A live one is removed only with the memory that it was
+derived from.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Final
 import msgspec
 import trio
 
+from erasure import tombstone
 from node.config.load import Config
 from node.index.residency import Residency
 from node.memory.soft_delete import expire_rows
@@ -29,7 +31,7 @@ from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database, Tx
-from storage.rows.knowledge import derived_memories, tasks
+from storage.rows.knowledge import tasks
 from storage.rows.local import node_state
 from storage.rows.maintenance import logged_recalls, retention
 from storage.rows.memory import memories, sessions
@@ -46,7 +48,7 @@ EMBEDDINGS: Final = "embeddings"
 SOFT_DELETED: Final = "soft_deleted"
 GRAPH_LINKS: Final = "graph_links"
 TASKS: Final = "tasks"  # entities of the knowledge graph that are tasks
-OF_DELETED: Final = (GRAPH_LINKS, EMBEDDINGS, SOFT_DELETED)
+OF_DELETED: Final = (EMBEDDINGS, SOFT_DELETED, GRAPH_LINKS)
 """Steps about soft-deleted memories; each depends on the preceding ones."""
 WITH_DELETED: Final = (*OF_DELETED, "unknown_entities")
 """Steps that work on the same batch of soft-deleted memories."""
@@ -65,9 +67,9 @@ class Step:
 STEPS: Final = (
     Step(EXPIRED, "memoriesExpired", "memories"),
     Step(TASKS, "tasksPurged", "knowledge graph tasks"),
-    Step(GRAPH_LINKS, "graphLinksPurged"),
     Step(EMBEDDINGS, "embeddingsPurged"),
     Step(SOFT_DELETED, "softDeletedPurged", "deleted memories"),
+    Step(GRAPH_LINKS, "graphLinksPurged"),
     Step("unknown_entities", "entitiesOrphaned"),  # those that no memory mentions any more
     Step("history", "historyPurged", "memory history"),
     Step("graph_history", "graphHistoryPurged", "knowledge graph log"),
@@ -164,6 +166,14 @@ def next_run(
     return tick
 
 
+class PurgedBatch(msgspec.Struct, frozen=True):
+    """What one transaction purged; three steps of the report share it."""
+
+    memories: int = 0
+    mentions: int = 0
+    entities: int = 0
+
+
 class StepState(msgspec.Struct, frozen=True):
     """The backlog of a step: expired rows, and how many of them are still retained."""
 
@@ -217,15 +227,14 @@ class Retention:
         self._obstacle: str | None = None
         """Why the last run has left rows that are due."""
         self._due_ids: list[MemoryId] = []
-        self._unlinked: list[bytes] = []
-        """Entities whose links to purged memories were removed in this run."""
+        self._purged = PurgedBatch()
         self._steps: dict[str, Callable[[Cutoffs], Awaitable[int]]] = {
             EXPIRED: self._expire,
             TASKS: self._drop_tasks,
-            GRAPH_LINKS: self._unlink,
             EMBEDDINGS: self._drop_vectors,
             SOFT_DELETED: self._drop_deleted,
-            "unknown_entities": self._drop_unknown,
+            GRAPH_LINKS: self._report_mentions,
+            "unknown_entities": self._report_entities,
             "history": lambda at: self._run(retention.drop_history, at.history),
             "graph_history": lambda at: self._run(retention.drop_graph_history, at.history),
             "jobs_completed": lambda at: self._run(
@@ -376,7 +385,8 @@ class Retention:
                 again.update(WITH_DELETED)
             elif step not in WITH_DELETED and removed >= self._limit:
                 again.add(step)
-        self._due_ids, self._unlinked = [], []
+        self._due_ids = []
+        self._purged = PurgedBatch()
         return [step for step in steps if step in again]
 
     async def _left_over(self, at: Cutoffs) -> str | None:
@@ -502,17 +512,6 @@ class Retention:
             raise KeyStoreError(f"a leaf key cannot be removed: {error.strerror}") from error
         return len(ended)
 
-    async def _unlink(self, at: Cutoffs) -> int:
-        self._unlinked = await self._db.transact(retention.unlink, self._due_ids, at.soft_deleted)
-        return len(self._unlinked)
-
-    async def _drop_unknown(self, at: Cutoffs) -> int:
-        if not self._unlinked:
-            return 0
-        left = derived_memories.OrphanCandidates(frozenset(self._unlinked))
-        gone = await self._db.transact(derived_memories.erase, left)
-        return len(gone.get("pg.entities", ()))
-
     async def _drop_vectors(self, at: Cutoffs) -> int:
         for part in slices(self._due_ids, OVERWRITTEN_ROWS):
             if await trio.to_thread.run_sync(self._residency.graph.forget, part):  # vectors in RAM
@@ -524,14 +523,30 @@ class Retention:
         return removed
 
     async def _drop_deleted(self, at: Cutoffs) -> int:
-        gone: list[MemoryId] = await self._db.transact(
-            retention.drop_deleted,
-            self._due_ids,
-            at.soft_deleted,
-            at.now,
-            self._node.keys.has_agent,
-        )
-        return len(gone)
+        derived: list[MemoryId] = []
+
+        async def purge(tx: Tx) -> PurgedBatch:
+            rows = await retention.lock_for_purge(tx, self._due_ids, at.soft_deleted)
+            ids = [row.id for row in rows]
+            mentions = await retention.count_mentions(tx, ids)
+            purged = await tombstone.purge_with_derived(
+                tx, self._node, rows, actor="retention", with_event=False
+            )
+            derived[:] = purged.derived.gone
+            gone = [one for one in ids if one not in purged.kept]
+            await retention.drop_recipients(tx, gone)
+            return PurgedBatch(len(gone), mentions, purged.entities)
+
+        self._purged = await self._residency.change(self._db, derived, purge)
+        if derived:
+            await self._residency.forget(derived)
+        return self._purged.memories
+
+    async def _report_mentions(self, at: Cutoffs) -> int:
+        return self._purged.mentions
+
+    async def _report_entities(self, at: Cutoffs) -> int:
+        return self._purged.entities
 
     async def _collect_tombstones(self, at: Cutoffs) -> int:
         gone: list[MemoryId] = await self._db.transact(

@@ -17,6 +17,7 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import mentions
+from storage.rows.privacy import restrictions
 
 SQL = load("derived_memories")
 
@@ -27,6 +28,13 @@ class OrphanCandidates(msgspec.Struct, frozen=True):
     entities: frozenset[bytes]
     aspects: frozenset[bytes] = frozenset()
     links: frozenset[bytes] = frozenset()  # derived from or changed by the memories
+
+
+class GraphPurge(msgspec.Struct):
+    """What `purging` takes out of the graphs."""
+
+    derived: Sequence[MemoryId] = ()
+    entities: int = 0  # deleted as orphans; set when the block ends
 
 
 class DerivedFact(msgspec.Struct, frozen=True):
@@ -67,7 +75,7 @@ async def released_with(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
     return sorted({*made} - {*await derived_from(tx, [row["source_id"] for row in rows])})
 
 
-async def prepare_deletion(
+async def _prepare_deletion(
     tx: Tx, ids: Sequence[MemoryId]
 ) -> tuple[list[MemoryId], OrphanCandidates]:
     """Prepare the deletion of `ids`; returns the derived memories and the possible orphans.
@@ -93,21 +101,24 @@ async def lock_graphs(tx: Tx, ids: Sequence[MemoryId]) -> bool:
 
 
 @asynccontextmanager
-async def purging(tx: Tx, ids: Sequence[MemoryId]) -> AsyncIterator[list[MemoryId]]:
-    """Delete the graph data of the memories that the body purges; yields the derived memories.
+async def purging(tx: Tx, ids: Sequence[MemoryId]) -> AsyncIterator[GraphPurge]:
+    """Delete the graph data of the memories that the body purges.
 
     Derived memories that the body does not delete are removed from the graph but stay as memories,
-    since only the node that hosts their agent can delete them. Rows under a legal hold are
-    unchanged.
+    since only the node that hosts their agent can delete them. Rows that are restricted or under a
+    legal hold keep their place in the graph.
     """
     if not await lock_graphs(tx, ids):
-        yield []
+        yield GraphPurge()
         return
-    made, left = await prepare_deletion(tx, ids)
-    yield made
+    made, left = await _prepare_deletion(tx, ids)
+    purge = GraphPurge(made)
+    yield purge
     if made:
-        await tx.execute(SQL.detach, ids=sorted(set(made) - await tombstones.under_hold(tx, made)))
-    await erase(tx, left)
+        kept = await tombstones.under_hold(tx, made) | await restrictions.among(tx, made)
+        await tx.execute(SQL.detach, ids=sorted(set(made) - kept))
+    orphans = await erase(tx, left)
+    purge.entities = len(orphans.get("pg.entities", ()))
 
 
 async def unlink(

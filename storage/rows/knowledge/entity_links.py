@@ -16,6 +16,7 @@ from storage.rows.knowledge.entities import from_record, write
 
 SQL = load("entity_links")
 SOURCE_ENDED = "Its source was superseded"
+SOURCE_DELETED = "Its source was deleted"
 
 LinkKey: TypeAlias = tuple[bytes, bytes, str]
 """Source, target and type of a link."""
@@ -106,16 +107,16 @@ async def history(tx: Tx, graphs: Sequence[int], link_id: bytes) -> list[LinkEve
     return [from_record(LinkEvent, row) for row in rows]
 
 
-async def end_with_sources(tx: Tx, sources: Sequence[bytes], at: datetime, actor: str) -> None:
-    """Archive the links derived from memories that stopped being true at `at`."""
-    await tx.execute(
-        SQL.end_with_sources, sources=list(sources), at=at, actor=actor, reason=SOURCE_ENDED
-    )
+async def end_with_sources(
+    tx: Tx, sources: Sequence[bytes], at: datetime, actor: str, reason: str = SOURCE_ENDED
+) -> None:
+    """Archive the links derived from memories that were superseded or deleted at `at`."""
+    await tx.execute(SQL.end_with_sources, sources=list(sources), at=at, actor=actor, reason=reason)
 
 
-async def resume_with_sources(tx: Tx, sources: Sequence[bytes]) -> None:
-    """Undo `end_with_sources` for memories that are current again."""
-    await tx.execute(SQL.resume_with_sources, sources=list(sources), reason=SOURCE_ENDED)
+async def resume_with_sources(tx: Tx, sources: Sequence[bytes], reason: str = SOURCE_ENDED) -> None:
+    """Undo the `end_with_sources` that had this reason, for memories that are current again."""
+    await tx.execute(SQL.resume_with_sources, sources=list(sources), reason=reason)
 
 
 async def archive(tx: Tx, ids: Sequence[bytes], now: datetime, actor: str, reason: str) -> None:

@@ -12,6 +12,7 @@ from typing import Final
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.knowledge.entity_links import SOURCE_DELETED
 from storage.text.entity_names import SEARCHED
 from storage.text.terms import all_of
 
@@ -84,4 +85,9 @@ async def drop_orphans(tx: Tx, entities: Collection[bytes]) -> list[bytes]:
     Locks their graphs, so that no writer adds to them meanwhile.
     """
     await tx.execute(SQL.lock_graphs_of, ids=list(entities))
-    return [row["id"] for row in await tx.fetch(SQL.drop_unknown, ids=list(entities))]
+    return [
+        row["id"]
+        for row in await tx.fetch(
+            SQL.drop_unknown, source_deleted=SOURCE_DELETED, ids=list(entities)
+        )
+    ]

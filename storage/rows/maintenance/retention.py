@@ -6,15 +6,14 @@ The DELETE repeats the condition of the SELECT. The caller supplies the cutoff t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 from storage.identity import clock
-from storage.model import AgentId, Memory, MemoryId, NodeId
+from storage.model import Memory, MemoryId, NodeId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.deletion import tombstones
-from storage.rows.knowledge import derived_memories, mentions
+from storage.rows.knowledge import derived_memories
 from storage.rows.memory import memories
 from storage.rows.mesh import withdrawals
 from storage.rows.privacy import holds
@@ -62,12 +61,9 @@ async def oldest_unacknowledged(tx: Tx, node_id: NodeId) -> datetime | None:
     return found
 
 
-async def unlink(tx: Tx, ids: Sequence[MemoryId], before: datetime) -> list[bytes]:
-    """Delete the links to entities of those of `ids` that are still soft-deleted.
-
-    Returns the entity of each link.
-    """
-    return await mentions.unlink(tx, await _still_deleted(tx, ids, before))
+async def count_mentions(tx: Tx, ids: Sequence[MemoryId]) -> int:
+    """The number of links from these memories to the entities that they name."""
+    return int(await tx.fetchval(SQL.count_mentions, ids=list(ids)))
 
 
 async def drop_vectors(tx: Tx, ids: Sequence[MemoryId], before: datetime) -> int:
@@ -76,33 +72,19 @@ async def drop_vectors(tx: Tx, ids: Sequence[MemoryId], before: datetime) -> int
     return await tx.execute(SQL.delete_vectors, ids=due, before=before)
 
 
-async def drop_deleted(
-    tx: Tx,
-    ids: Sequence[MemoryId],
-    before: datetime,
-    now: datetime,
-    is_home: Callable[[AgentId], bool],  # whether this node hosts the agent
-) -> list[MemoryId]:
-    """Delete those of `ids` that are still soft-deleted, with their diffs and history texts.
-
-    Returns their ids. For a memory without a tombstone, which expired, the delivery and holder rows
-    are deleted, too. Knowledge graph data that a legal hold had kept is deleted as well: that of
-    memories with a tombstone, and of agents hosted by another node.
-    """
-    rows = await tx.fetch(SQL.agents_of, ids=list(ids))
-    away = {agent_id for agent_id in {row["agent_id"] for row in rows} if not is_home(agent_id)}
-    ended = await tombstones.existing(tx, ids)
-    ended |= {row["id"] for row in rows if row["agent_id"] in away}
-    await derived_memories.lock_graphs(tx, sorted(ended))
+async def lock_for_purge(tx: Tx, ids: Sequence[MemoryId], before: datetime) -> list[Memory]:
+    """Those of `ids` that are still due, locked after their graphs; blocks new legal holds."""
+    await derived_memories.lock_graphs(tx, ids)
     await holds.block_holds(tx)
-    due = await _still_deleted(tx, ids, before)
-    async with derived_memories.purging(tx, [one for one in due if one in ended]):
-        gone = await tombstones.purge(tx, due, now)
-    if gone:
-        await tx.execute(SQL.delete_holders_without_tombstone, ids=gone)
+    return await memories.by_ids(tx, await _still_deleted(tx, ids, before))
+
+
+async def drop_recipients(tx: Tx, ids: Sequence[MemoryId]) -> None:
+    """Delete the holder and delivery rows of those purged memories that have no tombstone."""
+    if ids:
+        await tx.execute(SQL.delete_holders_without_tombstone, ids=list(ids))
         await tx.execute(SQL.allow_purging)  # permits deletes in append-only tables
-        await tx.execute(SQL.delete_deliveries_without_tombstone, ids=gone)
-    return gone
+        await tx.execute(SQL.delete_deliveries_without_tombstone, ids=list(ids))
 
 
 async def drop_history(tx: Tx, before: datetime, limit: int) -> int:

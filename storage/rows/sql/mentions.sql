@@ -61,7 +61,8 @@ ORDER BY graph_id FOR UPDATE;
 
 -- name: drop_unknown
 -- Delete those of the given entities that have no mention, aspect, claim, link, assertion or task
--- left. Pinned and archived ones stay.
+-- left. Pinned and archived ones stay. A link that was archived with its deleted source still counts,
+-- since that source may be recovered or under a legal hold.
 DELETE FROM entities e
 WHERE e.id = ANY (:ids::bytea[]) AND e.pinned_at IS NULL AND e.archived_at IS NULL
   AND NOT EXISTS (SELECT FROM memory_entity_mentions m WHERE m.entity_id = e.id)
@@ -70,5 +71,6 @@ WHERE e.id = ANY (:ids::bytea[]) AND e.pinned_at IS NULL AND e.archived_at IS NU
   AND NOT EXISTS (SELECT FROM epistemic_assertions s WHERE s.entity_id = e.id)
   AND NOT EXISTS (SELECT FROM task_meta t WHERE t.entity_id = e.id)
   AND NOT EXISTS (SELECT FROM entity_dependencies d
-                  WHERE (d.source_entity_id = e.id OR d.target_entity_id = e.id) AND d.archived_at IS NULL)
+                  WHERE (d.source_entity_id = e.id OR d.target_entity_id = e.id)
+                    AND (d.archived_at IS NULL OR d.archive_reason = :source_deleted))
 RETURNING e.id;

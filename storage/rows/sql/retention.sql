@@ -24,9 +24,9 @@ ORDER BY m.deleted_at, m.id
 LIMIT :limit
 FOR UPDATE OF m SKIP LOCKED;
 
--- name: agents_of
--- The agent of each of the given memories.
-SELECT id, agent_id FROM memories WHERE id = ANY (:ids::bytea[]);
+-- name: count_mentions
+-- The number of mentions of entities in the given memories.
+SELECT count(*) FROM memory_entity_mentions WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: count_deferred
 -- The number of rows that are due but exempt, at most `limit`.

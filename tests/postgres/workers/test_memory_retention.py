@@ -306,8 +306,7 @@ async def test_a_row_recovered_after_its_selection_lives(world: World) -> None:
     assert ids == [memory.id]
     await world.change(f"UPDATE memories SET deleted_at = NULL WHERE id = {lit(memory.id)}")
     assert await world.db.transact(steps.drop_vectors, ids, before) == 0
-    is_home = world.node.keys.has_agent
-    assert await world.db.transact(steps.drop_deleted, ids, before, world.now[0], is_home) == []
+    assert await world.db.transact(steps.lock_for_purge, ids, before) == []
     assert await world.value("SELECT count(*) FROM embeddings") == 1
     assert "saved" in await world.value("SELECT string_agg(h::text, '') FROM memory_history h")
 
@@ -320,8 +319,7 @@ async def test_a_hold_placed_after_the_selection_wins(world: World) -> None:
     ids = await world.db.transact(steps.deleted, before, 10)
     await hold(world, memory)
     assert await world.db.transact(steps.drop_vectors, ids, before) == 0
-    is_home = world.node.keys.has_agent
-    assert await world.db.transact(steps.drop_deleted, ids, before, world.now[0], is_home) == []
+    assert await world.db.transact(steps.lock_for_purge, ids, before) == []
 
 
 async def test_a_locked_row_waits_for_the_next_run(world: World) -> None:

@@ -284,15 +284,15 @@ class OntologyChange:
         return ids
 
     async def delete(self, ids: Sequence[MemoryId], reason: str | None) -> Sequence[MemoryId]:
-        """Soft-delete live memories; returns `ids`."""
+        """Soft-delete live memories and what was derived from them; returns `ids`."""
         if ids:
             rows = await memories.by_ids(self.tx, ids, lock=True)
-            await soft_delete_rows(
+            deleted = await soft_delete_rows(
                 self.tx, self.context.node, rows, actor=self.actor, reason=reason
             )
             self.texts.update(ids)
-            self.changes.deleted.update(ids)
-            self.changes.restored.difference_update(ids)
+            self.changes.deleted.update(ids, deleted)
+            self.changes.restored.difference_update(ids, deleted)
         return ids
 
     async def restore(self, claim: Claim) -> None:

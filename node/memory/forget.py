@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import timedelta
-from functools import partial
 
 import numpy as np
 from numpy.typing import NDArray
@@ -20,6 +19,7 @@ from node.memory.context import WriteContext
 from node.memory.imports.decisions import marks_to_keep
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.superseding import corrections
+from node.memory.undelete import undelete_derived
 from node.memory.writing.versions import revise
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
@@ -63,8 +63,8 @@ async def soft_delete(
 ) -> list[MemoryId]:
     """Soft-delete 1 to 500 memories, which `recover` undoes; returns the ids that were live.
 
-    Peers purge their copies at once. Raises NotFound as `forget` does, and NotHome for a memory of
-    an agent on another node.
+    Derived facts are hidden with them, and peers purge their copies at once. Raises NotFound as
+    `forget` does, and NotHome for a memory of an agent on another node.
     """
     _check_count(ids)
     return await _soft_delete_ids(context, agent, sorted(set(ids)), actor, reason)
@@ -75,15 +75,27 @@ async def recover(
 ) -> Memory:
     """Undo a soft delete within its retention period; peers that had a copy get it again.
 
-    Raises NotFound, StateConflict.
+    The facts that were deleted with it return too. Raises NotFound, StateConflict.
     """
-    work = partial(_recover, context=context, agent=agent, memory_id=memory_id, actor=actor)
-    memory, recipients = await context.residency.change(context.db, [memory_id], work)
-    await context.residency.readmit(context.db, memory.id)
-    context.residency.corrections.stored([memory])  # even if it has stayed cold
-    context.deliveries.notify(recipients)
+    touched = [memory_id]
+
+    async def work(tx: Tx) -> list[tuple[Memory, set[AgentId]]]:
+        has_graph = agent.id in context.graph_owners
+        if has_graph:
+            await _lock_graphs(tx, agent)
+        source = await _recover(tx, context, agent, memory_id, actor)
+        derived = await undelete_derived(tx, context, memory_id, actor=actor) if has_graph else []
+        touched.extend(row.id for row, _ in derived)
+        return [source, *derived]
+
+    restored = await context.residency.change(context.db, touched, work)
+    for row, recipients in restored:
+        await context.residency.readmit(context.db, row.id)
+        context.residency.corrections.stored([row])  # even if it has stayed cold
+        context.deliveries.notify(recipients)
     context.notify_mesh()
     await corrections.settle(context)
+    memory, _ = restored[0]
     return memory
 
 
@@ -257,20 +269,26 @@ async def _soft_delete_ids(
     skip_missing: bool = False,
 ) -> list[MemoryId]:
     """Soft-delete in one transaction, then update the in-memory index and the mesh."""
+    touched = [*ids]
 
     async def work(tx: Tx) -> list[MemoryId]:
+        if agent.id in context.graph_owners:
+            await _lock_graphs(tx, agent)
         rows = await _own_rows(tx, agent, ids)
         if len(rows) != len(ids) and not skip_missing:
             raise await missing(tx, context, agent, ids)
         erased = await tombstones.existing(tx, ids)  # rows that a legal hold keeps
         live = [row for row in rows if row.deleted_at is None and row.id not in erased]
-        return await soft_delete_rows(tx, context.node, live, actor=actor, reason=reason)
+        hidden = await soft_delete_rows(tx, context.node, live, actor=actor, reason=reason)
+        touched.extend(hidden)
+        return hidden
 
-    deleted = await context.residency.change(context.db, ids, work)
+    deleted = await context.residency.change(context.db, touched, work)
     await context.residency.hide(deleted)
     context.notify_mesh()
     await corrections.settle(context)
-    return deleted
+    asked = set(ids)
+    return [one for one in deleted if one in asked]
 
 
 async def missing(

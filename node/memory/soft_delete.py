@@ -13,7 +13,10 @@ from gossip.drivers import revision
 from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, id_text
 from storage.postgres.pool import Tx
+from storage.rows.knowledge import derived_memories, entity_links
+from storage.rows.knowledge.entity_links import SOURCE_DELETED
 from storage.rows.memory import history, memories
+from storage.rows.privacy import restrictions
 
 
 async def soft_delete_rows(
@@ -23,6 +26,29 @@ async def soft_delete_rows(
     *,
     actor: str,
     reason: str | None = None,
+) -> list[MemoryId]:
+    """`hide_rows` for rows and the memories derived from them; returns the ids of both.
+
+    Derived links are archived. All derived facts get the reason SOURCE_DELETED, by which `recover`
+    tells them from those that were deleted separately.
+    """
+    if not rows:
+        return []
+    ids = [row.id for row in rows]
+    derived = await derived_memories.descendants(tx, ids)
+    await entity_links.end_with_sources(tx, [*ids, *derived], node.wall(), actor, SOURCE_DELETED)
+    facts = await memories.lock_live(tx, derived) if derived else []
+    fact_ids = {row.id for row in facts}
+    sources = [row for row in rows if row.id not in fact_ids]
+    deleted = await hide_rows(tx, node, sources, actor=actor, reason=reason)
+    if facts:
+        deleted += await hide_rows(tx, node, facts, actor=actor, reason=SOURCE_DELETED)
+    await restrictions.keep_deleted(tx, derived)
+    return deleted
+
+
+async def hide_rows(
+    tx: Tx, node: LocalNode, rows: Sequence[Memory], *, actor: str, reason: str | None
 ) -> list[MemoryId]:
     """Soft-delete live rows of this node that this transaction has locked; returns their ids.
 

@@ -7,20 +7,18 @@ nor delete it and retention leaves it alone. Erasures remove it, and data subjec
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 
 import msgspec
 
 from node.memory.context import WriteContext
-from node.memory.soft_delete import soft_delete_rows
-from node.memory.writing.versions import revise
+from node.memory.soft_delete import hide_rows
+from node.memory.undelete import undelete_row
 from storage.errors import NotFound
 from storage.model import AgentId, MemoryId, NodeId, id_text
 from storage.postgres.pool import Tx
-from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories
-from storage.rows.memory import history, memories
+from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
 
 REASON = "restricted"
@@ -52,7 +50,7 @@ async def restrict(context: WriteContext, ids: Sequence[MemoryId], *, actor: str
                 raise NotFound(f"memory {id_text(memory_id)} not found")
         own = [row for row in rows if context.node.keys.has_agent(row.agent_id)]
         live = [row for row in own if row.deleted_at is None]
-        hidden = await soft_delete_rows(tx, context.node, live, actor=actor, reason=REASON)
+        hidden = await hide_rows(tx, context.node, live, actor=actor, reason=REASON)
         new = await restrictions.restrict(tx, [row.id for row in own], hidden, context.now())
         done = {row.id for row in own}
         elsewhere = {row.id: row.origin_node for row in rows if row.id not in done}
@@ -90,16 +88,8 @@ async def _lift(
     if not await restrictions.lift(tx, memory_id):
         return None
     (row,) = await memories.by_ids(tx, [memory_id], lock=True)
-    now = context.now()
-    has_expired = row.expires_at is not None and row.expires_at <= now
-    if has_expired or context.agents.get(row.agent_id) is None:
+    restored = await undelete_row(tx, context, row, actor=actor, reason=REASON)
+    if restored is None:
         return None
-    if await tombstones.existing(tx, [row.id]):  # erased; a legal hold or a delay left the row
-        return None
-    if await memories.find_duplicate(tx, row) is not None:
-        return None
-    vector = await memories.vector_if_any(tx, row.id, context.embedder.model_id)
-    await history.record(tx, row, "recovered", now=now, changed_by=actor, reason=REASON)
-    new = replace(row, deleted_at=None, updated_by=actor)
-    _, recipients = await revise(tx, context, row, new, vector)
+    _, recipients = restored
     return recipients

@@ -461,7 +461,7 @@ class Retention:
             with trio.CancelScope(shield=True):
                 await self._residency.hide(hidden)
             done += len(hidden)
-            if len(hidden) < wanted or done == limit:
+            if len(hidden) < wanted or done >= limit:  # derived memories count too
                 return done
             await trio.sleep(DELAY_S)
 

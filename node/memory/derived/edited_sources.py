@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from node.index.context import IndexContext
-from node.memory.soft_delete import soft_delete_rows
+from node.memory.soft_delete import hide_rows
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import derived_memories, entity_links, hints, proposals
@@ -49,7 +49,7 @@ async def withdraw_unsupported(
     await entity_links.archive(tx, [one.id for one in ended if one.is_link], now, actor, REASON)
     ids = [one.id for one in ended if not one.is_link]
     rows = await memories.lock_live(tx, [*ids, *await derived_memories.derived_from(tx, ids)])
-    return await soft_delete_rows(tx, context.node, rows, actor=actor, reason=REASON)
+    return await hide_rows(tx, context.node, rows, actor=actor, reason=REASON)
 
 
 def _texts(payload: Mapping[str, Any], fields: tuple[str, ...]) -> str:

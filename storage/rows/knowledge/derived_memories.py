@@ -17,6 +17,7 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import mentions
+from storage.rows.knowledge.entity_links import SOURCE_DELETED
 from storage.rows.privacy import restrictions
 
 SQL = load("derived_memories")
@@ -61,11 +62,21 @@ async def derive(tx: Tx, graph: int, made: Sequence[tuple[MemoryId, MemoryId]]) 
         await tx.execute(SQL.derive, ids=new, sources=sources, graph=graph)
 
 
+async def descendants(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The memories derived from `ids`, directly or transitively; some may be among `ids`."""
+    return [row["memory_id"] for row in await tx.fetch(SQL.derived_from, ids=list(ids))]
+
+
 async def derived_from(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
-    """The memories derived from `ids`, directly or transitively."""
-    found = await tx.fetch(SQL.derived_from, ids=list(ids))
+    """The `descendants` that are not among `ids`."""
     given = set(ids)
-    return [row["memory_id"] for row in found if row["memory_id"] not in given]
+    return [one for one in await descendants(tx, ids) if one not in given]
+
+
+async def recoverable_with(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The memories derived directly from `ids` that were deleted with a source and may return."""
+    rows = await tx.fetch(SQL.recoverable_with, ids=list(ids), reason=SOURCE_DELETED)
+    return [row["id"] for row in rows]
 
 
 async def released_with(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:

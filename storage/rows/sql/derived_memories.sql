@@ -15,6 +15,28 @@ WITH RECURSIVE found AS (
 )
 SELECT memory_id FROM found ORDER BY memory_id;
 
+-- name: recoverable_with
+-- Soft-deleted memories derived directly from the given ones, whose last deletion had this reason.
+-- All their sources must be live and not edited since, and a summary must not have a successor.
+SELECT DISTINCT m.id FROM derived_memories d
+JOIN memories m ON m.id = d.memory_id AND m.deleted_at IS NOT NULL AND m.restricted_at IS NULL
+CROSS JOIN LATERAL (SELECT h.id, h.reason FROM memory_history h WHERE h.memory_id = m.id AND h.event = 'deleted'
+                    ORDER BY h.id DESC LIMIT 1) deletion
+WHERE d.source_id = ANY (:ids::bytea[]) AND deletion.reason = :reason
+  AND NOT EXISTS (SELECT FROM derived_memories s
+                  WHERE s.memory_id = m.id AND NOT EXISTS (SELECT FROM live_rows l WHERE l.id = s.source_id))
+  AND NOT EXISTS (SELECT FROM derived_memories s JOIN memory_history h ON h.memory_id = s.source_id
+                  WHERE s.memory_id = m.id AND h.id > deletion.id AND h.event = 'updated' AND h.old_content IS NOT NULL)
+  AND CASE
+      WHEN m.type <> 'summary' THEN true
+      WHEN m.sequence IS NOT NULL THEN NOT EXISTS (  -- the summary of a session
+          SELECT FROM derived_memories o JOIN live_rows newer ON newer.id = o.memory_id
+          WHERE o.graph_id = d.graph_id AND newer.type = 'summary' AND newer.sequence = m.sequence)
+      ELSE EXISTS (SELECT FROM graphs g WHERE g.graph_id = d.graph_id AND g.summary_id = m.id)
+           OR EXISTS (SELECT FROM entities e WHERE e.graph_id = d.graph_id AND e.summary_id = m.id)
+  END
+ORDER BY m.id;
+
 -- name: other_restricted_sources
 -- Restricted sources of the given memories that are not among them.
 SELECT DISTINCT d.source_id FROM derived_memories d JOIN memories s ON s.id = d.source_id AND s.restricted_at IS NOT NULL

@@ -40,7 +40,14 @@ from storage.identity.keyring import KeyStore
 from storage.local_node import LocalNode
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows.deletion import erasure_items, erasures, scopes, tombstones, user_scopes
+from storage.rows.deletion import (
+    erasure_items,
+    erasures,
+    removal_marks,
+    scopes,
+    tombstones,
+    user_scopes,
+)
 from storage.rows.deletion.erasure_items import ErasureItem
 from storage.rows.deletion.scopes import Bounds
 from storage.rows.knowledge import derived_memories
@@ -315,6 +322,7 @@ async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTie
     """Delete the rows of a batch that are under no legal hold; returns their number."""
     await erasures.begin_removal(tx)
     rids = await erasure_items.batch(tx, run.id, tier.name, n)
+    await _leave_marks(tx, node, run, tier, rids)
     if tier.name in MEMORY_TIERS:
         held = {
             one.hex() for one in await tombstones.under_hold(tx, list(map(bytes.fromhex, rids)))
@@ -326,6 +334,20 @@ async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTie
     await scopes.delete_records(tx, tier.remove, rids)
     await erasure_items.mark_removed(tx, run.id, tier.name, n)
     return len(rids)
+
+
+async def _leave_marks(
+    tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTier, rids: Sequence[str]
+) -> None:
+    """Keep an open chat or a late write from storing these rows again."""
+    if tier.name not in ("pg.sessions", "pg.memories"):
+        return
+    ids = [bytes.fromhex(rid) for rid in rids]
+    if tier.name == "pg.sessions":
+        await removal_marks.mark_sessions(tx, node.removal(run.id), ids)
+    else:
+        with_owner = run.bounds.user is None  # a user's scope records the time of the erasure
+        await removal_marks.mark_erased(tx, node.removal(run.id), ids, with_owner=with_owner)
 
 
 async def _remove_from_graphs(tx: Tx, node: LocalNode, run: ErasureRun) -> Counter[str]:

@@ -37,7 +37,7 @@ from storage.model import (
     to_ms,
 )
 from storage.postgres.pool import Tx
-from storage.rows.deletion import tombstones
+from storage.rows.deletion import removal_marks, tombstones
 from storage.rows.deletion.tombstones import Tombstone
 from storage.rows.knowledge import derived_memories, entity_links
 from storage.rows.memory import history, memories
@@ -357,7 +357,9 @@ async def purge_with_derived(
     async with derived_memories.purging(tx, sources) as graph:
         if graph.derived:
             derived = await _forget_derived(tx, node, access, graph.derived, actor, reason)
-        kept = await purge(tx, rows, now=now, actor=actor, reason=reason, with_event=with_event)
+        kept = await purge(
+            tx, rows, now=now, actor=actor, reason=reason, with_event=with_event, marked_by=node
+        )
     if held := [*kept, *derived.kept]:
         await entity_links.end_with_sources(tx, held, now, actor, entity_links.SOURCE_DELETED)
     return Purged(kept, derived, graph.entities)
@@ -391,16 +393,20 @@ async def purge(
     actor: str,
     reason: str | None,
     with_event: bool = True,
+    marked_by: LocalNode | None = None,
 ) -> set[MemoryId]:
     """Delete rows, vectors, diffs and history texts; returns ids on legal hold.
 
     Those rows are soft-deleted without their vectors; retention purges them after the release.
-    `with_event=False` is for rows whose history already records their deletion.
+    `with_event=False` is for rows whose history already records their deletion. With `marked_by`,
+    that node recognises a request that would store a purged row again.
     """
     if not rows:
         return set()
     kept = await tombstones.under_hold(tx, [memory.id for memory in rows])
     free = [memory.id for memory in rows if memory.id not in kept]
+    if marked_by is not None and free:
+        await removal_marks.mark_forgotten(tx, marked_by.removal(), free)
     await tombstones.purge(tx, free, now, changed_by=actor if with_event else None)
     if kept:
         await diffs.purge_of_memories(tx, sorted(kept))

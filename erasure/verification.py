@@ -38,7 +38,14 @@ from storage.foreground import pause, slices
 from storage.hot.graph import HotGraph
 from storage.model import OWNERS, MemoryId, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows.deletion import erasure_items, erasures, scopes, tombstones, user_scopes
+from storage.rows.deletion import (
+    erasure_items,
+    erasures,
+    removal_marks,
+    scopes,
+    tombstones,
+    user_scopes,
+)
 from storage.rows.deletion.erasure_items import HELD, LEAF_BYTES, LeafBatch, split
 from storage.rows.deletion.scopes import ScopedTable
 from storage.rows.privacy import suppressed_texts
@@ -415,6 +422,11 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
     if suppresses and (texts := await suppressed_texts.of_erasure(tx, run.row)):
         what, until = "keyed hashes of texts", texts[1].date().isoformat()
         kept.append(Retained(what, texts[0], "refuse the same texts", _INTEREST, until))
+    if marks := await removal_marks.of_erasure(tx, run.id):
+        count, expiry = marks
+        what = "keyed hashes of session keys, request keys and owners"
+        until = expiry.date().isoformat()
+        kept.append(Retained(what, count, "refuse repeated requests", _INTEREST, until))
     kept += await _held(tx, run)
     scope = run.scope
     if scope is None:

@@ -139,6 +139,17 @@ class ScopeErased(MnemeshError):
     code = "scope_erased"  # a scope is an agent or a project
 
 
+class LateWrite(Conflict):
+    """The write began before a forget or an erasure that it would undo; nothing was stored."""
+
+    code = "late_write"
+
+    def __init__(self, node_time: int) -> None:
+        super().__init__()
+        self.node_time = node_time
+        """A time after that removal, with which the write would be accepted."""
+
+
 class Tombstoned(MnemeshError):
     """The memory was deleted for good."""
 

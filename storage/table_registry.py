@@ -15,7 +15,7 @@ from storage.backups import owners
 from storage.backups.owners import Ownership
 from storage.model import Scope
 from storage.postgres.queries import Query, load
-from storage.rows.deletion import user_scopes
+from storage.rows.deletion import removal_marks, user_scopes
 from storage.rows.deletion.scopes import SQL
 from storage.user_scope import UserScope
 
@@ -178,6 +178,14 @@ TABLES: Final = (
         epoched=False,
     ),
     _erased(
+        "forgotten_texts",
+        owners.ITS_OWN,
+        removal_marks.SQL.plan_texts,
+        removal_marks.SQL.remove_texts,
+        user_plan=removal_marks.SQL.plan_texts_of_user,
+        epoched=False,
+    ),
+    _erased(
         "deliveries",
         owners.OF_MEMORY_OR_NOBODY,
         SQL.plan_deliveries,
@@ -283,6 +291,7 @@ TABLES: Final = (
     TableRules("peers", "unowned"),
     TableRules("providers", "unowned"),
     TableRules("reembeddings", "unowned"),
+    TableRules("removal_marks", "unowned"),
     TableRules("schema_migrations", "unowned"),
     TableRules("seen", "unowned"),
     TableRules("subject_requests", "unowned"),

@@ -25,6 +25,10 @@ KEPT: Final = {
     "keyed hash of the name": "A code made from the name. It finds this erasure by that name",
     "encrypted name": "The name, encrypted. It names this erasure in the operator's list",
     "keyed hashes of texts": "Codes made from the texts. They keep the same texts out",
+    "keyed hashes of session keys, request keys and owners": (
+        "Codes made from the ids of conversations, requests and their owners, not from texts. "
+        "They keep an open chat or a delayed request from storing the data again"
+    ),
     "holder and delivery rows of peers": "A list of the nodes that had copies, to notify them",
 }
 """What certificates list as retained, in plain words."""

@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
 
 import numpy as np
 
-from mnemesh.client.chat import plain_message
+from mnemesh.client.chat import plain_messages, prompt_text
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.wire.values import ChatMessage
 
@@ -26,16 +26,25 @@ def as_tuple(given: str | Iterable[str]) -> tuple[str, ...]:
 
 
 def chat_messages(messages: Iterable[Any]) -> tuple[ChatMessage, ...]:
-    """The messages of a conversation, in any form that `plain_message` reads."""
+    """The messages of a conversation, in any form that `plain_messages` reads."""
     read = []
     for at, given in enumerate(messages):
         try:
-            plain = plain_message(given)
+            of_each_speaker = plain_messages(given)
         except ValueError as error:
             raise InvalidArgument(f"messages[{at}] {error}") from None
-        created_ms = milliseconds(plain["created_at"])
-        read.append(ChatMessage(plain["role"], plain["content"], plain["name"], created_ms))
+        for plain in of_each_speaker:
+            created_ms = milliseconds(plain["created_at"])
+            read.append(ChatMessage(plain["role"], plain["content"], plain["name"], created_ms))
     return tuple(read)
+
+
+def query_text(given: object) -> str:
+    """A prompt, which may be a list of content parts, as text."""
+    try:
+        return prompt_text(given)
+    except ValueError as error:
+        raise InvalidArgument(f"query {error}") from None
 
 
 def milliseconds(

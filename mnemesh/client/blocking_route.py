@@ -20,6 +20,7 @@ from typing import Final
 
 import trio
 
+from mnemesh.client.attempts import Attempts, may_store
 from mnemesh.client.connection import (
     PING_S,
     SILENCE_S,
@@ -70,9 +71,15 @@ class BlockingRoute:
         users: Users | None = None,
     ) -> R:
         """See `Connection.request`."""
+        attempts = Attempts()
         if len(self.destination.addresses) == 1 and self._in_use.acquire(blocking=False):
             try:
-                reply = self._once(request_frame(make(_REQUEST), users), is_repeatable)
+                message = make(_REQUEST)
+                frame = request_frame(message, users)
+                reply = self._once(frame, is_repeatable, attempts if may_store(message) else None)
+                while isinstance(reply, messages.Late) and attempts.begin_anew():
+                    self.destination.node_time = reply.time
+                    reply = self._once(frame, is_repeatable, attempts)
             finally:
                 self._in_use.release()
                 if self.loop.is_closed:
@@ -84,19 +91,23 @@ class BlockingRoute:
                     raise self.destination.refusal(reply)
             elif reply is not None:
                 raise ProtocolError("the reply does not match the request")
-        request = self.loop.connection.request
-        return self.loop.run(partial(request, make, kind, is_repeatable=is_repeatable, users=users))
+        request = partial(self.loop.connection.request, make, kind, attempts=attempts)
+        return self.loop.run(partial(request, is_repeatable=is_repeatable, users=users))
 
     def close(self) -> None:
         """Close both connections; calls in other threads raise Closed. Idempotent."""
         self.loop.close()
         self._close_socket()
 
-    def _once(self, frame: bytes, is_repeatable: bool) -> messages.Reply | None:
+    def _once(
+        self, frame: bytes, is_repeatable: bool, attempts: Attempts | None
+    ) -> messages.Reply | None:
         """The reply; None if there is none and the request may be sent again."""
         opened = self._connected()
         if opened is None or self.loop.is_closed:
             return None
+        if attempts is not None:
+            frame = attempts.frame(frame, self.destination.node_time)
         reply, times_out_at = None, time.monotonic() + SILENCE_S
         try:
             opened.sendall(frame)

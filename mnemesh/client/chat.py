@@ -1,8 +1,8 @@
-"""Reduces a chat message, in the form of any common model API, to its speaker and text.
+"""Reduces a chat message, in the form of any common model API, to its speakers and their texts.
 
-Reads OpenAI's Chat Completions and Responses, Anthropic's Messages, Gemini's contents and
-LangChain's messages, as mappings or as the SDKs' pydantic objects. The client and the node's HTTP
-API share it. Errors never contain the text.
+Reads the messages of OpenAI (Chat Completions and Responses), Anthropic, Gemini, Bedrock, Vercel's
+AI SDK, LangChain and LlamaIndex, as mappings or as the SDKs' pydantic objects. The client and the
+node's HTTP API share it. Errors never contain the text.
 """
 
 from __future__ import annotations
@@ -11,119 +11,275 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final
+from enum import Enum
+from itertools import groupby
+from typing import Any, Final, NamedTuple
 
 TOOL: Final = "tool"
+DOCUMENT: Final = "document"
 MAX_DEPTH: Final = 8
 """Levels of parts within parts; a tool result with a document has three."""
 MAX_UNIX_S: Final = 1 << 34
-_ROLES_BY_TYPE: Final = {"human": "user", "ai": "assistant", "system": "system", "tool": TOOL}
-_TOOL_OUTPUTS: Final = ("_output", "_result", "mcp_call")
+MAX_TEXT_BYTES: Final = 1 << 20
+"""No node stores a longer text."""
+MAX_OUTPUT_BYTES: Final = 256 << 10
+"""The longest tool output or document in a session. A history sends them again with every call."""
+SHORTENED_BYTES: Final = 32 << 10
+"""What is kept of a text beyond those limits."""
+SHORTENED: Final = "\n[shortened by mnemesh]"
+
+_ASSISTANTS: Final = ("assistant", "ai", "model")
+_ROLES_BY_TYPE: Final = {
+    "human": "user",
+    "ai": "assistant",
+    "system": "system",
+    "tool": TOOL,
+    "function": TOOL,
+}
+_TOOL_OUTPUTS: Final = ("_output", "_result", "-result", "mcp_call")
 """Suffixes of the types of items and parts that carry what a tool returned."""
+_WRAPPED_OUTPUTS: Final = {
+    "function_response": "response",  # Gemini
+    "functionResponse": "response",
+    "code_execution_result": "output",
+    "codeExecutionResult": "output",
+    "toolResult": "content",  # Bedrock
+    "toolInvocation": "result",  # version 4 of Vercel's AI SDK
+}
+"""Fields that make a part the output of a tool, each with the field inside that has the output."""
+_DOCUMENTS: Final = frozenset(("document", "file", "input_file", "text-plain", "resource"))
+_BODY_FIELDS: Final = ("parts", "blocks", "content")
+"""A message with several of these has the same text in each, and the first says the most."""
 _TEXT_FIELDS: Final = ("text", "value", "refusal", "transcript", "stdout", "stderr")
-_NESTED_FIELDS: Final = ("content", "parts", "output", "source", "audio", "resource")
-_UNSPOKEN: Final = frozenset(("reasoning", "thinking", "redacted_thinking"))
-_MEDIA: Final = re.compile("image|audio|video|file|document|screenshot|resource|^search_result$")
+_NESTED_FIELDS: Final = ("content", "parts", "output", "source", "audio", "resource", "document")
+_CALL_FIELDS: Final = ("tool_calls", "toolCalls", "function_call")
+_NOT_SAID: Final = re.compile(
+    "role|name|model|status|object|phase|sdk_.*|reasoning.*|thinking|annotations|images"
+    "|.*(id|_at|type|reason|signature|metadata|kwargs|options|usage|control)|createdAt",
+    re.IGNORECASE,
+)
+"""The names of fields that are known to hold something else than the words of a message."""
+_UNSPOKEN: Final = frozenset(("reasoning", "thinking", "redacted_thinking", "compaction"))
+_MEDIA: Final = re.compile(
+    "image|audio|video|file|media|document|screenshot|resource|^search_result$"
+)
 _MEDIA_FIELDS: Final = (
     *("source", "data", "base64", "resource", "image_url", "input_audio"),
     *("file", "file_id", "file_data", "file_url"),
 )
 _UNSTORABLE: Final = re.compile("[\x00\ud800-\udfff]")
+_CODE_OR_THOUGHT: Final = re.compile(
+    r"```.*?(?:```|\Z)|`[^`\n]*`|<(?P<tag>think|thinking)>.*?(?:(?P<end></(?P=tag)>\s*)|\Z)",
+    re.DOTALL,
+)
 
 
-def plain_message(given: object) -> dict[str, Any]:
-    """The `role`, `content`, `name` and `created_at` of a message, with `content` as one text.
+class Part(NamedTuple):
+    """A text in a message. `speaker` is None for the words of the message's own author."""
 
-    Tool calls, reasoning and media have no text. A tool's output has the role `tool`, wherever the
-    API puts it. NUL and unpaired surrogates, which PostgreSQL cannot store, become U+FFFD.
+    speaker: str | None
+    text: str
+
+
+def plain_messages(given: object) -> list[dict[str, Any]]:
+    """A message as one or more, each with `role`, `name`, `created_at` and one text as `content`.
+
+    A tool's output has the role `tool` and an attached text the role `document`, wherever the API
+    puts them. Tool calls, reasoning and media have no text. NUL and unpaired surrogates, which
+    PostgreSQL cannot store, become U+FFFD.
 
     Raises ValueError, with a message that continues the name of the message.
     """
-    message = _plain(given)
-    if not isinstance(message, Mapping):
-        raise ValueError("must be an object with role and content")
+    message = _unwrapped(_plain(given))
     role = _role(message)
-    is_item = message.get("role") is None and message.get("type") not in _ROLES_BY_TYPE
-    content = _plain(message.get("output" if is_item and role == TOOL else "content"))
-    if role in (TOOL, "function") and message.get("role") != "user":
-        texts = _output_texts(content, 0)
-    elif isinstance(content, str | Sequence | Mapping | None):
-        texts = _texts({**message, "content": content}, 0)
-    else:
-        raise ValueError("must have text or a list of parts as its content")
-    return {
-        "role": role,
-        "content": _UNSTORABLE.sub("\ufffd", "\n\n".join(filter(str.strip, texts))),
-        "name": message.get("name"),
-        "created_at": _moment(message.get("created_at")),
-    }
+    parts = [part for part in _parts_of_message(message, role) if part.text.strip()]
+    if not parts:
+        _check_has_no_text(message)
+    found = []
+    for speaker, run in groupby(parts or [Part(None, "")], key=lambda part: part.speaker):
+        text = "\n\n".join(part.text for part in run)
+        if speaker is None and role in _ASSISTANTS:
+            text = _without_thoughts(text)
+        found.append(
+            {
+                "role": speaker or role,
+                "content": _UNSTORABLE.sub("\ufffd", text),
+                "name": None if speaker else message.get("name"),
+                "created_at": _moment(message.get("created_at")),
+            }
+        )
+    return found
+
+
+def prompt_text(content: object) -> str:
+    """What the user says in a message's content; else the text of its other parts.
+
+    Raises ValueError as `plain_messages` does.
+    """
+    messages = plain_messages({"role": "user", "content": content})
+    own = [each for each in messages if each["role"] == "user"]
+    return shortened("\n\n".join(each["content"] for each in own or messages), "user")
+
+
+def shortened(text: str, role: str, max_bytes: int = MAX_TEXT_BYTES) -> str:
+    """The text, or its beginning with the note SHORTENED if it is too long for a turn."""
+    if role in (TOOL, DOCUMENT):
+        max_bytes = min(max_bytes, MAX_OUTPUT_BYTES)
+    encoded = text.encode()
+    if len(encoded) <= max_bytes:
+        return text
+    kept_bytes = max(min(max_bytes, SHORTENED_BYTES) - len(SHORTENED), 0)
+    return encoded[:kept_bytes].decode(errors="ignore") + SHORTENED
+
+
+def is_shortened(text: str) -> bool:
+    """Whether a text is a result of `shortened`."""
+    return text.endswith(SHORTENED)
 
 
 def _plain(given: Any) -> Any:
     return given.model_dump(exclude_none=True) if hasattr(given, "model_dump") else given
 
 
+def _unwrapped(message: object) -> Mapping[str, Any]:
+    """A message without the envelopes in which LangChain serialises it."""
+    if not isinstance(message, Mapping):
+        raise ValueError("must be an object with role and content")
+    if "role" in message:
+        return message
+    data = message.get("data")
+    if isinstance(data, Mapping) and "content" in data:
+        return {**data, "type": message.get("type")}
+    fields = message.get("kwargs")
+    class_path = message.get("id")
+    if isinstance(fields, Mapping) and isinstance(class_path, list) and class_path:
+        return {**fields, "type": class_path[-1]}
+    return message
+
+
+def _role_by_type(kind: str) -> str | None:
+    """The role for a type of LangChain, such as `human` or `HumanMessageChunk`."""
+    return _ROLES_BY_TYPE.get(kind.removesuffix("Chunk").removesuffix("Message").lower())
+
+
 def _role(message: Mapping[str, Any]) -> Any:
-    role, kind = message.get("role"), message.get("type")
+    role = message.get("role")
+    kind = message.get("type")
     if not isinstance(kind, str | None):
         raise ValueError("must have text as its type")
-    if role == "user":
-        parts = message.get("content", message.get("parts"))
-        if isinstance(parts, list | tuple) and parts and all(map(_is_output, map(_plain, parts))):
-            return TOOL
     if role is not None:
-        return role
+        return role.value if isinstance(role, Enum) else role
     if not kind or kind == "message":
         raise ValueError("must have a role")
-    return _ROLES_BY_TYPE.get(kind, TOOL if _is_output(message) else "assistant")
+    if kind == "user":
+        return kind
+    return _role_by_type(kind) or (TOOL if _is_output(message) else "assistant")
 
 
-def _is_output(part: object) -> bool:
-    return isinstance(part, Mapping) and (
-        str(part.get("type")).endswith(_TOOL_OUTPUTS) or _function_response(part) is not None
-    )
+def _is_item(message: Mapping[str, Any]) -> bool:
+    """Whether it is an item of OpenAI's Responses, such as a tool call, and not a message."""
+    kind = message.get("type")
+    return message.get("role") is None and kind != "user" and not _role_by_type(str(kind))
 
 
-def _function_response(part: Mapping[str, Any]) -> Any:
-    """What a tool returned, in Gemini's form."""
-    found = part.get("function_response") or part.get("functionResponse")
-    return found.get("response") if isinstance(found, Mapping) else None
+def _parts_of_message(message: Mapping[str, Any], role: Any) -> Iterator[Part]:
+    body = _plain(message.get("parts") or message.get("blocks") or message.get("content"))
+    if role in (TOOL, "function"):
+        output = _output_of(message) if _is_item(message) else body
+        return (Part(None, text) for text in _output_texts(output, 0))
+    if not isinstance(body, str | Sequence | Mapping | None):
+        raise ValueError("must have text or a list of parts as its content")
+    fields = {name: value for name, value in message.items() if name not in _BODY_FIELDS}
+    if body and fields.get("text") == body:
+        del fields["text"]
+    return _parts(fields | {"content": body}, 0)
 
 
-def _texts(part: Any, depth: int) -> Iterator[str]:
+def _check_has_no_text(message: Mapping[str, Any]) -> None:
+    """Raise ValueError if a message without readable text may have one under an unknown name."""
+    if _is_item(message) or any(message.get(name) for name in _CALL_FIELDS):
+        return
+    is_users = message.get("role") == "user"
+    bodies = [message.get(name) for name in _BODY_FIELDS]
+    if not any(bodies) and (is_users or all(body is None for body in bodies)):
+        _refuse_unknown_fields(message, (str, list, Mapping))
+
+
+def _refuse_unknown_fields(fields: Mapping[str, Any], kinds: tuple[type, ...]) -> None:
+    for name, value in fields.items():
+        is_known = name in (*_TEXT_FIELDS, *_NESTED_FIELDS) or _NOT_SAID.fullmatch(str(name))
+        if isinstance(value, kinds) and value and not is_known:
+            shown = f"the unknown field {name}" if _is_short_name(name) else "an unknown field"
+            raise ValueError(f"has no text, but {shown}; put the text into content")
+
+
+def _is_short_name(name: object) -> bool:
+    return re.fullmatch("[A-Za-z_]{1,32}", str(name)) is not None
+
+
+def _kind(part: Mapping[str, Any]) -> str:
+    return str(part.get("type") or part.get("block_type") or "")
+
+
+def _is_output(part: Mapping[str, Any]) -> bool:
+    kind = _kind(part)
+    is_of_vercel = kind.startswith("tool-") or kind == "dynamic-tool"
+    is_wrapped = any(part.get(name) for name in _WRAPPED_OUTPUTS)
+    return kind.endswith(_TOOL_OUTPUTS) or is_of_vercel or is_wrapped
+
+
+def _output_of(part: Mapping[str, Any]) -> Any:
+    """What a tool returned; None for a call that has no result yet."""
+    for name, field in _WRAPPED_OUTPUTS.items():
+        if isinstance(wrapper := part.get(name), Mapping):
+            return wrapper.get(field)
+    values = (part.get(name) for name in ("output", "content", "result", "errorText", "stdout"))
+    output = next((value for value in values if value is not None), None)
+    if _kind(part) == "tool-result" and isinstance(output, Mapping) and "type" in output:
+        return output.get("value", output)
+    return output
+
+
+def _parts(given: Any, depth: int) -> Iterator[Part]:
     if depth > 2 * MAX_DEPTH:  # a level is a list and an object
         raise ValueError(f"has parts nested more than {MAX_DEPTH} levels deep")
-    part = _plain(part)
-    if isinstance(part, str):
-        yield part
-    elif isinstance(part, list | tuple):
-        for each in part:
-            yield from _texts(each, depth + 1)
-    elif isinstance(part, Mapping):
-        yield from _part_texts(part, depth)
+    given = _plain(given)
+    if isinstance(given, str):
+        yield Part(None, given)
+    elif isinstance(given, list | tuple):
+        for each in given:
+            yield from _parts(each, depth + 1)
+    elif isinstance(given, Mapping):
+        yield from _parts_of_object(given, depth)
 
 
-def _part_texts(part: Mapping[str, Any], depth: int) -> Iterator[str]:
-    kind = str(part.get("type"))
+def _parts_of_object(part: Mapping[str, Any], depth: int) -> Iterator[Part]:
+    kind = _kind(part)
     if kind in _UNSPOKEN or part.get("thought") is True:
         return
-    if (response := _function_response(part)) is not None:
-        yield from _output_texts(response, depth + 1)
+    if _is_output(part):
+        yield from (Part(TOOL, text) for text in _output_texts(_output_of(part), depth + 1))
+        return
     if kind == "text" and isinstance(part.get("data"), str):  # the source of a text document
-        yield part["data"]
-    for name in (*_NESTED_FIELDS, *_TEXT_FIELDS):
-        value = part.get(name)
-        if name in ("source", "audio") and isinstance(value, str):
+        yield Part(None, part["data"])
+        return
+    names = [name for name in (*_NESTED_FIELDS, *_TEXT_FIELDS) if name in part]
+    is_meant_as_text = depth <= 2 and (not kind or kind.endswith("text"))
+    if not names and is_meant_as_text and part.keys().isdisjoint(_MEDIA_FIELDS):
+        _refuse_unknown_fields(part, (str,))
+    for name in names:
+        if name in ("source", "audio") and isinstance(part[name], str):
             continue  # a URL, or encoded sound
-        read = _output_texts if name == "content" and _is_output(part) else _texts
-        yield from read(value, depth + 1)
+        is_document = kind in _DOCUMENTS or name == DOCUMENT
+        for inner in _parts(part[name], depth + 1):
+            yield Part(DOCUMENT, inner.text) if is_document else inner
 
 
 def _output_texts(output: Any, depth: int) -> Iterator[str]:
     """The texts of a tool's output: of its content parts, or else its JSON."""
-    parts = [*map(_plain, output)] if isinstance(output, list | tuple) else [output]
+    parts = [*map(_plain, output)] if isinstance(output, list | tuple) else [_plain(output)]
     if output is None or isinstance(output, str) or all(map(_is_part, parts)):
-        yield from _texts(parts, depth)
+        yield from (part.text for part in _parts(parts, depth))
         return
     try:
         yield json.dumps(output, ensure_ascii=False, default=str)
@@ -135,10 +291,28 @@ def _is_part(value: object) -> bool:
     """Whether this is a content part rather than a tool's own data."""
     if not isinstance(value, Mapping):
         return False
-    kind = str(value.get("type"))
-    has_text = kind.endswith("text") and "text" in value
+    kind = _kind(value)
+    has_text = "text" in value and (kind.endswith("text") or len(value) == 1)
     has_media = bool(_MEDIA.search(kind)) and not value.keys().isdisjoint(_MEDIA_FIELDS)
-    return has_text or has_media or {"stdout", "outcome"} <= value.keys()
+    is_result = kind.startswith("tool-") or any(name in value for name in _WRAPPED_OUTPUTS)
+    is_fetched = kind == "web_fetch_result"
+    return has_text or has_media or is_result or is_fetched or {"stdout", "outcome"} <= value.keys()
+
+
+def _without_thoughts(text: str) -> str:
+    """An answer without the reasoning that some models put into it. Quoted tags stay."""
+    if "think" not in text:
+        return text
+    # Some chat templates put the opening tag into the prompt.
+    before, tag, after = text.partition("\n</think>\n")
+    if tag and "<think>" not in before and before.count("```") % 2 == 0:
+        text = after.lstrip()
+
+    def kept(match: re.Match[str]) -> str:
+        is_thought = match["tag"] and (match["end"] or not text[: match.start()].strip())
+        return "" if is_thought else match[0]
+
+    return _CODE_OR_THOUGHT.sub(kept, text)
 
 
 def _moment(given: Any) -> Any:

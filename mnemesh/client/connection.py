@@ -21,6 +21,7 @@ import msgspec
 from anyio import Event  # here, since anyio would import it during the first call
 
 from mnemesh.client.address import NodeAddress
+from mnemesh.client.attempts import ENVELOPE_BYTES, Attempts, may_store
 from mnemesh.client.dialing import BROKEN, READ_BYTES, Link, NotPermitted, dial, open_ready
 from mnemesh.client.exceptions import (
     ClientError,
@@ -36,6 +37,7 @@ from mnemesh.client.wire import messages, request_faults
 from mnemesh.client.wire.codec import (
     HEADER,
     FrameBuffer,
+    FrameTooLarge,
     Malformed,
     check_request,
     encode,
@@ -143,12 +145,15 @@ class Destination:
         self.hello = hello
         self.timeout_s = connect_timeout_s
         self.welcome: messages.Welcome | None = None
+        self.node_time: int | None = None
+        """The last time that the node has told; None if it is of an earlier release."""
         self._notice: str | None = None
         """Set while the local node has another version than this client."""
 
     def greeted(self, address: NodeAddress, welcome: messages.Welcome) -> None:
         """Record the welcome of a new connection."""
         self.welcome = welcome
+        self.node_time = welcome.time if isinstance(welcome, messages.TimedWelcome) else None
         notice = None if address.path is None else restart_notice(str(Path(address.path).parent))
         if notice is not None and notice != self._notice:
             log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts
@@ -256,21 +261,29 @@ class Connection:
         *,
         is_repeatable: bool = True,
         users: Users | None = None,
+        attempts: Attempts | None = None,
     ) -> R:
         """Send the request that `make` builds from an id; returns the reply, of type `kind`.
+
+        `attempts` are those that the call has already made on another connection.
 
         Raises Refused by the node, InvalidArgument for a field outside its limits, NodeUnavailable
         after the timeout, and Closed.
         """
         pause, deadline = MIN_PAUSE_S, anyio.current_time() + self._timeout
         give_up_at = math.inf
+        attempts = attempts or Attempts()
         while True:
-            reply = await self._once(make, is_repeatable, users, give_up_at)
+            reply = await self._once(make, is_repeatable, users, give_up_at, attempts)
             if isinstance(reply, kind):
                 return reply
             if not isinstance(reply, messages.Failed):
                 raise ProtocolError("the reply does not match the request")
             give_up_at = deadline
+            if isinstance(reply, messages.Late):
+                self.destination.node_time = reply.time
+                if attempts.begin_anew():
+                    continue
             if not may_repeat(reply, is_repeatable) or anyio.current_time() + pause > deadline:
                 raise self.destination.refusal(reply)
             await anyio.sleep(random.uniform(pause / 2, pause))
@@ -282,10 +295,13 @@ class Connection:
         is_repeatable: bool,
         users: Users | None,
         give_up_at: float,
+        attempts: Attempts,
     ) -> messages.Reply | None:
         self._check_open()
         number = self._next_id()
-        pending = pending_request(request_frame(make(number), users))
+        request = make(number)
+        pending = pending_request(request_frame(request, users))
+        pending.attempts = attempts if may_store(request) else None
         pending.is_repeatable = is_repeatable
         pending.give_up_at = give_up_at
         while self._unsent > MAX_UNSENT:
@@ -293,7 +309,10 @@ class Connection:
             await self._room.wait()
             self._check_open()
         self._pending[number] = pending
-        self._send(pending.frame)
+        if self._connected:
+            self._send(pending.next_frame(self.destination.node_time))
+        else:
+            self._wake()  # the next connection sends it
         try:
             await pending.wait()
         finally:
@@ -368,7 +387,8 @@ class Connection:
     def _open(self, link: Link) -> None:
         self.destination.greeted(link.address, link.welcome)
         self._welcomed = anyio.current_time()
-        self._out = [pending.frame for pending in self._pending.values()]
+        node_time = self.destination.node_time
+        self._out = [pending.next_frame(node_time) for pending in self._pending.values()]
         self._out += [state.request() for state in self._subscriptions.values()]
         self._unsent = sum(map(len, self._out))
         self._connected = True
@@ -556,6 +576,8 @@ def _checked(request: messages.NumberedRequest | messages.ForUsers) -> bytes:
     try:
         frame = encode(request)
         check_request(frame[HEADER:])
+        if len(frame) - HEADER > messages.MAX_FRAME - ENVELOPE_BYTES:
+            raise FrameTooLarge
     except msgspec.ValidationError as error:
         raise InvalidArgument(request_faults.fault_text(request, error)) from error
     except (ProtocolError, msgspec.MsgspecError, TypeError, OverflowError) as error:

@@ -107,7 +107,7 @@ async def _open(
     except Refused as error:
         if error.code != ProtocolError.code or hello.version == messages.FIRST_VERSION:
             raise
-        older = messages.Hello(messages.FIRST_VERSION, hello.agent, hello.token)
+        older = messages.Hello(hello.version - 1, hello.agent, hello.token)
         return await _open(address, older, seconds, must_be_ready=must_be_ready)
     except TimeoutError:
         text = f"no node is responding at {address}: no answer within {seconds:g} s"

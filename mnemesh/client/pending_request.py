@@ -12,6 +12,7 @@ from abc import ABC, abstractmethod
 
 import trio
 
+from mnemesh.client.attempts import Attempts
 from mnemesh.client.exceptions import ClientError
 from mnemesh.client.wire import messages
 
@@ -19,16 +20,30 @@ from mnemesh.client.wire import messages
 class PendingRequest(ABC):
     """A request that awaits its reply, and the one task waiting for it."""
 
-    __slots__ = ("error", "frame", "give_up_at", "is_repeatable", "is_settled", "parts", "reply")
+    __slots__ = (
+        "attempts",
+        "error",
+        "frame",
+        "give_up_at",
+        "is_repeatable",
+        "is_settled",
+        "parts",
+        "reply",
+    )
 
     def __init__(self, frame: bytes) -> None:
         self.frame = frame
+        self.attempts: Attempts | None = None  # of a write
         self.is_repeatable = True
         self.give_up_at = math.inf  # when it stops waiting for a new connection
         self.is_settled = False
         self.parts: list[bytes] = []  # of a `Result`
         self.reply: messages.Reply | None = None
         self.error: ClientError | None = None
+
+    def next_frame(self, node_time: int | None) -> bytes:
+        """The frame to send now."""
+        return self.frame if self.attempts is None else self.attempts.frame(self.frame, node_time)
 
     def settle(self, reply: messages.Reply | None, error: ClientError | None = None) -> None:
         """Set the reply or the error, and wake the task."""

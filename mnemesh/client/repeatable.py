@@ -19,6 +19,13 @@ BY_PATH: Final = {path: name for name, path in (READS | WRITES).items()}
 """The operations by the path of their POST."""
 NOT_ACTIVE: Final = "not_active"
 """The error code of a standby, which has done nothing: any request may be sent again."""
+LATE_WRITE: Final = "late_write"
+"""The error code of a write that began before a removal which it would undo. If no other copy of
+the request was sent, none can have been stored and removed, so it is sent again with a new time."""
+MAX_RESTARTS: Final = 50
+"""How often one call does that, while the same data is removed again and again."""
+TIME_HEADER: Final = "Mnemesh-Time"
+"""In a response, the node's time. In a request, the last such time before the first attempt."""
 TRANSIENT: Final = ("unavailable", "commit_unknown", NOT_ACTIVE)
 """Error codes of a node that is starting, stopping or changing its database server."""
 

@@ -11,13 +11,21 @@ from __future__ import annotations
 
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, time, timedelta
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 import msgspec
 
-from mnemesh.client.arguments import Moment, as_tuple, chat_messages, local_time, milliseconds
+from mnemesh.client.arguments import (
+    Moment,
+    as_tuple,
+    chat_messages,
+    local_time,
+    milliseconds,
+    query_text,
+)
+from mnemesh.client.chat import shortened
 from mnemesh.client.wire.values import RecallFilters
 from mnemesh.generated.operations import Api
 
@@ -34,7 +42,7 @@ class SessionCalls(ABC):
 
     async def context(
         self,
-        query: str = "",
+        query: str | Sequence[Any] = "",
         max_tokens: int = 1_000,
         *,
         user_id: str | None = None,
@@ -50,6 +58,7 @@ class SessionCalls(ABC):
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
+        `query`: a text, or the content parts of a message.
         `session`: the session in which the context is recorded. Without `own_turns` its turns are
         left out, for a prompt that contains them anyway; the profile still quotes them.
         `sections`: only these parts.
@@ -57,7 +66,7 @@ class SessionCalls(ABC):
         `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """
         return await self.api.context(
-            query=query,
+            query=query if isinstance(query, str) else query_text(query),
             max_tokens=max_tokens,
             user_id=user_id,
             session=session,
@@ -115,7 +124,7 @@ class SessionCalls(ABC):
         plain: list[Any] = [
             {
                 "role": each.role,
-                "content": each.content,
+                "content": shortened(each.content, each.role),
                 "name": each.name,
                 "created_at": None if each.created_ms is None else _time_text(each.created_ms),
             }

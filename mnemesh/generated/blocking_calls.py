@@ -461,7 +461,7 @@ class BlockingCalls(ABC):
 
     def context(
         self,
-        query: str = "",
+        query: str | Sequence[Any] = "",
         max_tokens: int = 1000,
         *,
         user_id: str | None = None,
@@ -478,6 +478,7 @@ class BlockingCalls(ABC):
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
+        `query`: a text, or the content parts of a message.
         `session`: the session in which the context is recorded. Without `own_turns` its turns are
         left out, for a prompt that contains them anyway; the profile still quotes them.
         `sections`: only these parts.

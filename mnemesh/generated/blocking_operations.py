@@ -239,8 +239,9 @@ class BlockingApi:
         If a message differs from the turn at its place, as after an edit, the turns from there on
         are superseded. `position` is that of the first message; without it, the node compares the
         texts. `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text,
-        as the hooks do. The other fields apply to each stored turn. Messages dated before an
-        erasure of their user are left out, unless they are `imported`.
+        as the hooks do. The other fields apply to each stored turn. Forgotten messages are left
+        out. So are those from before an erasure of their user or the deletion of their session,
+        unless they are `imported`.
 
         HTTP: `POST /api/sessions/append`. Access: remember.
         """
@@ -855,13 +856,14 @@ class BlockingApi:
 
         The prompt, usually the user's last message, and the budget for its context.
 
-        With `session` the context is recorded in that session. `own_turns: false` leaves out its
-        turns since its last summary, which the model already has; without `repository`, the profile
-        still quotes them. `sections` selects parts of the context. `exclude` has the keys of parts
-        that the model still has from earlier contexts; their room is not filled again. With
-        `repository`, conversations from other repositories contribute only what the user said about
-        themselves. `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a
-        recall; dates are in the zone of `now`.
+        `query` may also be the content parts of that message. With `session` the context is
+        recorded in that session. `own_turns: false` leaves out its turns since its last summary,
+        which the model already has; without `repository`, the profile still quotes them. `sections`
+        selects parts of the context. `exclude` has the keys of parts that the model still has from
+        earlier contexts; their room is not filled again. With `repository`, conversations from
+        other repositories contribute only what the user said about themselves. `filters`, `as_of`,
+        `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in the zone of
+        `now`.
 
         Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
         HTTP: `POST /api/context`. Access: recall.
@@ -2629,6 +2631,7 @@ class BlockingApi:
         all_users: bool | None = None,
         limit: int | None = None,
         offset: int | None = None,
+        cursor: str | None = None,
     ) -> types.SessionPage:
         """An agent's sessions, the most recently active first.
 
@@ -2644,6 +2647,7 @@ class BlockingApi:
                 "all_users": all_users,
                 "limit": limit,
                 "offset": offset,
+                "cursor": cursor,
             },
             is_read=True,
         )

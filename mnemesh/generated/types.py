@@ -140,9 +140,12 @@ class ApiLinks(Record, frozen=True, kw_only=True):
 
 
 class AppendedTurns(Record, frozen=True, kw_only=True):
-    """The ids of the stored turns; `known` messages were stored before.
+    """The ids of the stored turns, and the numbers of the messages that were left out.
 
-    `erased` messages were left out, since they are from before an erasure.
+    `known` messages were stored before. They include those that are `forgotten` by now, and
+    `unmatched` ones that only precede the stored turns, as a summary does. `erased` messages may be
+    from before an erasure. `skipped` ones are system messages, or have no text. Of the new turns,
+    `shortened` were too long to store whole. They took the place of `superseded` stored turns.
     """
 
     session: str
@@ -150,6 +153,11 @@ class AppendedTurns(Record, frozen=True, kw_only=True):
     ids: list[str]
     known: int
     erased: int
+    forgotten: int | None = None
+    unmatched: int | None = None
+    skipped: int | None = None
+    shortened: int | None = None
+    superseded: int | None = None
 
 
 class AspectBranch(Record, frozen=True, kw_only=True):
@@ -2538,10 +2546,11 @@ class SessionInfo(Record, frozen=True, kw_only=True):
 
 
 class SessionPage(Record, frozen=True, kw_only=True):
-    """Sessions, the most recently active first."""
+    """Sessions, the most recently active first. `next_cursor` leads to the next page."""
 
     sessions: list[SessionInfo]
     has_more: bool
+    next_cursor: str | None = None
 
 
 class Sharing(Record, frozen=True, kw_only=True):
@@ -2832,6 +2841,8 @@ class SweepReport(Record, frozen=True, kw_only=True):
     suppressed_texts_purged: int = field(name="suppressedTextsPurged")
     deferred: int
     failed_steps: list[str] = field(name="failedSteps")
+    forgotten_texts_purged: int = field(name="forgottenTextsPurged")
+    removal_marks_purged: int = field(name="removalMarksPurged")
 
 
 class SwitchInfo(Record, frozen=True, kw_only=True):

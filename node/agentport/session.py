@@ -145,21 +145,18 @@ class AgentSession:
             agent: AgentProfile = await call.run(ConnectInput(agent_id=hello.agent))
             self._agent_id = agent.id
             self._buffer.limit = messages.MAX_FRAME
-            context = self._services.search
-            await self._send(
-                encode(
-                    messages.Welcome(
-                        self._version,
-                        self._services.local.node_id,
-                        agent.name,
-                        context.embedder.model_id,
-                        context.embedder.dimension,
-                        now_ms(context),
-                    )
-                )
-            )
+            await self._send(encode(self._welcome(agent)))
             return frames[1:]
         return None
+
+    def _welcome(self, agent: AgentProfile) -> messages.Welcome:
+        context = self._services.search
+        node = self._services.local
+        model = context.embedder
+        fields = (node.node_id, agent.name, model.model_id, model.dimension, now_ms(context))
+        if self._version < messages.TIMED_VERSION:
+            return messages.Welcome(self._version, *fields)
+        return messages.TimedWelcome(self._version, *fields, node.clock.now())
 
     def _identify(self, token: str | None) -> Credential:
         if self._local and token is None:
@@ -171,10 +168,18 @@ class AgentSession:
         """The agent's current profile. Raises when it was removed or the credential is invalid."""
         return self._call(connect, None).current(self._agent_id)
 
-    def _call(self, operation: Operation[Any, Any], agent: AgentProfile | None) -> Call:
+    def _call(
+        self, operation: Operation[Any, Any], agent: AgentProfile | None, seen: int | None = None
+    ) -> Call:
         chosen = GENERAL if agent is None else agent.users
         return Call(
-            self._services, self._authority, self.credential, operation, agent, chosen=chosen
+            self._services,
+            self._authority,
+            self.credential,
+            operation,
+            agent,
+            chosen=chosen,
+            seen=seen,
         )
 
     def _unwrap(
@@ -183,7 +188,8 @@ class AgentSession:
         """The request in an envelope, and the agent that acts for its users, or why it cannot."""
         request, users = read_request(given.request), given.users
         if isinstance(
-            request, messages.Hello | messages.Cancel | messages.ForUsers | messages.Credit
+            request,
+            messages.Hello | messages.Cancel | messages.ForUsers | messages.Timed | messages.Credit,
         ):
             raise ProtocolError("this message cannot be sent for a user")
         try:
@@ -247,6 +253,12 @@ class AgentSession:
         group: RememberGroup | None = None
         for body in frames:
             agent, request = own, read_request(body)
+            seen = None
+            if isinstance(request, messages.Timed):
+                seen = request.seen
+                request = read_request(request.request)
+            if isinstance(request, messages.Timed):
+                raise ProtocolError("a request can have only one time")
             if isinstance(request, messages.ForUsers):
                 found, request = self._unwrap(own, request)
                 if isinstance(found, MnemeshError):
@@ -262,11 +274,14 @@ class AgentSession:
                     self._windows[request.id].add(request.more)
             elif isinstance(request, messages.Remember) and request.facts is None and agent is own:
                 # `facts`: entities, claims and links for the knowledge graph
-                group = await self._add_to_group(nursery, group, agent, request, len(body))
+                if group is not None and group.seen != seen:
+                    self._start_group(nursery, group)
+                    group = None
+                group = await self._add_to_group(nursery, group, agent, request, len(body), seen)
             else:
                 self._start_group(nursery, group)
                 group = None
-                if (work := await self._admit(nursery, agent, request, len(body))) is None:
+                if (work := await self._admit(nursery, agent, request, len(body), seen)) is None:
                     continue
                 if len(frames) == 1 and _only_reads(request):
                     return work
@@ -280,6 +295,7 @@ class AgentSession:
         agent: AgentProfile,
         request: messages.NumberedRequest,
         size: int,
+        seen: int | None,
     ) -> Work | None:
         """The work of a request, once it has a slot; None if it is refused."""
         self._check_unused(request.id)
@@ -297,7 +313,7 @@ class AgentSession:
             self._free_slots.acquire_nowait()
         except trio.WouldBlock:
             await self._free_slots.acquire()
-        return partial(self._run_request, nursery, agent, request, size, scope)
+        return partial(self._run_request, nursery, agent, request, size, seen, scope)
 
     async def _add_to_group(
         self,
@@ -306,6 +322,7 @@ class AgentSession:
         agent: AgentProfile,
         request: messages.Remember,
         size: int,
+        seen: int | None,
     ) -> RememberGroup:
         """Add a remember to `group`, or to a new one; returns that group.
 
@@ -319,7 +336,7 @@ class AgentSession:
             group = None
             await self._free_slots.acquire()
         if group is None:
-            group = RememberGroup(self._call(remember, agent))
+            group = RememberGroup(self._call(remember, agent, seen))
         self._running[request.id] = group.add(request, size)
         return group
 
@@ -342,6 +359,7 @@ class AgentSession:
         agent: AgentProfile,
         request: messages.NumberedRequest,
         size: int,
+        seen: int | None,
         scope: trio.CancelScope,
     ) -> None:
         """Authorize and run one request, and send its reply."""
@@ -350,9 +368,9 @@ class AgentSession:
             if not _only_reads(request):
                 await trio.lowlevel.checkpoint()
             if isinstance(request, messages.Invoke):
-                reply = await self._invoke(nursery, agent, request, size)
+                reply = await self._invoke(nursery, agent, request, size, seen)
             else:
-                reply = await self._reply(agent, request, size)
+                reply = await self._reply(agent, request, size, seen)
         del self._running[request.id]
         if reply is not None:
             await self._send(self._encode_reply(request.id, reply))
@@ -407,11 +425,11 @@ class AgentSession:
             await self._send(encode(reply))
 
     async def _reply(
-        self, agent: AgentProfile, request: messages.NumberedRequest, size: int
+        self, agent: AgentProfile, request: messages.NumberedRequest, size: int, seen: int | None
     ) -> messages.Reply:
         try:
             row = MESSAGES[type(request)]
-            call = self._call(row.operation, agent)
+            call = self._call(row.operation, agent, seen)
             call.admit(size=size)
             with trio.move_on_after(self._settings.request_s):
                 result = await call.run(row.read(self._services, request))
@@ -423,11 +441,16 @@ class AgentSession:
             return views.failed(request.id, error)
 
     async def _invoke(
-        self, nursery: trio.Nursery, agent: AgentProfile, request: messages.Invoke, size: int
+        self,
+        nursery: trio.Nursery,
+        agent: AgentProfile,
+        request: messages.Invoke,
+        size: int,
+        seen: int | None,
     ) -> messages.Reply:
         """As over HTTP there is no deadline, since an export or a sweep may take minutes."""
         try:
-            call = self._call(operation_named(request.operation), agent)
+            call = self._call(operation_named(request.operation), agent, seen)
             call.admit(size=size)
             return await invoke(call, request, partial(send_detached, nursery, self._send))
         except Exception as error:  # noqa: BLE001 - sent, and logged when unexpected

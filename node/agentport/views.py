@@ -24,7 +24,7 @@ from node.memory.writing.writer import RememberResult
 from node.search.hits import RecallHit
 from node.search.recall import RecallResult
 from node.services import Services
-from storage.errors import MnemeshError
+from storage.errors import LateWrite, MnemeshError
 from storage.items.values import namespace_labels
 from storage.model import EPOCH, NO_DETAILS, Memory, Resident, to_ms, version_text
 from storage.rows.memory import history
@@ -331,6 +331,8 @@ def fault(error: MnemeshError) -> values.DraftFault:
 
 def failed(request_id: int, error: Exception) -> messages.Failed:
     """An error as the reply to a request. An unexpected one is logged and sent without details."""
+    if isinstance(error, LateWrite):
+        return messages.Late(request_id, error.code, str(error), time=error.node_time)
     if isinstance(error, MnemeshError | ProtocolError):
         return messages.Failed(request_id, error.code, str(error), error.retryable)
     log.error("a request of the agent port failed", exc_info=error)

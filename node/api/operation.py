@@ -58,7 +58,7 @@ from storage.errors import (
     Unavailable,
 )
 from storage.foreground import ANSWER_S, RECALL_S
-from storage.model import AgentId, AgentProfile, ProjectId, find_id, id_text, name_key
+from storage.model import AgentId, AgentProfile, Hlc, ProjectId, find_id, id_text, name_key
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import CALLER
 from storage.users import GENERAL, UserId, UserView, check_user_id
@@ -262,6 +262,8 @@ class Call(msgspec.Struct, frozen=True):
     """Those of the HTTP request, for conditional requests and content negotiation."""
     chosen: UserView = GENERAL
     """Whose memories the caller asked for; see `users`."""
+    seen: Hlc | None = None
+    """The node's time that the caller saw before it first sent this call; see `late_writes`."""
 
     @property
     def users(self) -> UserView:

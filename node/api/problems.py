@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Final
 
 from msgspec import UNSET
 
+from mnemesh.client.repeatable import TIME_HEADER
 from node.access.refusals import (
     TooManyConnections,
     TooManyRequests,
@@ -30,6 +31,7 @@ from storage.errors import (
     ContentTooLarge,
     Forbidden,
     InvalidInput,
+    LateWrite,
     MnemeshError,
     NotFound,
     SaveFailed,
@@ -172,6 +174,8 @@ def count_refusal(services: Services, error: Exception) -> None:
 
 
 def _headers(error: MnemeshError, status: int) -> dict[str, str]:
+    if isinstance(error, LateWrite):
+        return {TIME_HEADER: str(error.node_time)}
     if isinstance(error, Unauthenticated):
         return {"WWW-Authenticate": "Bearer"}
     if isinstance(error, TooManyRequests):

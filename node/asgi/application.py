@@ -24,6 +24,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
+from mnemesh.client.repeatable import TIME_HEADER
 from node.a2a.routes import a2a_routes
 from node.access.authority import Authority
 from node.access.refusals import AccessDenied
@@ -56,10 +57,11 @@ occurrence."""
 CORS_HEADERS: Final = (
     *("Authorization", "Content-Type", "If-Match", "If-None-Match", "Last-Event-ID"),
     "A2A-Version",
+    TIME_HEADER,
     *("Mcp-Protocol-Version", "Mcp-Session-Id", "Mcp-Method", "Mcp-Name"),
 )
 """Headers that an allowed page may send."""
-CORS_EXPOSED: Final = "ETag, Location, Retry-After, X-Request-Id"
+CORS_EXPOSED: Final = f"ETag, Location, Retry-After, X-Request-Id, {TIME_HEADER}"
 """Headers that an allowed page may read."""
 USER_HEADER: Final = "Mnemesh-User-Id"
 """Other routes refuse it: if they ignored it, a user's memory would be stored for everyone."""
@@ -117,6 +119,7 @@ class Application:
                 answer = MutableHeaders(scope=message)
                 answer["X-Request-Id"] = request_id
                 answer["X-Content-Type-Options"] = "nosniff"
+                answer.setdefault(TIME_HEADER, str(self._services.local.clock.now()))
                 answer.setdefault("Cache-Control", "no-store")
                 if origin is not None:
                     answer["Access-Control-Allow-Origin"] = origin

@@ -21,7 +21,15 @@ from weakref import WeakKeyDictionary
 
 import httpx
 
-from mnemesh.client.repeatable import BY_PATH, NOT_ACTIVE, TRANSIENT, is_repeatable
+from mnemesh.client.repeatable import (
+    BY_PATH,
+    LATE_WRITE,
+    MAX_RESTARTS,
+    NOT_ACTIVE,
+    TIME_HEADER,
+    TRANSIENT,
+    is_repeatable,
+)
 
 FAILOVER_S: Final = 30.0
 """Seconds for which a request waits for an address that serves it."""
@@ -50,19 +58,29 @@ class FailoverTransport(httpx.BaseTransport):
         self.current = self._urls[0]
         """The address that was ready last."""
         self._trusted_until = 0.0
+        self._node_time = "0"
         self._sockets: WeakKeyDictionary[socket.socket, str] = WeakKeyDictionary()
         self._lock = threading.Lock()
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         path = str(request.url).removeprefix(self._urls[0])
         deadline, effect = None, ""
+        sent = restarts = 0
         while True:
             started = time.monotonic()
             fault = "" if started < self._trusted_until else self._choose()
             if not fault:
                 url = self.current
+                if not sent:
+                    request.headers[TIME_HEADER] = self._node_time
+                sent += 1
                 try:
                     response = self._watched(url, path, request)
+                    self._node_time = response.headers.get(TIME_HEADER, self._node_time)
+                    if sent == 1 and restarts < MAX_RESTARTS and _is_late(response):
+                        sent = 0
+                        restarts += 1
+                        continue
                     if not _is_transient(response):
                         self._trusted_until = time.monotonic() + WATCH_S
                         return response
@@ -115,6 +133,8 @@ class FailoverTransport(httpx.BaseTransport):
             response.read()
         except httpx.TransportError as error:
             return _cause(error)
+        if response.is_success:
+            self._node_time = response.headers.get(TIME_HEADER, self._node_time)
         return "" if response.is_success else _reason(response)
 
     def _watched(self, url: str, path: str, request: httpx.Request) -> httpx.Response:
@@ -141,10 +161,7 @@ class FailoverTransport(httpx.BaseTransport):
                 self._sockets[info["return_value"].get_extra_info("socket")] = url
 
     def _disconnect(self, url: str) -> None:
-        """End the connections to a paused process, so that it drops their requests on waking.
-
-        Otherwise it could store a memory again that was stored elsewhere and since forgotten.
-        """
+        """End the connections to a paused process, so that it drops their requests on waking."""
         with self._lock:
             for each in [each for each, to in self._sockets.items() if to == url]:
                 with suppress(OSError):  # it is closed already
@@ -189,6 +206,10 @@ def _may_repeat(request: httpx.Request, path: str) -> bool:
     if request.method == "POST":
         return is_repeatable(BY_PATH.get(path, ""), _json_object(request.content))
     return request.method == "GET"
+
+
+def _is_late(response: httpx.Response) -> bool:
+    return response.status_code == 409 and _json_object(response.read()).get("code") == LATE_WRITE
 
 
 def _is_transient(response: httpx.Response) -> bool:

@@ -9,11 +9,12 @@ from typing import IO, Any, Literal
 import click
 
 from node.cli.calls import AGENT, Answer, argument, calls, calls_long, option
-from node.cli.command_group import CommandGroup, Failure, agent_option, json_option
+from node.cli.command_group import CommandGroup, Failure, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import AS_OF
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
+from node.sessions.outcome_text import outcome_text
 
 
 def _echo_lines(text: str, indent: str = "") -> None:
@@ -157,7 +158,7 @@ def append(
     if as_json:
         print_json(answer)
     else:
-        click.echo(f"{len(answer['ids'])} stored, {answer['known']} already known")
+        click.echo(outcome_text(answer))
 
 
 @session.command()
@@ -182,17 +183,20 @@ def end(answer: Answer) -> None:
     "--limit", type=click.IntRange(1, 200), default=20, show_default=True, help="Page size."
 )
 @click.option("--offset", type=click.IntRange(0), default=0, help="Skip this many sessions.")
+@cursor_option
 @agent_option
 @json_option
 @with_node
-def list_sessions(node: Node, limit: int, offset: int, agent: str | None, as_json: bool) -> None:
+def list_sessions(
+    node: Node, limit: int, offset: int, cursor: str | None, agent: str | None, as_json: bool
+) -> None:
     """List sessions, the most recently active first.
 
     \b
     Examples:
       mnemesh session list --user ann
     """
-    answer = node.call(Api.list_sessions, limit=limit, offset=offset, agent_id=agent)
+    answer = node.call(Api.list_sessions, limit=limit, offset=offset, cursor=cursor, agent_id=agent)
     if as_json:
         print_json(answer)
         return
@@ -209,7 +213,9 @@ def list_sessions(node: Node, limit: int, offset: int, agent: str | None, as_jso
         for each in answer["sessions"]
     ]
     table(("session", "active", "turns", "summary"), rows)
-    if answer["has_more"]:
+    if "next_cursor" in answer:
+        click.echo(f"more with --cursor {answer['next_cursor']}", err=True)
+    elif answer["has_more"]:  # from a node of an earlier release
         click.echo(f"more with --offset {offset + limit}", err=True)
 
 

@@ -18,6 +18,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
+from mnemesh.client.repeatable import TIME_HEADER
 from node.access.authority import NO_CREDENTIAL, OPEN, SCRAPER, Authority, Credential
 from node.access.refusals import TooManyConnections, Unauthenticated
 from node.admin.operations.status import metrics
@@ -121,7 +122,9 @@ def endpoint(
     async def serve(request: Request) -> Response:
         try:
             credential = _credential(route, authority, request)
-            call = Call(services, authority, credential, route.operation, None, request.headers)
+            headers = request.headers
+            seen = _seen_time(headers.get(TIME_HEADER))
+            call = Call(services, authority, credential, route.operation, None, headers, seen=seen)
             if route.operation.need != OPEN and route.operation is not metrics:
                 in_flight.enter(request, call.credential)
             call.admit()  # checks access and rate limit
@@ -135,6 +138,15 @@ def endpoint(
             return refusal(error, request.state.request_id)
 
     return serve
+
+
+def _seen_time(text: str | None) -> int | None:
+    """The value of TIME_HEADER in a request. Raises InvalidInput."""
+    if text is None:
+        return None
+    if not re.fullmatch("[0-9]{1,18}", text):
+        raise InvalidInput(f"{TIME_HEADER} must be the value of that header in an earlier response")
+    return int(text)
 
 
 def announced_size(request: Request, limit: int) -> int:

@@ -33,7 +33,9 @@ from storage.text.entity_names import UNKNOWN, canonical
 THE_USER: Final = "The user"
 """The entity of a speaker who is known only by the role `user`. Each user has their own graph."""
 GONE: Final = "the text that the facts were extracted from was deleted"
-_NOBODY: Final = frozenset({"assistant", "system", "developer", "tool", "function", "model", "ai"})
+_NOBODY: Final = frozenset(
+    {"assistant", "system", "developer", "tool", "document", "function", "model", "ai"}
+)
 
 
 class SourcedFact(NamedTuple):

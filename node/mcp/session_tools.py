@@ -9,6 +9,7 @@ from node.api.results import as_json
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.sessions.operations.context import PromptContext, UserProfile, context, profile
 from node.sessions.operations.sessions import AppendedTurns, append_turns, end_session
+from node.sessions.outcome_text import outcome_text
 
 
 async def show_context(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
@@ -37,4 +38,5 @@ async def save_conversation(call: ToolCall, given: dict[str, Any]) -> ToolAnswer
     done: AppendedTurns = await call.run(append_turns, call.in_repository(given))
     if summary is not None:
         await call.run(end_session, {"session": done.session, "summary": summary})
-    return ToolAnswer(as_json(done), f"{len(done.ids)} stored, {done.known} already known")
+    result = as_json(done)
+    return ToolAnswer(result, outcome_text(result))

@@ -69,7 +69,7 @@ class ReaderSession(AgentSession):
         own: list[bytes] = []
         passed: list[tuple[bytes, Any, Place]] = []
         for body, request, place in placed:
-            if isinstance(request, messages.Hello | messages.ForUsers):
+            if isinstance(request, messages.Hello | messages.ForUsers | messages.Timed):
                 own.append(body)  # which is a violation of the protocol
             elif isinstance(request, messages.Cancel | messages.Credit):
                 if request.id in self._passed or any(request.id == x.id for _, x, _ in passed):
@@ -111,6 +111,8 @@ class ReaderSession(AgentSession):
 
     def _place(self, request: messages.Request) -> tuple[messages.Request, Place]:
         """A request without its envelope, and where it is answered."""
+        if isinstance(request, messages.Timed):
+            request = read_request(request.request)
         if isinstance(request, messages.ForUsers):
             request = read_request(request.request)
         if isinstance(request, messages.Invoke):

@@ -31,7 +31,7 @@ from storage.local_node import LocalNode
 from storage.model import MemoryId, ProjectId, Scope, ScopeKind
 from storage.postgres.database_errors import ConstraintViolated
 from storage.postgres.pool import Database, Tx
-from storage.rows.deletion import deletion_log, scopes, tombstones, user_scopes
+from storage.rows.deletion import deletion_log, removal_marks, scopes, tombstones, user_scopes
 from storage.rows.deletion.deletion_log import DeletionLog, Step
 from storage.rows.deletion.erasures import DocumentRow
 from storage.rows.deletion.tombstones import Fence, Tombstone
@@ -347,7 +347,8 @@ STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
     "purged": _purged,
     "deleted": _deleted,
     "recovered": _recovered,
-    "sessions": lambda entry, ids: sessions.delete(entry.tx, ids),
+    "sessions": lambda entry, ids: sessions.delete(entry.tx, entry.node.removal(), ids),
+    "marks": lambda entry, value: removal_marks.store(entry.tx, value),
     "restricted": _restricted,
     "user_restricted": _user_restricted,
     "hold": _hold,

@@ -180,7 +180,8 @@ class Spool:
             await forget_matching(self._context, agent, exchange, actor=event.harness)
         elif event.kind == "summary":
             session = await store.start(key, event.harness, at)
-            if event.text:
+            # The assistant summarises its own window, which still has what was removed here.
+            if event.text and not await store.has_lost_turns(key):
                 await store.set_summary(
                     session, event.text, actor=event.harness, repository=event.repository
                 )

@@ -6,11 +6,12 @@ its position from the turns, so nothing is lost or stored twice.
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from hashlib import sha256
+from itertools import groupby, islice
 from typing import Final
 from weakref import WeakValueDictionary
 
@@ -19,29 +20,27 @@ import trio
 
 from node.memory.context import WriteContext
 from node.memory.forget import forget_matching
-from node.memory.writing.drafts import FIELD_DIGEST, MAX_LABEL, Draft
+from node.memory.writing.drafts import MAX_LABEL, Draft
+from node.memory.writing.late_writes import marks_of
 from node.memory.writing.remember import MAX_BATCH, Turn, remember, remember_conversation
 from node.sessions import summaries
-from node.sessions.history import Continuation, at_position, by_content
-from storage.content import check_text, normal_label
-from storage.errors import InvalidInput, NotFound
+from node.sessions.history import Continuation, Fate
+from node.sessions.stored_history import compare, message_of
+from storage.content import normal_label
+from storage.errors import InvalidInput, NotFound, ScopeErased
 from storage.filters import REPOSITORY, Filters, repository_of
 from storage.metadata import metadata_text
-from storage.model import AgentProfile, Memory, Visibility, to_ms
+from storage.model import AgentProfile, Hlc, Memory, MemoryId, Visibility
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
-from storage.rows.deletion import earlier_rows, user_scopes
+from storage.rows.deletion import earlier_rows, removal_marks, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 from storage.rows.memory import sessions
-from storage.rows.memory.sessions import Fingerprint, LoggedContext, Session, SessionKey
+from storage.rows.memory.sessions import LoggedContext, Session, SessionKey
 
 IDLE: Final = timedelta(hours=1)
 """A session without activity for this long is ended; its next turn reopens it."""
-EDGE: Final = 8
-"""Turns at each end of a session that tell whether messages may repeat stored ones."""
-SLACK: Final = 200
-"""Turns that a history may have dropped, such as answers that were regenerated."""
 SUMMARISED: Final = 1_000
 """The first and the last so many turns are considered for an extractive summary."""
 MAX_WAITING: Final = 1_000
@@ -51,15 +50,12 @@ MAX_KNOWN: Final = 10_000
 
 
 class Appended(msgspec.Struct, frozen=True):
-    """The turns that an append stored, and how many of its messages were stored before.
-
-    `erased` messages were left out, since they are from before an erasure.
-    """
+    """The turns that an append stored, what became of its messages, and the turns it superseded."""
 
     session: Session
     turns: Sequence[Memory]
-    known: int
-    erased: int = 0
+    fates: Counter[Fate]
+    superseded: int = 0
 
 
 def session_key(agent: AgentProfile, key: str) -> SessionKey:
@@ -182,25 +178,40 @@ class Sessions:
             times = [turn.created_at for turn in turns if turn.created_at]
             draft = replace(draft, captured_at=min(times, default=None))
         draft = replace(draft, sequence=key.key, abandons=True)
-        prints = [*map(_fingerprint, turns)]
+        given = [message_of(turn) for turn in turns]
         async with self._lock(key):
-            last, (known, end) = await context.db.read(_continuation, key, prints, position)
-            if known == len(turns) and (session := await context.db.read(sessions.get, key)):
-                return Appended(session, (), known, erased)
-            abandoned = await context.db.transact(sessions.rewind, key, end) if end < last else []
+            end, found = await context.db.read(
+                compare, context, key, draft, given, position, imported=imported
+            )
+            fates = Counter(found.fates)
+            fates["erased"] += erased
+            if not fates["new"]:
+                if session := await context.db.read(sessions.get, key):
+                    return Appended(session, (), fates)
+                if fates["erased"]:
+                    raise ScopeErased("the session was forgotten after this was written")
+            abandoned: list[MemoryId] = []
+            if found.position < end:
+                abandoned = await context.db.transact(_rewind, key, self._mark(key), found.position)
             stored: list[Memory] = []
-            for first in range(known, len(turns), MAX_BATCH):
-                done = await remember_conversation(
-                    context,
-                    replace(draft, position=end, replaces=tuple(abandoned)),
-                    turns[first : first + MAX_BATCH],
-                )
+            for first, batch in _new_batches(turns, found):
+                replaces = () if stored else tuple(abandoned)
+                common = replace(draft, position=first, replaces=replaces)
+                done = await remember_conversation(context, common, batch)
                 stored += done.turns
-                end, abandoned = done.next_position, []
+                end = done.next_position
             at = turns[-1].created_at if turns else None
             session = await context.db.transact(self._open, key, harness, at, end, imported)
             self._keep(session)
-        return Appended(session, stored, known, erased)
+        return Appended(session, stored, fates, len(abandoned))
+
+    def _mark(self, key: SessionKey) -> bytes:
+        return marks_of(self._context, key.agent_id, key.user_id).session(key.key)
+
+    async def has_lost_turns(self, key: SessionKey) -> bool:
+        """Whether turns were forgotten or erased, which the caller may still have."""
+        removals = await self._context.db.read(removal_marks.of_session, self._mark(key))
+        return removals.has_forgotten or removals.erased_stamp is not None
 
     async def _count_erased(self, key: SessionKey, turns: Sequence[Turn]) -> int:
         """The number of turns up to the last one from before an erasure; raises if that is all."""
@@ -223,6 +234,7 @@ class Sessions:
         kind: str = summaries.GIVEN,
         actor: str = "api",
         repository: str | None = None,
+        seen: Hlc | None = None,
     ) -> Memory:
         """Store or replace the summary. It is shared only if all turns are, and expires with them.
 
@@ -248,6 +260,7 @@ class Sessions:
             sequence=session.key,
             expires_at=max(expiries) if turns and len(expiries) == len(turns) else None,
             actor=actor,
+            seen=seen,
         )
         stored = await remember(context, draft)
         try:
@@ -291,7 +304,9 @@ class Sessions:
             session = await self.get(key)
             filters = Filters(sequence=key.key)
             count = await forget_matching(self._context, agent, filters, actor=actor)
-            await self._context.db.transact(sessions.delete, [session.id])
+            await self._context.db.transact(
+                sessions.delete, self._context.node.removal(), [session.id]
+            )
         return count
 
     def record(self, context: LoggedContext) -> None:
@@ -319,48 +334,19 @@ def _captured(key: SessionKey, at: datetime) -> EarlierRow:
     return EarlierRow.captured(key.agent_id, key.project_id, key.user_id, at)
 
 
-def _fingerprint(turn: Turn) -> Fingerprint:
-    digest = sha256(check_text(turn.text, "content").encode()).digest()[:FIELD_DIGEST]
-    return Fingerprint(normal_label(turn.who, "who") or None, digest, turn.created_at)
+async def _rewind(tx: Tx, key: SessionKey, session_mark: bytes, position: int) -> list[MemoryId]:
+    await removal_marks.free_positions(tx, session_mark, position)
+    return await sessions.rewind(tx, key, position)
 
 
-async def _continuation(
-    tx: Tx, key: SessionKey, given: Sequence[Fingerprint], first: int | None
-) -> tuple[int, Continuation]:
-    """The position after the last turn, and how messages from position `first` relate to it."""
-    end = await sessions.next_position(tx, key)
-    if first is None:
-        return end, await _by_content(tx, key, given, end) if end and given else Continuation(
-            0, end
-        )
-    found = await sessions.fingerprints(tx, key, first, first + len(given)) if first < end else {}
-    stored = {at: (each.who, each.digest) for at, each in found.items() if each.digest}
-    return end, at_position(stored, end, [(each.who, each.digest) for each in given], first)
-
-
-async def _by_content(
-    tx: Tx, key: SessionKey, given: Sequence[Fingerprint], end: int
-) -> Continuation:
-    is_dated = any(each.said_at for each in given)
-
-    def compared(each: Fingerprint) -> object:
-        return each.who, each.digest, (each.said_at and is_dated and to_ms(each.said_at)) or None
-
-    async def ends(count: int) -> dict[int, object]:
-        found = await sessions.fingerprints(tx, key, 0, count - 1)
-        if end > count:
-            found |= await sessions.fingerprints(tx, key, max(count, end - count), end - 1)
-        return {position: compared(each) for position, each in found.items()}
-
-    wanted = [compared(each) for each in given]
-    edges = await ends(EDGE)
-    if len(edges) == min(end, 2 * EDGE) and set(wanted).isdisjoint(edges.values()):
-        return Continuation(0, end)
-    count = len(given) + SLACK
-    stored = await ends(count)
-    if end > 2 * count:  # the turns in between were not read, and must not count as deleted
-        stored[count] = stored[end - count - 1] = None
-    return by_content(stored, end, wanted, is_dated=is_dated)
+def _new_batches(turns: Sequence[Turn], found: Continuation) -> Iterator[tuple[int, list[Turn]]]:
+    """Consecutive new turns, each batch with its position. One that is left out leaves a gap."""
+    unplaced = range(found.matched, len(turns))
+    for fate, run in groupby(unplaced, key=found.fates.__getitem__):
+        if fate == "new":
+            while indexes := list(islice(run, MAX_BATCH)):
+                position = found.position + indexes[0] - found.matched
+                yield position, [turns[index] for index in indexes]
 
 
 async def _ends(tx: Tx, session: Session, now: datetime) -> list[Memory]:

@@ -31,6 +31,7 @@ from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database, Tx
+from storage.rows.deletion import removal_marks
 from storage.rows.knowledge import tasks
 from storage.rows.local import node_state
 from storage.rows.maintenance import logged_recalls, retention
@@ -86,6 +87,8 @@ STEPS: Final = (
     Step("tombstone_records", "tombstoneRecordsPurged", "tombstones", every_tick=True),
     Step("outbox", "outboxPurged", "sent messages", every_tick=True),
     Step("suppressed_texts", "suppressedTextsPurged", "hashes of erased texts", every_tick=True),
+    Step("forgotten_texts", "forgottenTextsPurged", "marks of forgotten texts", every_tick=True),
+    Step("removal_marks", "removalMarksPurged", "marks of sessions and writes", every_tick=True),
 )
 ALL: Final = tuple(step.name for step in STEPS)
 MESH: Final = tuple(step.name for step in STEPS if step.every_tick)
@@ -252,6 +255,8 @@ class Retention:
             "tombstone_records": self._collect_tombstones,
             "outbox": lambda at: self._run(outbox.drop_done, at.outbox),
             "suppressed_texts": lambda at: self._run(suppressed_texts.drop_expired, at.now),
+            "forgotten_texts": lambda at: self._run(removal_marks.drop_expired_texts, at.now),
+            "removal_marks": lambda at: self._run(removal_marks.drop_expired, at.now),
         }
 
     async def run(self, first_after: float = SOON_S) -> None:
@@ -490,7 +495,8 @@ class Retention:
 
     async def _drop_session_records(self, at: Cutoffs) -> int:
         contexts = await self._run(sessions.drop_contexts, at.recalls)
-        return contexts + await self._run(sessions.drop_empty, at.now)
+        empty: int = await self._db.transact(sessions.drop_empty, self._node.removal(), self._limit)
+        return contexts + empty
 
     async def _drop_a2a_tasks(self, at: Cutoffs) -> int:
         """Delete old A2A (Agent2Agent protocol) tasks; idle ones are ended first."""

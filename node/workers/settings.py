@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from node.config.load import Config
 from node.config.units import format_duration
+from storage.rows.deletion.removal_marks import SESSION_PERIOD, WRITE_PERIOD
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
@@ -149,6 +150,20 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
             format_duration(erased.content_suppression),
             "if enabled",
             "erasure.content_suppression",
+        ),
+        (
+            "marks of forgotten texts",
+            "rejecting repeated requests",
+            f"{SESSION_PERIOD.days}d",
+            f"keyed hashes; {WRITE_PERIOD.days}d outside sessions",
+            "",
+        ),
+        (
+            "marks of sessions and writes",
+            "rejecting repeated requests",
+            f"{SESSION_PERIOD.days}d",
+            f"no content; {WRITE_PERIOD.days}d outside sessions",
+            "",
         ),
         (
             "data subject requests, holds",

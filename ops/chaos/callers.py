@@ -8,16 +8,22 @@ import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 from typing import Final
 
 from mnemesh.client import BlockingClient, ClientError, MemoryDraft, Refused
+from mnemesh.client.folders import SOCKET
+from mnemesh.client.wire import messages
 from ops.chaos import plan
+from ops.chaos.delays import delaying_proxy
 from ops.chaos.journal import Act, Call, Journal, Result
 from ops.mesh.nodes import Node, NodeFailed
 
 TIMEOUT_S: Final = 60.0
 """How long a call is retried while its node is down."""
 RETRY_S: Final = 0.3
+DELAY_S: Final = 1.0
+"""The time between a forget and the arrival of the request that was held back."""
 ERASED: Final = (0, 2)
 """Exit codes of `erase`: complete, and certified with pending items."""
 
@@ -32,10 +38,10 @@ class Caller:
         self.journal = journal
         self.ids: dict[str, str] = {}  # ids of the acknowledged memories, by key
 
-    def open(self) -> BlockingClient:
+    def open(self, address: str | None = None) -> BlockingClient:
         """A client that waits for the node while it is down."""
         return BlockingClient(
-            self.node.workspace,
+            address or self.node.workspace,
             agent=self.agent,
             token=self.node.token,
             connect_timeout_s=TIMEOUT_S,
@@ -147,6 +153,29 @@ def write(caller: Caller, seed: int, stopping: threading.Event) -> None:
                 caller.remember(client, step.keys, step.private)
             elif caller.ids:
                 caller.forget(client, list(caller.ids)[int(step.choice * len(caller.ids))])
+
+
+def write_late(caller: Caller, stopping: threading.Event) -> int:
+    """Remember and forget, while the first attempt of each remember arrives after its forget.
+
+    Returns how many of those attempts the node has refused as late.
+    """
+    workspace = caller.node.workspace
+    own_socket = workspace.with_name(f"{caller.agent}.sock")
+    refused = 0
+    with (
+        delaying_proxy(own_socket, workspace / ".daemon" / SOCKET) as proxy,
+        caller.open(proxy.address) as client,
+    ):
+        for number in count(1):
+            key = f"{caller.agent}-late-{number}"
+            proxy.hold(plan.text_of(key))
+            if caller.remember(client, [key], private=False) == "done":
+                caller.forget(client, key)
+            if stopping.wait(DELAY_S):
+                break
+            refused += isinstance(proxy.deliver(), messages.Late)
+    return refused
 
 
 def run_guests(node: Node, seed: int, journal: Journal, stopping: threading.Event) -> None:

@@ -13,7 +13,7 @@ from typing import Any, Final
 from rich.markup import escape
 
 from ops.chaos import plan, states
-from ops.chaos.callers import Caller, add_agent, run_guests, write
+from ops.chaos.callers import Caller, add_agent, run_guests, write, write_late
 from ops.chaos.checker import KINDS, Violation, check, memories_of
 from ops.chaos.faults import Outage, inflict
 from ops.chaos.journal import Journal
@@ -71,17 +71,27 @@ def write_through(
     """Run writers, guest agents and faults for `seconds`; returns the outages that occurred."""
     journal, stopping = callers[0].journal, mesh.stopping
     faults = plan.faults(seed, [node.name for node in mesh.nodes])
-    with ThreadPoolExecutor(max_workers=len(callers) + len(mesh.nodes) + 1) as pool:
+    delayed = [
+        Caller(each.node, each.agent, each.project, journal)
+        for each in callers
+        if each.project == plan.ALL and each.node.refuses_late_writes
+    ]
+    with ThreadPoolExecutor(max_workers=len(callers) + len(delayed) + len(mesh.nodes) + 1) as pool:
         try:
             breaking = pool.submit(inflict, mesh.nodes, faults, journal, stopping)
             work = [pool.submit(write, caller, seed, stopping) for caller in callers]
             work += [pool.submit(run_guests, node, seed, journal, stopping) for node in mesh.nodes]
-            running: list[Future[Any]] = [breaking, *work]
+            late = [pool.submit(write_late, caller, stopping) for caller in delayed]
+            running: list[Future[Any]] = [breaking, *work, *late]
             wait(running, timeout=seconds, return_when=FIRST_EXCEPTION)
         finally:
             stopping.set()
     for each in running:
         each.result()
+    refused = sum(each.result() for each in late)
+    mesh.findings.check(
+        "late_writes", "delayed requests that were refused after their forget", refused, ">", 0
+    )
     return breaking.result()
 
 

@@ -13,7 +13,14 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
 
-from mnemesh.client.repeatable import NOT_ACTIVE, TRANSIENT, is_repeatable
+from mnemesh.client.repeatable import (
+    LATE_WRITE,
+    MAX_RESTARTS,
+    NOT_ACTIVE,
+    TIME_HEADER,
+    TRANSIENT,
+    is_repeatable,
+)
 from node.http.openapi import ALL_ROUTES, schema
 from ops.clients.operations import NDJSON, STREAMS, Parameter, parameters_of
 from ops.clients.schemas import Schema, paragraphs
@@ -28,7 +35,7 @@ WIDER: Final = {
 }
 """Arguments that take more than their schema says."""
 CHAT_MESSAGE: Final = """\
-/** A message in the form of OpenAI, Anthropic or Gemini. */
+/** A message in the form of OpenAI, Anthropic, Gemini, the AI SDK or LangChain. */
 export type ChatMessage = MessageInput | { role?: string; type?: string | null } & object
   | Record<string, unknown>;
 """
@@ -114,6 +121,9 @@ def sources() -> dict[str, str]:
         "routes.ts": HEAD
         + 'import type { Route } from "../request.js";\nimport type { Api } from "./types.js";\n\n'
         + f"export const NOT_ACTIVE = {json.dumps(NOT_ACTIVE)};\n"
+        + f"export const LATE_WRITE = {json.dumps(LATE_WRITE)};\n"
+        + f"export const MAX_RESTARTS = {MAX_RESTARTS};\n"
+        + f"export const TIME_HEADER = {json.dumps(TIME_HEADER)};\n"
         + f"export const TRANSIENT = {json.dumps(TRANSIENT)};\n"
         + f"export const RETRYABLE = {json.dumps(sorted(_retryable(MnemeshError)))};\n"
         + "export const ROUTES: Record<keyof Api, Route> = {\n"

@@ -35,7 +35,7 @@ BACKGROUND_OF_PROSE: Final = 0.7
 YEAR_MS: Final = 31_557_600_000
 USERS: Final = frozenset({"user", "human"})
 ASSISTANTS: Final = frozenset({"assistant", "ai", "model"})
-ROLES: Final = USERS | ASSISTANTS | {"system", "developer", "tool"}
+ROLES: Final = USERS | ASSISTANTS | {"system", "developer", "tool", "document"}
 
 _WORD: Final = re.compile(r"([^\W_]+)(?:['’]s\b)?")
 _MARKED: Final = re.compile(r"(?<!\S)\S*[\dA-Z_@/À-Þ]\S*|\w+\.\w\S*")

@@ -38,7 +38,9 @@ from mnemesh.client.wire.values import (
     Vector,
 )
 
-VERSION: Final = 2
+VERSION: Final = 3
+TIMED_VERSION: Final = 3
+"""The first protocol with `Timed`, `TimedWelcome` and `Late`, that of release 0.6."""
 FIRST_VERSION: Final = 1
 """The protocol of release 0.3 and earlier, whose hits have no `relevance`. Nodes and clients still
 speak it with a partner that knows no other."""
@@ -263,6 +265,13 @@ class ForUsers(Message, tag=24, frozen=True):
     request: bytes  # an encoded message with an id, without the length of a frame
 
 
+class Timed(Message, tag=25, frozen=True):
+    """A write with the node's time before its first attempt; the reply may be `Late`."""
+
+    seen: Sequence  # from a `TimedWelcome` or a `Late`
+    request: bytes  # an encoded request or `ForUsers`, without the length of a frame
+
+
 class Cancel(Message, tag=11, frozen=True):
     """Cancel a request or a subscription; there is no reply."""
 
@@ -292,7 +301,7 @@ NumberedRequest: TypeAlias = (
     | ListNamespaces
     | Invoke
 )
-Request: TypeAlias = Hello | Cancel | ForUsers | NumberedRequest
+Request: TypeAlias = Hello | Cancel | ForUsers | Timed | NumberedRequest
 
 
 # --- from the node ----------------------------------------------------------------------------
@@ -484,6 +493,18 @@ class ExplainedAnswer(AroundAnswer, tag=24, frozen=True):
     signals: tuple[dict[str, float], ...] = ()  # per hit: each signal's share of its score
 
 
+class TimedWelcome(Welcome, tag=25, frozen=True):
+    """The `Welcome` from TIMED_VERSION on."""
+
+    time: int  # of the node's logical clock, for `Timed`
+
+
+class Late(Failed, tag=26, frozen=True):
+    """A write was refused, because it began before a removal that it would undo."""
+
+    time: int = 0  # after that removal
+
+
 Reply: TypeAlias = (
     Welcome
     | Remembered
@@ -509,4 +530,6 @@ Reply: TypeAlias = (
     | ResultPart
     | Result
     | ExplainedAnswer
+    | TimedWelcome
+    | Late
 )

@@ -217,6 +217,8 @@ class SweepReport(CamelResult):
     suppressed_texts_purged: int
     deferred: int
     failed_steps: list[str]
+    forgotten_texts_purged: int = 0
+    removal_marks_purged: int = 0
 
 
 class RetentionState(RetentionPeriod):

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from mnemesh.scrub import without_context
 from node.importing.parsers.content import first_of, without_citations
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
@@ -53,7 +54,7 @@ def turns(
         if not isinstance(message, dict):
             yield Fault(at, "is not a message")
             continue
-        if not text_in(message):
+        if not without_context(text_in(message)).strip():
             file.note(NO_TEXT)
             continue
         known = {name: value for name, value in message.items() if field_name(name) in _READ}

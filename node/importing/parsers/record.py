@@ -18,6 +18,7 @@ from enum import Enum, auto
 from functools import lru_cache
 from typing import Any, Final
 
+from mnemesh.scrub import without_context
 from node.importing.parsers.content import speaker_of, text_of
 from node.importing.parsers.piece import Fault, Piece, SourceFile
 from node.importing.parsers.times import AmbiguousDate, iso
@@ -163,6 +164,9 @@ class _Record:
         is_message = self._shape is Shape.MESSAGE or (
             is_single and name != "memory" and (has_speaker or "role" in self._given)
         )
+        if is_message and (said := without_context(text)) != text:
+            self._note("left out: contexts that mnemesh had added to messages")
+            text = said
         if name == "memory":
             self._from_mem0()
         for each in SPEAKER if is_message else WRITER:

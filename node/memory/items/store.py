@@ -18,6 +18,7 @@ from node.memory.context import WriteContext
 from node.memory.forget import soft_delete
 from node.memory.items.replacement import replace_items
 from node.memory.writing.drafts import Draft, prepare
+from node.memory.writing.late_writes import check_written
 from node.memory.writing.remember import remember_each
 from node.search.context import SearchContext
 from node.search.query import embed_queries
@@ -26,7 +27,7 @@ from storage.errors import ContentTooLarge, InvalidInput, NotFound
 from storage.identity.records import MAX_LABEL_BYTES
 from storage.items.values import ITEM, MAX_NAMESPACE, item_options, namespace_text
 from storage.metadata import metadata_object
-from storage.model import AgentProfile, Memory, MemoryId, Visibility
+from storage.model import AgentProfile, Hlc, Memory, MemoryId, Visibility
 from storage.rows.memory import items
 from storage.rows.memory.items import FoundItem
 from storage.text.terms import query_words
@@ -62,6 +63,7 @@ async def put(
     *,
     visibility: Visibility = Visibility.PRIVATE,
     actor: str = "api",
+    seen: Hlc | None = None,
 ) -> int:
     """Upsert items by key; returns the count after the commit.
 
@@ -87,6 +89,7 @@ async def put(
             metadata=item_options(draft.index, draft.ttl_s),
             ttl=None if draft.ttl_s is None else timedelta(seconds=draft.ttl_s),
             actor=actor,
+            seen=seen,
         )
         for (namespace, key), draft in given.items()
     ]
@@ -105,6 +108,8 @@ async def put(
         prepared, refused = await prepare(context, [draft for _, draft in again])
         for error in refused.values():
             raise error
+        if seen is not None:
+            await context.db.read_committed(check_written, context, list(prepared.values()))
         await replace_items(context, [(again[at][0], draft) for at, draft in prepared.items()])
     return len(made)
 

@@ -221,6 +221,7 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
         drafts,
         visibility=given.visibility,
         actor=call.credential.actor,
+        seen=call.seen,
     )
 
 

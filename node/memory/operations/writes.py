@@ -11,10 +11,11 @@ from functools import partial
 from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar
 
 from msgspec import UNSET
-from pydantic import BeforeValidator, ConfigDict, Field, ValidationError, WrapValidator
+from pydantic import ConfigDict, Field, ValidationError, WrapValidator
 from pydantic.json_schema import SkipJsonSchema
 
-from mnemesh.client.chat import plain_message
+from mnemesh.client.chat import plain_messages
+from mnemesh.scrub import without_context
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import (
@@ -137,14 +138,36 @@ class MessageInput(Input):
     created_at: Timestamp = None
 
 
-def _read_message(given: object) -> object:
+@dataclass(slots=True, kw_only=True)
+class _MixedMessage(MessageInput):
+    """A message with the texts of several speakers, such as a user and an attached document."""
+
+    parts: Sequence[MessageInput]
+
+
+def _read_message(given: object, validate: Callable[[object], MessageInput]) -> MessageInput:
     try:
-        return plain_message(given)
+        of_each_speaker = plain_messages(given)
     except ValueError as error:
         raise field_error(str(error)) from None
+    parts = [validate(each) for each in of_each_speaker]
+    return parts[0] if len(parts) == 1 else _MixedMessage(role=parts[0].role, parts=parts)
 
 
-Message: TypeAlias = Annotated[MessageInput, BeforeValidator(_read_message)]
+def turns_of(messages: Sequence[MessageInput]) -> list[Turn]:
+    """A turn for each speaker in each message.
+
+    Injected contexts are removed, since a forgotten fact would survive in them.
+    """
+    turns = []
+    for message in messages:
+        for part in message.parts if isinstance(message, _MixedMessage) else [message]:
+            text = without_context(part.content or "")
+            turns.append(Turn(part.name or part.role, part.role, text, part.created_at))
+    return turns
+
+
+Message: TypeAlias = Annotated[MessageInput, WrapValidator(_read_message)]
 _WITH_TEXT: Final = {"required": ["content"], "properties": {"content": NON_BLANK}}
 Payloads: TypeAlias = Annotated[list[dict[str, Any]], Field(max_length=MAX_FACTS)]
 
@@ -394,10 +417,7 @@ async def _remember_messages(
     for name in PER_MESSAGE_FIELDS:
         if getattr(given, name) is not None:
             raise InvalidInput(f"{name} and messages cannot be combined")
-    turns = [
-        Turn(each.name or each.role, each.role, each.content or "", each.created_at)
-        for each in messages
-    ]
+    turns = turns_of(messages)
     done = await remember_conversation(call.services.writing, make_draft(call, given), turns)
     call.services.metrics.memory.deduped_total.inc(done.duplicates)
     return done
@@ -550,6 +570,7 @@ def make_draft(call: Call, given: MemoryInput) -> Draft:
         replaces=given.replaces,
         vector=given.vector,
         actor=call.credential.actor,
+        seen=call.seen,
     )
 
 

@@ -28,6 +28,7 @@ from storage.model import (
     LAST_POSITION,
     MAX_AHEAD,
     AgentId,
+    Hlc,
     Memory,
     MemoryId,
     MemoryKind,
@@ -121,6 +122,8 @@ class Draft:
     user_id: UserId | None = None
     captured_at: datetime | None = None
     """When it was collected, if it has waited since; an erasure after that refuses it."""
+    seen: Hlc | None = None
+    """The node's time that the caller saw before it first sent this; see `late_writes`."""
 
 
 @dataclass(frozen=True, slots=True)

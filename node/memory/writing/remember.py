@@ -45,7 +45,7 @@ from node.memory.writing.writer import (
 )
 from node.process.fair_queue import LONG_TEXT
 from storage.content import normal_label
-from storage.errors import InvalidInput, MnemeshError
+from storage.errors import InvalidInput, LateWrite, MnemeshError
 from storage.metadata import have_conflict, includes, metadata_object, metadata_text
 from storage.model import ID_BYTES, Memory, MemoryId, id_text
 from storage.rows.memory import memories, new_memories
@@ -131,8 +131,21 @@ async def _remember_each(
     results: dict[int, RememberResult | Exception | None] = {
         position: item.error or item.result for position, item in items.items()
     }
+    for position, item in items.items():
+        if isinstance(item.result, LateWrite):  # perhaps only another draft of its commit was late
+            results[position] = await _write_alone(context, item.item)
     results |= await merge_equal(context, prepared, results)
     return [refused.get(position) or results.get(position) for position in range(len(drafts))]
+
+
+async def _write_alone(context: WriteContext, draft: PreparedDraft) -> Outcome:
+    try:
+        written = await write_batch(context, [draft])
+    except MnemeshError as error:
+        return error
+    with trio.CancelScope(shield=True):
+        (outcome,) = await publish(context, written)
+    return outcome
 
 
 async def _remember_separately(

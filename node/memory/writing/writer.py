@@ -29,10 +29,18 @@ from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
 from node.memory.superseding import corrections, marks
 from node.memory.superseding.replacement import as_successor, lock_replaced, take_over
+from node.memory.writing import late_writes
 from node.memory.writing.drafts import PreparedDraft, new_memory
 from node.memory.writing.quotas import QuotaExceeded, Usages, size_of
 from node.memory.writing.versions import announcement
-from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeErased, Tombstoned
+from storage.errors import (
+    Conflict,
+    MnemeshError,
+    NotHome,
+    SaveFailed,
+    ScopeErased,
+    Tombstoned,
+)
 from storage.model import AgentId, Memory, MemoryId, ProjectId, id_text
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Tx
@@ -181,7 +189,8 @@ async def _insert_without_conflicts(
     Nothing is stored when there are quotas, when an epoch (erasure generation) is unknown or has
     changed, or when a draft has recipients: usages and delivery rows need the transaction. So do
     drafts of agents with a knowledge graph, which are left out, since their texts are linked to
-    entities, drafts that replace other memories, and drafts that have waited.
+    entities, drafts that replace other memories, and drafts that have waited. The transaction also
+    decides about drafts that may repeat a removed memory.
     """
     if context.settings.quotas != Quotas():
         return {}
@@ -206,8 +215,14 @@ async def _insert_without_conflicts(
         return {}
     model = context.embedder.model_id
     ordered = [new[position] for position in _lock_order(batch) if position in new]
+    unless_marked = late_writes.suspicious_marks(context, [batch[position] for position in new])
     added = await new_memories.insert_autocommit(
-        context.db, model, ordered, expected, is_importing=context.residency.is_importing
+        context.db,
+        model,
+        ordered,
+        expected,
+        unless_marked,
+        is_importing=context.residency.is_importing,
     )
     return {at: made.memory for at, made in new.items() if made.memory.id in added}
 
@@ -262,6 +277,7 @@ async def store_batch(
             outcomes[position] = await _supersede(
                 tx, context, batch[position], outcome, earlier, now, written
             )
+    await late_writes.check_written(tx, context, [batch[position] for position in ordered])
     if context.graph_owners:
         await link_names(tx, context, [one.memory for one in outcomes.values() if _is_new(one)])
     written.outcomes = [outcomes[position] for position in range(len(batch))]
@@ -311,6 +327,7 @@ async def _admit(
     open_epochs: dict[ScopeKey, Epochs | MnemeshError] = {}
     refusals: dict[tuple[AgentId, ProjectId | None, str | None], MnemeshError | None] = {}
     outcomes = await _find_imported(tx, context, batch) | await _find_erased(tx, context, batch)
+    outcomes |= await late_writes.find_repeated(tx, context, batch)
     admitted: dict[int, Memory] = {}
     replaced: dict[int, Sequence[Predecessor]] = {}
     taken: set[MemoryId] = set()

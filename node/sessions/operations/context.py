@@ -8,8 +8,9 @@ from typing import Annotated, Final
 
 import trio
 from msgspec import UNSET
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 
+from mnemesh.client.chat import prompt_text
 from node.access.tokens import Permission
 from node.api.inputs import (
     WHOLE,
@@ -26,7 +27,7 @@ from node.api.inputs import (
 )
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
-from node.api.route import Route
+from node.api.route import MAX_IMPORT, Route
 from node.process.roles import Role
 from node.search import recall as searching
 from node.search.degraded import CATCHING_UP
@@ -56,6 +57,7 @@ from node.sessions.profile import Kind, exchanges_of, read_claims
 from node.sessions.small_talk import asks_about_last_session, is_pleasantry
 from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
+from node.validation import field_error
 from storage.filters import Filters
 from storage.model import AgentProfile, Resident, id_text, iso_time
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
@@ -76,10 +78,18 @@ TURN_END: Final = 200
 MAX_EXCLUDED: Final = 5_000
 
 
+def _read_prompt(given: object) -> object:
+    try:
+        return prompt_text(given) if isinstance(given, list) else given
+    except ValueError as error:
+        raise field_error(str(error)) from None
+
+
 @dataclass(slots=True, kw_only=True)
 class ContextInput(Input):
     """The prompt, usually the user's last message, and the budget for its context.
 
+    `query` may also be the content parts of that message.
     With `session` the context is recorded in that session. `own_turns: false` leaves out its turns
     since its last summary, which the model already has; without `repository`, the profile still
     quotes them. `sections` selects parts of the context. `exclude` has the keys of parts that the
@@ -89,7 +99,7 @@ class ContextInput(Input):
     the zone of `now`.
     """
 
-    query: StorableText = ""
+    query: Annotated[StorableText, BeforeValidator(_read_prompt)] = ""
     max_tokens: Annotated[int, Field(ge=MIN_TOKENS, le=MAX_TOKENS), WHOLE] = 1_000
     agent_id: Name | None = None
     user_id: User = None
@@ -197,7 +207,7 @@ class UserProfile(Result):
 
 @operation(
     Permission.RECALL,
-    Route("POST", "/api/context"),
+    Route("POST", "/api/context", max_body=MAX_IMPORT),
     rate="recall",
     reach="within",
     reads_only=True,

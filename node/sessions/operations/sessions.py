@@ -11,9 +11,10 @@ from datetime import datetime
 from typing import Annotated, Final
 
 import trio
-from msgspec import structs
+from msgspec import UNSET, structs
 
-from mnemesh.scrub import scrub, without_context
+from mnemesh.client.chat import is_shortened, shortened
+from mnemesh.scrub import scrub
 from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_OFFSET,
@@ -34,11 +35,12 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import Count, Result, Time
+from node.api.results import Count, Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
-from node.memory.operations.writes import MemoryInput, Message, make_draft
+from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
 from node.memory.writing.remember import Turn
+from node.sessions.operations.cursors import SessionCursor, write_cursor
 from node.sessions.store import session_key
 from node.sessions.summaries import Summary, summaries
 from storage.errors import InvalidInput
@@ -46,7 +48,7 @@ from storage.model import LAST_POSITION, Memory, MemoryId, Viewer, id_text, iso_
 from storage.postgres.pool import Tx
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 from storage.rows.memory import memory_lists, sessions
-from storage.rows.memory.sessions import LoggedContext, Session
+from storage.rows.memory.sessions import LoggedContext, PageCursor, Session, SessionKey
 
 MAX_MESSAGES: Final = 10_000
 MAX_CONTEXTS: Final = 200
@@ -85,7 +87,8 @@ class AppendInput(SessionName):
     superseded. `position` is that of the first message; without it, the node compares the texts.
     `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
     hooks do. The other fields apply to each stored turn.
-    Messages dated before an erasure of their user are left out, unless they are `imported`.
+    Forgotten messages are left out. So are those from before an erasure of their user or the
+    deletion of their session, unless they are `imported`.
     """
 
     harness: Label | None = None
@@ -122,13 +125,17 @@ class SessionQuery(SessionName):
 
 @dataclass(slots=True, kw_only=True)
 class SessionsQuery(Input):
-    """A page of an agent's sessions."""
+    """A page of an agent's sessions.
+
+    A `cursor` takes the place of `offset`, and keeps the order of the first page while chats go on.
+    """
 
     agent_id: Name | None = None
     user_id: User = None
     all_users: AllUsers = False
     limit: Annotated[int, clamped(20, 1, 200)] = 20
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
+    cursor: SessionCursor | None = None
 
 
 class SessionInfo(Result):
@@ -150,9 +157,12 @@ class SessionInfo(Result):
 
 
 class AppendedTurns(Result):
-    """The ids of the stored turns; `known` messages were stored before.
+    """The ids of the stored turns, and the numbers of the messages that were left out.
 
-    `erased` messages were left out, since they are from before an erasure.
+    `known` messages were stored before. They include those that are `forgotten` by now, and
+    `unmatched` ones that only precede the stored turns, as a summary does. `erased` messages may be
+    from before an erasure. `skipped` ones are system messages, or have no text. Of the new turns,
+    `shortened` were too long to store whole. They took the place of `superseded` stored turns.
     """
 
     session: str
@@ -160,13 +170,19 @@ class AppendedTurns(Result):
     ids: list[str]
     known: int
     erased: int
+    forgotten: Omittable[int] = UNSET
+    unmatched: Omittable[int] = UNSET
+    skipped: Omittable[int] = UNSET
+    shortened: Omittable[int] = UNSET
+    superseded: Omittable[int] = UNSET
 
 
 class SessionPage(Result):
-    """Sessions, the most recently active first."""
+    """Sessions, the most recently active first. `next_cursor` leads to the next page."""
 
     sessions: list[SessionInfo]
     has_more: bool
+    next_cursor: Omittable[str] = UNSET
 
 
 class ReceivedMemory(Result):
@@ -238,13 +254,14 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         metadata=given.metadata,
         ttl_seconds=given.ttl_seconds,
     )
-    texts = [without_context(each.content or "") for each in given.messages]
+    given_turns = turns_of(given.messages)
     if given.scrub:
-        texts = await trio.to_thread.run_sync(lambda: [*map(scrub, texts)])
+        given_turns = await trio.to_thread.run_sync(lambda: [*map(_scrubbed, given_turns)])
+    max_bytes = call.services.writing.settings.max_bytes
     turns = [
-        Turn(each.name or each.role, each.role, text, each.created_at)
-        for each, text in zip(given.messages, texts, strict=True)
-        if text and each.role not in INSTRUCTIONS
+        structs.replace(turn, text=shortened(turn.text, turn.role, max_bytes))
+        for turn in given_turns
+        if turn.text.strip() and turn.role not in INSTRUCTIONS
     ]
     done = await call.services.sessions.append(
         key,
@@ -256,8 +273,23 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     )
     if given.entities is not None:
         await call.services.db.transact(sessions.set_checkpoint, done.session.id, given.entities)
-    ids = [id_text(turn.id) for turn in done.turns]
-    return AppendedTurns(key.key, done.session.next_position, ids, done.known, done.erased)
+    fates = done.fates
+    return AppendedTurns(
+        session=key.key,
+        next_position=done.session.next_position,
+        ids=[id_text(turn.id) for turn in done.turns],
+        known=fates["known"] + fates["forgotten"] + fates["unmatched"],
+        erased=fates["erased"],
+        forgotten=fates["forgotten"],
+        unmatched=fates["unmatched"],
+        skipped=len(given_turns) - len(turns),
+        shortened=sum(is_shortened(turn.content) for turn in done.turns),
+        superseded=done.superseded,
+    )
+
+
+def _scrubbed(turn: Turn) -> Turn:
+    return structs.replace(turn, text=scrub(turn.text))
 
 
 @operation(
@@ -274,7 +306,7 @@ async def end_session(call: Call, given: EndInput) -> SessionInfo:
     if given.captured_at is not None:
         await store.check_captured(key, given.captured_at)
     if given.summary is not None:
-        await store.set_summary(session, given.summary, actor=call.credential.actor)
+        await store.set_summary(session, given.summary, actor=call.credential.actor, seen=call.seen)
     if given.entities is not None:
         await call.services.db.transact(sessions.set_checkpoint, session.id, given.entities)
     return await _info(call, await store.end(key))
@@ -292,13 +324,25 @@ async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
     owner = session_key(call.agent(given.agent_id), "any")
     services = call.services
     await services.spool.catch_up()
-    found = await services.db.read(
-        sessions.page, owner, given.limit + 1, given.offset, call.users.all_users
-    )
-    shown = found[: given.limit]
+    found = await services.db.read(_page, owner, given, call.users.all_users)
+    shown = [session for session, _ in found[: given.limit]]
     known = await services.db.read(summaries, [each.id for each in shown], services.index.now())
     infos = [_session_info(each, known.get(each.id, ())) for each in shown]
-    return SessionPage(infos, len(found) > given.limit)
+    if len(found) <= given.limit:
+        return SessionPage(infos, has_more=False)
+    _, cursor = found[given.limit - 1]
+    return SessionPage(infos, has_more=True, next_cursor=write_cursor(cursor))
+
+
+async def _page(
+    tx: Tx, owner: SessionKey, given: SessionsQuery, all_users: bool
+) -> list[tuple[Session, PageCursor]]:
+    """A page and one more session, each with its cursor."""
+    if given.cursor is not None:
+        return await sessions.page_after(tx, owner, given.cursor, given.limit + 1, all_users)
+    found = await sessions.page(tx, owner, given.limit + 1, given.offset, all_users)
+    newest = await sessions.page(tx, owner, 1, 0, all_users) if given.offset else found
+    return [(each, PageCursor(newest[0].active_at, each.active_at, each.id)) for each in found]
 
 
 @operation(

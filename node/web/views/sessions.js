@@ -62,13 +62,13 @@ function Transcript({ scope, me, session, user, back, changed }) {
 }
 
 function List({ scope, pages, open }) {
-  const offset = pages.cursor || 0;
+  const { cursor } = pages;
   const found = useAnswer(
-    () => get("/api/sessions", { ...scope.owner, all_users: scope.everybody, offset, limit: PAGE }),
-    [offset],
+    () => get("/api/sessions", { ...scope.owner, all_users: scope.everybody, cursor, limit: PAGE }),
+    [cursor],
     EVERY_S,
   );
-  return html`<${Answer} of=${found}>${({ sessions, has_more }) => html`
+  return html`<${Answer} of=${found}>${({ sessions, next_cursor }) => html`
     <${Table} name=${T.views.sessions} rows=${sessions} none=${scope.user ? S.noneOfUser : scope.everybody ? S.none : S.noneGeneral} columns=${[
       [S.session, (row) => html`<button class="link id" title=${row.session} onClick=${() => open(row)}>${row.session}</button>`, "lead"],
       [S.summary, (row) => html`<div class=${`text clipped brief ${row.summary ? "" : "quiet"}`}>${row.summary || (row.ended_at ? "–" : S.open)}</div>`, "main"],
@@ -77,7 +77,7 @@ function List({ scope, pages, open }) {
       [S.turns, (row) => row.next_position, "number"],
       [S.active, (row) => html`<${When} at=${row.active_at} />`],
     ]} />
-    <${Pager} pages=${pages} next=${has_more && offset + PAGE} />`}<//>`;
+    <${Pager} pages=${pages} next=${next_cursor} />`}<//>`;
 }
 
 export function SessionList({ query, scope, me, changed }) {

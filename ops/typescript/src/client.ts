@@ -24,6 +24,9 @@ export interface ClientOptions {
 /** The fields of an operation, without those that its method takes as arguments. */
 export type Options<T, Taken extends keyof T = never> = Omit<T, Taken> & CallOptions;
 
+/** A text, or the content parts of a message. */
+export type Prompt = string | readonly (string | object)[] | null;
+
 /** The client of a node, for one agent. It needs no closing, and calls may run concurrently. */
 export class Mnemesh {
   /** Every operation of the HTTP API, such as `api.listAgents()`. */
@@ -86,8 +89,8 @@ export class Mnemesh {
   }
 
   /** What a model should know to answer `query`, as one `text` of at most `max_tokens`. */
-  async context(query = "", { signal, ...fields }: Options<types.ContextFields, "query"> = {}) {
-    return printable(await this.api.context({ ...fields, query }, { signal }));
+  async context(query: Prompt = "", { signal, ...fields }: Options<types.ContextFields, "query"> = {}) {
+    return printable(await this.api.context({ ...fields, query: promptText(query) }, { signal }));
   }
 
   /** What is known about the user whatever the prompt, as a `text` and as `entries`. */
@@ -196,6 +199,13 @@ function baseUrl(given: string): string {
     throw new InvalidArgument(fault);
   }
   return url.href.replace(/\/+$/, "");
+}
+
+/** The user's words in a prompt. Pictures and files stay here, since they would not be searched for. */
+function promptText(prompt: Prompt): string {
+  if (!Array.isArray(prompt)) return (prompt as string | null) ?? "";
+  const texts = prompt.map((part) => (typeof part === "string" ? part : /text$/.test(part?.type ?? "text") && part?.text));
+  return texts.filter((text) => typeof text === "string").join("\n\n");
 }
 
 /** Makes a template literal show the `text`, instead of "[object Object]". */

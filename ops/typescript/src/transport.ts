@@ -2,8 +2,9 @@
 //
 // A repeatable request is sent again after a lost answer, or while the node is starting, stopping
 // or without its database. Any other request is sent again only if it certainly had no effect.
+// All attempts of a call carry the node's time from before the first, so a late one cannot undo a removal.
 import { NodeUnavailable, ProtocolError, Refused } from "./errors.js";
-import { NOT_ACTIVE, TRANSIENT } from "./generated/routes.js";
+import { LATE_WRITE, MAX_RESTARTS, NOT_ACTIVE, TIME_HEADER, TRANSIENT } from "./generated/routes.js";
 import type { ErrorBody } from "./generated/types.js";
 import { NDJSON, type Request } from "./request.js";
 
@@ -53,6 +54,8 @@ export class Transport {
   readonly #fetch: typeof fetch;
   /** The address that was last found ready. */
   #current: string | undefined;
+  /** From the last response. */
+  #nodeTime = "0";
 
   constructor(locate: () => Target, timeoutMs: number, send: typeof fetch | undefined) {
     this.#locate = locate;
@@ -62,6 +65,9 @@ export class Transport {
 
   async send(request: Request, signal: AbortSignal | undefined): Promise<unknown> {
     let deadline: number | undefined;
+    let seen = this.#nodeTime;
+    let mayBeStored = false;
+    let restarts = 0;
     for (let pause = MIN_PAUSE_MS; ; pause = Math.min(MAX_PAUSE_MS, pause * 2)) {
       signal?.throwIfAborted();
       try {
@@ -69,12 +75,17 @@ export class Transport {
         // A request that cannot be repeated has one attempt, so it waits until the node is ready.
         const known = urls.length === 1 && request.isRepeatable ? urls[0] : this.#current;
         const url = known && urls.includes(known) ? known : (this.#current = await this.#firstReady(urls, signal));
-        return await this.#once(url, token, request, urls.length > 1, signal);
+        if (!mayBeStored) seen = this.#nodeTime;
+        return await this.#once(url, token, seen, request, urls.length > 1, signal);
       } catch (error) {
         signal?.throwIfAborted();
+        // The only attempt was refused, so the call can begin again with the time of that refusal.
+        const isLate = error instanceof Refused && error.code === LATE_WRITE;
+        if (isLate && !mayBeStored && restarts++ < MAX_RESTARTS) continue;
         const isTransient = error instanceof Refused && TRANSIENT.includes(error.code);
         if (!isTransient && !(error instanceof NodeUnavailable)) throw error;
         this.#current = undefined;
+        mayBeStored ||= error instanceof AnswerLost || (isTransient && error.code !== NOT_ACTIVE);
         if (!request.isRepeatable) {
           if (error instanceof AnswerLost) {
             throw new NodeUnavailable(`${error.message}; the call may have taken effect`, { cause: error });
@@ -91,12 +102,14 @@ export class Transport {
   async #once(
     url: string,
     token: string | undefined,
+    seen: string,
     { route, path, body }: Request,
     hasOthers: boolean,
     signal: AbortSignal | undefined,
   ): Promise<unknown> {
     const headers: Record<string, string> = {};
     if (token) headers.Authorization = `Bearer ${token}`;
+    if (route.body) headers[TIME_HEADER] = seen;
     if (route.body) headers["Content-Type"] = route.body;
     const { status, text } = await within(signal, async (call) => {
       this.#watch(url, hasOthers ? WATCH.several : WATCH.alone, call.signal).catch((error) => call.abort(error));
@@ -163,6 +176,7 @@ export class Transport {
   async #exchange(url: string, options: RequestInit): Promise<{ status: number; text: string }> {
     // A redirect would send memories to an address that the caller did not choose.
     const response = await this.#fetch(url, { ...options, redirect: "manual" });
+    this.#nodeTime = response.headers.get(TIME_HEADER) ?? this.#nodeTime;
     return { status: response.status, text: await response.text() };
   }
 }

@@ -81,6 +81,17 @@ CREATE FUNCTION public.avoids_dense_arithmetic() RETURNS boolean
     SELECT version() LIKE '% on aarch64-%linux%' AND current_setting('ssl_library') = ''
 $$;
 
+CREATE FUNCTION public.check_not_removed(marks bytea[], seen bigint[], inserted bigint) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    IF inserted > 0 AND removed_since(marks, seen) IS NOT NULL THEN
+        RAISE EXCEPTION 'a write may repeat one that was removed' USING ERRCODE = 'MN001';
+    END IF;
+    RETURN true;
+END
+$$;
+
 CREATE TABLE public.entity_attributes (
     id public.memory_id NOT NULL,
     graph_id integer NOT NULL,
@@ -892,6 +903,23 @@ BEGIN
     RETURN OLD;
 END $$;
 
+CREATE FUNCTION public.removed_since(marks bytea[], seen bigint[]) RETURNS bigint
+    LANGUAGE plpgsql
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    AS $$
+BEGIN
+    RETURN (
+        SELECT max(removal.stamp) FROM unnest(marks, seen) AS given (mark, seen), LATERAL (
+            SELECT f.stamp FROM forgotten_texts f WHERE f.write_mark = given.mark
+            UNION ALL SELECT r.stamp FROM removal_marks r WHERE r.mark = given.mark
+            UNION ALL SELECT s.erased_hlc FROM scopes s WHERE s.kind = 'user' AND s.handle = given.mark
+            OFFSET 0
+        ) removal WHERE removal.stamp >= given.seen
+    );
+END
+$$;
+
 CREATE FUNCTION public.required_metadata(conditions jsonb) RETURNS jsonb
     LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE
     AS $_$
@@ -1439,6 +1467,33 @@ CREATE TABLE public.followers (
     CONSTRAINT followers_role_check CHECK ((role = ANY (ARRAY['reader'::text, 'standby'::text, 'active'::text])))
 );
 
+CREATE TABLE public.forgotten_texts (
+    id bigint NOT NULL,
+    agent_id public.id16 NOT NULL,
+    project_id public.id16,
+    user_id text,
+    write_mark bytea NOT NULL,
+    key_mark bytea,
+    session_mark bytea,
+    turn_mark bytea,
+    "position" integer,
+    said_at timestamp with time zone,
+    stamp bigint NOT NULL,
+    expires_at timestamp with time zone NOT NULL
+);
+ALTER TABLE ONLY public.forgotten_texts ALTER COLUMN user_id SET STATISTICS 0;
+ALTER TABLE ONLY public.forgotten_texts ALTER COLUMN write_mark SET STATISTICS 0;
+ALTER TABLE ONLY public.forgotten_texts ALTER COLUMN turn_mark SET STATISTICS 0;
+
+ALTER TABLE public.forgotten_texts ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME public.forgotten_texts_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
 CREATE TABLE public.generations (
     server timestamp with time zone NOT NULL,
     database oid NOT NULL,
@@ -1914,6 +1969,13 @@ CREATE TABLE public.reembeddings (
     CONSTRAINT reembeddings_singleton_check CHECK (singleton)
 );
 
+CREATE TABLE public.removal_marks (
+    mark bytea NOT NULL,
+    erasure_id text NOT NULL,
+    stamp bigint NOT NULL,
+    expires_at timestamp with time zone NOT NULL
+);
+
 CREATE VIEW public.retention_exemptions AS
  SELECT h.memory_id,
     s.kind,
@@ -2190,6 +2252,9 @@ ALTER TABLE ONLY public.fences
 ALTER TABLE ONLY public.followers
     ADD CONSTRAINT followers_pkey PRIMARY KEY (run);
 
+ALTER TABLE ONLY public.forgotten_texts
+    ADD CONSTRAINT forgotten_texts_pkey PRIMARY KEY (id);
+
 ALTER TABLE ONLY public.generations
     ADD CONSTRAINT generations_pkey PRIMARY KEY (server, database);
 
@@ -2288,6 +2353,9 @@ ALTER TABLE ONLY public.recall_log
 
 ALTER TABLE ONLY public.reembeddings
     ADD CONSTRAINT reembeddings_pkey PRIMARY KEY (singleton);
+
+ALTER TABLE ONLY public.removal_marks
+    ADD CONSTRAINT removal_marks_pkey PRIMARY KEY (mark, erasure_id);
 
 ALTER TABLE ONLY public.schema_migrations
     ADD CONSTRAINT schema_migrations_pkey PRIMARY KEY (version);
@@ -2446,6 +2514,17 @@ CREATE INDEX fences_home ON public.fences USING btree (home);
 
 CREATE INDEX fences_record ON public.fences USING btree (public.record_id(wire));
 ALTER INDEX public.fences_record ALTER COLUMN 1 SET STATISTICS 0;
+
+CREATE INDEX forgotten_texts_expiry ON public.forgotten_texts USING btree (expires_at);
+
+CREATE INDEX forgotten_texts_key ON public.forgotten_texts USING btree (key_mark) WHERE (key_mark IS NOT NULL);
+
+CREATE INDEX forgotten_texts_session ON public.forgotten_texts USING btree (session_mark, "position") WHERE (session_mark IS NOT NULL);
+
+CREATE INDEX forgotten_texts_user_digest ON public.forgotten_texts USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.forgotten_texts_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
+CREATE INDEX forgotten_texts_write ON public.forgotten_texts USING btree (write_mark);
 
 CREATE UNIQUE INDEX graphs_owner ON public.graphs USING btree (agent_id, public.user_key(user_id), project_id, agent_epoch, project_epoch) NULLS NOT DISTINCT;
 ALTER INDEX public.graphs_owner ALTER COLUMN 2 SET STATISTICS 0;
@@ -2607,6 +2686,10 @@ CREATE INDEX recall_log_user ON public.recall_log USING btree (user_id) WHERE (u
 
 CREATE INDEX recall_log_user_digest ON public.recall_log USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
 ALTER INDEX public.recall_log_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
+CREATE INDEX removal_marks_erasure ON public.removal_marks USING btree (erasure_id);
+
+CREATE INDEX removal_marks_expiry ON public.removal_marks USING btree (expires_at);
 
 CREATE INDEX scopes_name ON public.scopes USING btree (name_handle) WHERE (name_handle IS NOT NULL);
 

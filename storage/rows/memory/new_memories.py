@@ -20,7 +20,8 @@ import trio
 from msgspec import Meta
 from numpy.typing import NDArray
 
-from storage.model import Memory, MemoryId, Visibility
+from storage.model import Hlc, Memory, MemoryId, Visibility
+from storage.postgres.database_errors import DatabaseError
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
 from storage.postgres.vector_types import encode_halfvecs
@@ -30,6 +31,8 @@ from storage.text.standing import weight_of
 from storage.text.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
 SQL = load("new_memories")
+MARKED: Final = "MN001"
+"""The SQLSTATE of `check_not_removed`."""
 CHUNK: Final = "chunk"
 """The source type of the parts of a text that was split."""
 
@@ -92,24 +95,32 @@ async def insert_autocommit(
     model: str,
     memories: Sequence[NewMemory],
     expected: Collection[ExpectedEpoch],
+    marks: Mapping[bytes, Hlc],
     *,
     is_importing: bool = False,
 ) -> set[MemoryId]:
     """`insert` as a transaction of its own, committed when it returns. Called from trio.
 
-    Inserts nothing when a scope is not in its expected epoch. Raises as `Database.autocommit`.
+    Inserts nothing when a scope is not in its expected epoch, or when a removal has left one of the
+    `marks` since the time given for it. Raises as `Database.autocommit`.
     """
     if are_short(memories):
         arguments = statement_arguments(model, memories, expected)
     else:
         arguments = await trio.to_thread.run_sync(statement_arguments, model, memories, expected)
-    rows = await db.autocommit(
-        SQL.insert_memories,
-        as_variants=False,
-        is_importing=is_importing,
-        with_events=True,
-        **arguments,
-    )
+    arguments |= {"marks": list(marks), "seen": list(marks.values())}
+    try:
+        rows = await db.autocommit(
+            SQL.insert_memories,
+            as_variants=False,
+            is_importing=is_importing,
+            with_events=True,
+            **arguments,
+        )
+    except DatabaseError as error:
+        if error.sqlstate != MARKED:
+            raise
+        return set()
     return {row["id"] for row in rows}
 
 
@@ -192,6 +203,8 @@ def statement_arguments(
         "kinds": [each.kind for each in expected],
         "handles": [each.handle for each in expected],  # pseudonyms of the scopes
         "epochs": [each.epoch for each in expected],
+        "marks": (),
+        "seen": (),
     }
 
 

@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from storage.model import EPOCH, AgentId, Memory, MemoryId, ProjectId
+from storage.model import EPOCH, AgentId, Hlc, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.deletion import removal_marks
+from storage.rows.deletion.removal_marks import Removal
+from storage.rows.memory import memories
 from storage.rows.memory.memories import from_row
 
 SQL = load("sessions")
@@ -51,11 +54,22 @@ class Session(SessionKey, frozen=True):
 
 
 class Fingerprint(msgspec.Struct, frozen=True):
-    """What a message is recognised by when it is sent again."""
+    """What a turn is recognised by when it is sent again."""
 
+    position: int | None
     who: str | None
     digest: bytes | None
     said_at: datetime | None
+    is_removed: bool
+    stamp: Hlc  # when it was stored, or forgotten
+
+
+class PageCursor(NamedTuple):
+    """The place after a session in a list, as that list was ordered at `as_of`."""
+
+    as_of: datetime
+    at: datetime
+    id: bytes
 
 
 class LoggedContext(msgspec.Struct, frozen=True):
@@ -132,6 +146,28 @@ async def page(
     return [Session(**dict(row)) for row in rows]
 
 
+async def page_after(
+    tx: Tx, owner: SessionKey, cursor: PageCursor, limit: int, all_users: bool
+) -> list[tuple[Session, PageCursor]]:
+    """The sessions after a cursor, each with its own cursor."""
+    await tx.execute(memories.SQL.plan_for_values)
+    rows = await tx.fetch(
+        SQL.page_after,
+        agent_id=owner.agent_id,
+        project_id=owner.project_id,
+        user_id=owner.user_id,
+        all_users=all_users,
+        limit=limit,
+        **cursor._asdict(),
+    )
+    found = []
+    for row in rows:
+        fields = dict(row)
+        listed_at = fields.pop("listed_at")
+        found.append((Session(**fields), PageCursor(cursor.as_of, listed_at, row["id"])))
+    return found
+
+
 async def idle(tx: Tx, before: datetime, limit: int) -> list[Session]:
     """Open sessions without activity since `before`."""
     return [Session(**dict(row)) for row in await tx.fetch(SQL.idle, before=before, limit=limit)]
@@ -154,10 +190,12 @@ async def rewind(tx: Tx, key: SessionKey, position: int) -> list[MemoryId]:
     return [row["id"] for row in rows if row["is_current"]]
 
 
-async def fingerprints(tx: Tx, key: SessionKey, first: int, last: int) -> dict[int, Fingerprint]:
-    """The stored turns from position `first` to `last`, by position."""
-    rows = await tx.fetch(SQL.fingerprints, **_named(key), first=first, last=last)
-    return {row["position"]: Fingerprint(row["who"], row["digest"], row["said_at"]) for row in rows}
+async def fingerprints(tx: Tx, key: SessionKey, unread: range, now: datetime) -> list[Fingerprint]:
+    """The stored turns, except those at the `unread` positions."""
+    rows = await tx.fetch(
+        SQL.fingerprints, **_named(key), unread_from=unread.start, unread_to=unread.stop, now=now
+    )
+    return [Fingerprint(*row) for row in rows]
 
 
 async def turns(tx: Tx, key: SessionKey, now: datetime, limit: int, first: int = 0) -> list[Memory]:
@@ -179,8 +217,9 @@ async def mentioned(tx: Tx, key: SessionKey, limit: int) -> list[bytes]:
     return [row[0] for row in await tx.fetch(SQL.mentioned, **_named(key), limit=limit)]
 
 
-async def delete(tx: Tx, ids: Sequence[bytes]) -> None:
+async def delete(tx: Tx, removal: Removal, ids: Sequence[bytes]) -> None:
     """Delete sessions and the record of their contexts, but not their memories."""
+    await removal_marks.mark_sessions(tx, removal, ids)
     await tx.execute(SQL.delete, ids=list(ids))
     tx.log_deletion("sessions", list(ids))
 
@@ -190,9 +229,14 @@ async def delete_of_agent(tx: Tx, agent_id: AgentId) -> None:
     await tx.execute(SQL.delete_of_agent, agent_id=agent_id)
 
 
-async def drop_empty(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete sessions that ended before a time and have no memory left; returns their number."""
-    return await tx.execute(SQL.delete_empty, before=before, limit=limit)
+async def drop_empty(tx: Tx, removal: Removal, limit: int) -> int:
+    """Delete sessions that have ended and have no memory left; returns their number."""
+    rows = await tx.fetch(SQL.lock_empty, before=removal.now, limit=limit)
+    if not rows:
+        return 0
+    had_turns = [row["id"] for row in rows if row["next_position"]]
+    await removal_marks.mark_sessions(tx, removal, had_turns)
+    return await tx.execute(SQL.delete, ids=[row["id"] for row in rows])
 
 
 async def insert_contexts(tx: Tx, contexts: Sequence[LoggedContext]) -> None:

@@ -9,7 +9,7 @@
 -- generic plan instead of planning again for each length, which costs more than the insert of a
 -- row. While `is_importing`, words enter their GIN index 2,500 rows at a time, which saves a quarter
 -- of the server's time and WAL. `standing` has the ids of the memories with standing statements, and
--- `weights` their weights.
+-- `weights` their weights. It fails if a removal has left one of `marks` since its time in `seen`.
 WITH open_scopes AS MATERIALIZED (
     SELECT s.scope_id FROM scopes s
     JOIN unnest((SELECT :kinds::text[]), (SELECT :handles::bytea[]), (SELECT :epochs::integer[]))
@@ -72,7 +72,8 @@ WITH open_scopes AS MATERIALIZED (
     FROM inserted WHERE diff_id IS NOT NULL
     ON CONFLICT (diff_id) DO NOTHING
 )
-SELECT id FROM added;
+SELECT id FROM added
+WHERE cardinality(:marks::bytea[]) = 0 OR (SELECT check_not_removed(:marks, :seen::bigint[], count(*)) FROM added);
 
 -- name: request_digest
 -- The digest of the request that stored a row under its idempotency key.

@@ -318,6 +318,10 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     UNION ALL
     SELECT 'suppressed_texts', false FROM suppressed_texts WHERE expires_at < :now
     UNION ALL
+    SELECT 'forgotten_texts', false FROM forgotten_texts WHERE expires_at < :now
+    UNION ALL
+    SELECT 'removal_marks', false FROM removal_marks WHERE expires_at < :now
+    UNION ALL
     SELECT 'erasure_names', false FROM erasures WHERE name_until < :now
     UNION ALL
     SELECT 'erasure_leaves', NOT (e.state = 'closed' OR (e.state = 'certified' AND e.role = 'peer'))

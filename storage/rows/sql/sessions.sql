@@ -42,6 +42,21 @@ ORDER BY active_at DESC, id LIMIT :limit OFFSET :offset;
 SELECT * FROM sessions WHERE agent_id = :agent_id AND project_id IS NOT DISTINCT FROM :project_id::bytea
 ORDER BY active_at DESC, id LIMIT :limit OFFSET :offset;
 
+-- name: page_after
+-- The sessions after a cursor, in the order that they had at `as_of`, when the first page was read.
+-- One that has been active since keeps the place of its last turn before that time.
+SELECT s.*, listed.at AS listed_at FROM sessions s, LATERAL (
+    SELECT CASE WHEN s.active_at <= :as_of THEN s.active_at ELSE greatest(s.started_at, (
+        SELECT max(m.created_at) FROM memories m
+        WHERE m.sequence = s.key AND m.position IS NOT NULL AND m.agent_id = s.agent_id
+          AND user_key(m.user_id) = user_key(s.user_id) AND m.created_at <= :as_of
+    )) END AS at
+) listed
+WHERE s.agent_id = :agent_id AND s.project_id IS NOT DISTINCT FROM :project_id::bytea
+  AND (:all_users::boolean OR coalesce(s.user_id, '') = coalesce(:user_id::text, ''))
+  AND s.id <> :id::bytea AND (listed.at < :at OR (listed.at = :at AND s.id > :id::bytea))
+ORDER BY listed.at DESC, s.id LIMIT :limit;
+
 -- name: idle
 -- Open sessions without activity since a time.
 SELECT * FROM sessions WHERE ended_at IS NULL AND active_at < :before ORDER BY active_at LIMIT :limit;
@@ -62,13 +77,21 @@ WHERE sequence = :key AND position >= :position::integer AND agent_id = :agent_i
 RETURNING id, superseded_by IS NULL AND deleted_at IS NULL AS is_current;
 
 -- name: fingerprints
--- The turns in a range of positions that are not abandoned, with the digest of the text as it was sent.
-SELECT position, who, substring(source_digest FOR 8) AS digest, CASE WHEN dated THEN created_at END AS said_at
-FROM memories m
-WHERE sequence = :key AND position BETWEEN :first::integer AND :last::integer AND agent_id = :agent_id
-  AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
-  AND source_type = 'turn' AND (source_id NOT LIKE 'abandoned:%' OR (superseded_by IS NULL AND deleted_at IS NULL))
-ORDER BY position;
+-- The turns outside a range of positions, with the digest of the text as it was sent. An abandoned turn
+-- counts only if it is also deleted, and has no position.
+SELECT CASE WHEN NOT is_abandoned THEN position END AS position, who, substring(source_digest FOR 8) AS digest,
+       CASE WHEN dated THEN created_at END AS said_at, is_removed, first_hlc AS stamp
+FROM (VALUES (0, :unread_from::integer - 1), (:unread_to::integer, 2147483647)) AS part (low, high), LATERAL (
+    SELECT position, who, source_digest, dated, created_at, first_hlc,
+           deleted_at IS NOT NULL OR coalesce(expires_at <= :now, false) AS is_removed,
+           source_id LIKE 'abandoned:%' AND (superseded_by IS NOT NULL OR deleted_at IS NOT NULL) AS is_abandoned
+    FROM memories m
+    WHERE sequence = :key AND position BETWEEN part.low AND part.high AND agent_id = :agent_id
+      AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
+      AND source_type = 'turn' AND source_digest IS NOT NULL
+    OFFSET 0
+) turn
+WHERE is_removed OR NOT is_abandoned;
 
 -- name: last_position
 -- The position of the last stored turn.
@@ -117,15 +140,13 @@ DELETE FROM sessions s WHERE id = ANY (:ids::bytea[]) AND NOT session_is_held(s.
 -- Delete the sessions of an agent.
 DELETE FROM sessions WHERE agent_id = :agent_id;
 
--- name: delete_empty
--- Delete ended sessions of which no memory is left, except under a legal hold.
-DELETE FROM sessions WHERE id IN (
-    SELECT id FROM sessions s
-    WHERE ended_at < :before AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key)
-      AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id = s.agent_id
-                      AND user_key(m.user_id) = user_key(s.user_id))
-    LIMIT :limit FOR UPDATE SKIP LOCKED
-);
+-- name: lock_empty
+-- Ended sessions of which no memory is left, except under a legal hold.
+SELECT id, next_position FROM sessions s
+WHERE ended_at < :before AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key)
+  AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id = s.agent_id
+                  AND user_key(m.user_id) = user_key(s.user_id))
+LIMIT :limit FOR UPDATE SKIP LOCKED;
 
 -- name: insert_context
 -- Record a context, unless its session is gone, with those of its memories that this node still stores.

@@ -5,9 +5,10 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
-from langchain_core.messages import AIMessage, HumanMessage, ToolMessage
+from langchain_core.load import dumpd
+from langchain_core.messages import AIMessage, HumanMessage, ToolMessage, messages_to_dict
 
-from mnemesh.client.chat import plain_message
+from mnemesh.client.chat import plain_messages
 
 PICTURE = {"type": "image_url", "image_url": {"url": "data:image/png;base64,AAAA"}}
 SOURCE = {"type": "base64", "media_type": "image/png", "data": "AAAA"}
@@ -85,10 +86,9 @@ FORMS = {
         "Let me look",
     ),
     "result": (user(result([text("17"), {"type": "image", "source": SOURCE}])), "tool", "17"),
-    "result and text": (user(result("17"), text("Go on")), "user", "17\n\nGo on"),
     "document": (
         user({"type": "document", "source": {"type": "text", "data": "Terms"}}),
-        "user",
+        "document",
         "Terms",
     ),
     "gemini": (
@@ -104,17 +104,54 @@ FORMS = {
     "human object": (HumanMessage("Hi"), "user", "Hi"),
     "ai object": (AIMessage([text("Hi")]), "assistant", "Hi"),
     "tool message object": (ToolMessage("17", tool_call_id="1"), "tool", "17"),
+    "messages_to_dict": (messages_to_dict([HumanMessage("Hi")])[0], "user", "Hi"),
+    "dumpd": (dumpd(AIMessage("Hi")), "assistant", "Hi"),
+    "content and parts": ({"role": "user", "content": "Hi", "parts": [text("Hi")]}, "user", "Hi"),
+    "thought": ({"role": "assistant", "content": "<think>Hmm</think>\nHi"}, "assistant", "Hi"),
+    "thought cut off": ({"role": "assistant", "content": "<think>Hmm"}, "assistant", ""),
+    "quoted tag": ({"role": "assistant", "content": "Use `<think>`"}, "assistant", "Use `<think>`"),
+    "user's tag": (user(text("<think>Hmm</think>")), "user", "<think>Hmm</think>"),
 }
+DOCUMENT = {
+    "type": "document",
+    "source": {"type": "text", "media_type": "text/plain", "data": "Terms"},
+}
+VERCEL_TOOL = {"toolCallId": "1", "state": "output-available", "input": {}, "output": "17"}
+MIXED = {
+    "result": (user(result("17"), text("Go on")), [("tool", "17"), ("user", "Go on")]),
+    "document": (user(text("Read"), DOCUMENT), [("user", "Read"), ("document", "Terms")]),
+    "vercel": (
+        {"id": "1", "role": "assistant", "parts": [{"type": "tool-f", **VERCEL_TOOL}, text("So")]},
+        [("tool", "17"), ("assistant", "So")],
+    ),
+    "bedrock": (
+        user({"toolResult": {"toolUseId": "1", "content": [{"text": "17"}]}}, {"text": "Go on"}),
+        [("tool", "17"), ("user", "Go on")],
+    ),
+}
+
+
+@pytest.mark.parametrize(("given", "turns"), MIXED.values(), ids=MIXED)
+def test_each_part_has_its_own_speaker(given, turns):
+    assert [(each["role"], each["content"]) for each in plain_messages(given)] == turns
+
+
+@pytest.mark.parametrize(
+    "given", [{"role": "user", "body": "Hi"}, user({"type": "text", "body": "Hi"})]
+)
+def test_text_under_an_unknown_name_is_refused(given):
+    with pytest.raises(ValueError, match="unknown field body"):
+        plain_messages(given)
 
 
 @pytest.mark.parametrize(("given", "role", "content"), FORMS.values(), ids=FORMS)
 def test_a_message_is_reduced_to_its_role_and_text(given, role, content):
-    plain = plain_message(given)
+    (plain,) = plain_messages(given)
     assert (plain["role"], plain["content"]) == (role, content)
 
 
 def test_a_time_may_be_unix_seconds():
-    plain = plain_message({"role": "user", "content": "Hi", "created_at": 86_400})
+    (plain,) = plain_messages({"role": "user", "content": "Hi", "created_at": 86_400})
     assert plain["created_at"] == datetime(1970, 1, 2, tzinfo=UTC)
 
 
@@ -123,4 +160,4 @@ def test_endless_nesting_is_refused():
     for _ in range(2_000):
         part = {"content": [part]}
     with pytest.raises(ValueError, match="nested more than 8 levels"):
-        plain_message(user(part))
+        plain_messages(user(part))

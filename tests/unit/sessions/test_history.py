@@ -1,77 +1,129 @@
-"""Which messages of a list a conversation has already, and where the others go."""
+"""Which messages of a list a conversation has already, and where the others go.
+
+A letter is a text. In a conversation, a capital is a forgotten turn and `_` a gap. A fate is
+abbreviated to its first letter. The user says every other letter: a, c, e, and so on.
+"""
 
 from __future__ import annotations
 
 import pytest
 
-from node.sessions.history import at_position, by_content
+from node.sessions.history import Conversation, Message, StoredTurn, continuation
 
 
-def turns(stored: str) -> dict[int, str]:
-    return {at: each for at, each in enumerate(stored) if each != "_"}
-
-
-@pytest.mark.parametrize(
-    ("stored", "given", "known"),
-    [
-        ("", "ab", 0),
-        ("ab", "cd", 0),
-        ("ab", "ab", 2),
-        ("a", "abc", 1),
-        ("abcd", "abcdef", 4),
-        ("abcdef", "abcd", 4),  # an older history
-        ("abcd", "ab", 0),  # the first exchange again
-        ("abcd", "ax", 0),
-        ("abcdab", "abxy", 2),  # a second conversation under the same key
-        ("abcdef", "defgh", 3),  # a sliding window
-        ("abcdef", "fg", 1),
-        ("abcd", "a", 0),  # the same words again
-        ("abcd", "cx", 0),
-        ("abcd", "xd", 0),
-        ("abcd", "bc", 0),
-        ("abab", "ababab", 4),
-        ("abcdx", "abcxy", 4),  # the caller dropped a turn
-        ("abcdefghijk", "bcdx", 3),  # too far back for so small a window
-        ("a_cd", "abcde", 4),  # forgotten turns
-        ("_bcd", "abcde", 4),
-        ("abc_", "abcde", 4),
-        ("abc_", "e", 0),
-        ("__c_", "abcde", 4),
-        ("abcdef", "Sdefg", 4),  # the beginning was replaced by a summary
-    ],
-)
-def test_the_new_messages_follow_the_last_turn(stored: str, given: str, known: int) -> None:
-    assert by_content(turns(stored), len(stored), given) == (known, len(stored))
+def compared(stored: str, given: str, first: int | None = None, **facts) -> tuple[str, int]:
+    turns = {
+        position: StoredTurn(letter.lower().encode(), is_removed=letter.isupper())
+        for position, letter in enumerate(stored)
+        if letter != "_"
+    }
+    messages = [Message(letter.encode(), is_users=ord(letter) % 2 == 1) for letter in given]
+    found = continuation(Conversation(turns, len(stored), **facts), messages, first)
+    return "".join(fate[0] for fate in found.fates), found.position
 
 
 @pytest.mark.parametrize(
-    ("stored", "given", "known", "position"),
+    ("stored", "given", "fates"),
     [
-        ("abcd", "abcx", 3, 3),
-        ("ab", "ax", 1, 1),
-        ("abcdefgh", "abxy", 2, 2),
-        ("abcdefgh", "defgx", 4, 7),
-        ("abcdef", "abey", 2, 2),  # edited to the words of a later turn
-        ("a_cdef", "abcdxy", 4, 4),
+        ("", "ab", "nn"),
+        ("ab", "cd", "nn"),
+        ("ab", "ab", "kk"),
+        ("a", "abc", "knn"),
+        ("abcd", "abcdef", "kkkknn"),
+        ("abcdef", "abcd", "kkkk"),  # an older history
+        ("abcd", "ab", "nn"),  # the first exchange again
+        ("abcd", "ax", "nn"),
+        ("abcd", "awx", "nnn"),
+        ("abcdab", "abwx", "kknn"),  # a second conversation under the same key
+        ("abcdef", "defgh", "kkknn"),  # a sliding window
+        ("abcdef", "fg", "kn"),
+        ("abcd", "a", "n"),  # the same words again
+        ("abcd", "cx", "nn"),
+        ("abcd", "wd", "nn"),
+        ("abcd", "bc", "nn"),
+        ("abab", "ababab", "kkkknn"),
+        ("abcdx", "abcxy", "kkkkn"),  # the caller dropped a turn
+        ("abcdefghijk", "bcdw", "kkkn"),  # too far back for so small a window
+        ("abcdef", "zdefg", "ukkkn"),  # the beginning was replaced by a summary
+        ("a_cd", "abcde", "kekkn"),  # erased turns
+        ("_bcd", "abcde", "ekkkn"),
+        ("abc_", "e", "n"),
+        ("ab__ef", "abefgh", "kkkknn"),
+        ("ab__", "cdef", "eenn"),
+        ("abCDef", "abcdefgh", "kkffkknn"),  # forgotten turns
+        ("abCDef", "abefgh", "kkkknn"),
+        ("AB", "abcd", "ffnn"),
+        ("abcdefGH", "ghij", "ffnn"),
+        ("abCD", "abcd", "kkff"),
+        ("abCD", "abcdcd", "kkffnn"),  # said anew
+        ("abCDef", "cd", "nn"),
+        ("abCD", "cx", "nn"),
+        ("abCDcd", "abcdef", "kkkknn"),
     ],
 )
-def test_an_edit_takes_the_place_of_the_turn(stored, given, known, position) -> None:
-    assert by_content(turns(stored), len(stored), given) == (known, position)
+def test_the_new_messages_follow_the_last_turn(stored: str, given: str, fates: str) -> None:
+    assert compared(stored, given) == (fates, len(stored))
+
+
+@pytest.mark.parametrize(
+    ("stored", "given", "fates", "position"),
+    [
+        ("abcd", "abcx", "kkkn", 3),
+        ("ab", "ax", "kn", 1),
+        ("abcdefgh", "abwx", "kknn", 2),
+        ("abcdefgh", "defgx", "kkkkn", 7),
+        ("abcdef", "cdwx", "kknn", 4),
+        ("abcdef", "abex", "kknn", 2),  # edited to the words of a later turn
+        ("a_cdef", "abcdwx", "kekknn", 4),
+        ("abc_", "abcde", "kkken", 3),
+        ("abCD", "abef", "kknn", 2),
+        ("abcD", "abcx", "kkkn", 3),
+        ("ABcd", "abwx", "ffnn", 2),
+        ("abcdEFgh", "abwdefghij", "kknnffnnnn", 2),  # an edit that keeps the later messages
+    ],
+)
+def test_an_edit_takes_the_place_of_the_turn(stored, given, fates, position) -> None:
+    assert compared(stored, given) == (fates, position)
 
 
 @pytest.mark.parametrize(
     ("first", "given", "result"),
     [
-        (0, "abcd", (4, 4)),
-        (0, "ab", (2, 4)),
-        (0, "x", (0, 0)),
-        (1, "bxy", (1, 2)),
-        (6, "a", (0, 6)),
+        (0, "abcd", ("kfkk", 4)),
+        (0, "acd", ("kkk", 4)),
+        (0, "ab", ("kf", 4)),
+        (0, "x", ("n", 0)),
+        (1, "bwx", ("fnn", 2)),
+        (2, "def", ("knn", 4)),  # counted without the dropped turn
+        (6, "a", ("n", 6)),
     ],
 )
 def test_messages_with_a_position_are_compared_there(first, given, result) -> None:
-    assert at_position(turns("a_cd"), 4, given, first) == result
+    assert compared("aBcd", given, first) == result
+
+
+@pytest.mark.parametrize("first", [None, 0])
+@pytest.mark.parametrize(
+    ("stored", "given", "fates"),
+    [
+        ("", "abcdef", "eeeenn"),
+        ("", "ef", "nn"),
+        ("____ef", "abcdefghij", "eeeekknnnn"),
+        ("____eb", "abcdebgh", "eeeekknn"),  # an erased answer equals a stored one
+        ("__wx", "abcdef", "eeeenn"),  # back to an erased branch
+    ],
+)
+def test_an_erased_session_takes_only_what_is_certainly_new(stored, given, fates, first) -> None:
+    assert compared(stored, given, first, erased_ms=1)[0] == fates
+
+
+def test_a_forgotten_branch_does_not_return() -> None:
+    branch = [StoredTurn(text, is_removed=True) for text in (b"c", b"d")]
+    assert compared("abwx", "abcd", removed_elsewhere=branch) == ("kkff", 4)
+    assert compared("abwx", "abcdef", removed_elsewhere=branch) == ("kkffnn", 2)
 
 
 def test_the_first_exchange_is_known_by_its_times() -> None:
-    assert by_content(turns("abcd"), 4, "ab", is_dated=True) == (2, 4)
+    turns = {at: StoredTurn(bytes([at]), said_ms=at + 1) for at in range(4)}
+    given = [Message(bytes([at]), said_ms=at + 1) for at in range(2)]
+    assert continuation(Conversation(turns, 4), given) == (["known", "known"], 2, 4)

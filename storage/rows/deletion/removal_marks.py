@@ -1,0 +1,257 @@
+"""Marks: the keyed hashes that a removal leaves, so that a repeated request does not undo it.
+
+A chat sends its whole history again, and a proxy may deliver a write late. A forget leaves marks of
+the text, which recognise exactly that text. An erasure and a deleted session must leave nothing
+that is derived from a text, so they mark only the session's key, idempotency keys and the owner.
+
+The key of the hashes is derived from the node's key, which is not in the database.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from storage.model import Hlc, MemoryId, ProjectId
+from storage.postgres.pool import Record, Tx
+from storage.postgres.queries import load
+
+SQL = load("removal_marks")
+WRITE_PERIOD: Final = timedelta(days=1)
+"""How long a late or repeated write is recognised."""
+SESSION_PERIOD: Final = timedelta(days=365)
+"""How long a chat can be continued without bringing back its removed turns."""
+MARK_BYTES: Final = 12
+
+
+class OwnerMarks(msgspec.Struct, frozen=True):
+    """Makes the marks of one agent and user.
+
+    The agent goes by its name, because an erased agent that is added again has a new id.
+    """
+
+    node_key: bytes
+    agent_name: str
+    user_id: str | None
+
+    def owner(self) -> bytes:
+        """Stands for any write of this owner."""
+        return self._hash("owner")
+
+    def session(self, key: str) -> bytes:
+        """Stands for any turn of a session."""
+        return self._hash("session", key)
+
+    def idempotency_key(self, key: str) -> bytes:
+        """Stands for any write with that key."""
+        return self._hash("key", key)
+
+    def write(self, scope_label: str | None, source_id: str | None, digest: bytes) -> bytes:
+        """Stands for a write of the text with this digest."""
+        return self._hash("write", scope_label, source_id, digest)
+
+    def turn(self, session: str, digest: bytes) -> bytes:
+        """Stands for a message with that text, anywhere in a session."""
+        return self._hash("turn", session, digest)
+
+    def _hash(self, *fields: object) -> bytes:
+        data = msgspec.json.encode((self.agent_name, self.user_id, *fields))
+        return blake2b(data, key=self.node_key, digest_size=MARK_BYTES).digest()
+
+
+class Removal(NamedTuple):
+    """When something is removed, and the key for its marks."""
+
+    node_key: bytes
+    stamp: Hlc
+    now: datetime
+    erasure_id: str = ""
+
+    def marks_of(self, row: Record) -> OwnerMarks:
+        return OwnerMarks(self.node_key, row["agent"], row["user_id"])
+
+
+class SessionRemovals(NamedTuple):
+    """What has been removed from a session."""
+
+    erased_stamp: Hlc | None
+    """When it last lost turns that cannot be recognised; None if it never did."""
+    has_forgotten: bool
+
+
+class ForgottenTurn(NamedTuple):
+    """What is left of a turn; `position` is None once another turn may have taken its place."""
+
+    mark: bytes
+    position: int | None
+    said_at: datetime | None
+    stamp: Hlc
+
+
+async def mark_forgotten(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> None:
+    """Leave the marks of memories that this transaction is about to purge."""
+    texts: list[dict[str, Any]] = []
+    kept: dict[bytes, datetime] = {}
+    logged: dict[bytes, datetime] = {}
+    for row in await tx.fetch(SQL.memories, ids=list(ids)):
+        is_long_deleted = row["deleted_at"] and row["deleted_at"] < removal.now - WRITE_PERIOD
+        if is_long_deleted and not row["is_turn"]:
+            continue
+        without_text = _marks_without_text(removal, row, with_owner=True)
+        if row["is_erased"]:  # a legal hold has kept its row until now
+            kept |= without_text
+            continue
+        logged |= without_text
+        texts += _marks_of_texts(removal, row)
+        if row["idempotency_key"]:
+            mark = removal.marks_of(row).idempotency_key(row["idempotency_key"])
+            kept[mark] = without_text[mark]
+    await tx.executemany(SQL.add_texts, texts)
+    await _add(tx, removal, kept)
+    # The log of deletions outlasts erasures, so it gets no mark of a text. A database that loses
+    # this transaction treats the memories as erased instead.
+    if logged:
+        tx.log_deletion("marks", _entry(removal, logged))
+
+
+async def mark_erased(
+    tx: Tx, removal: Removal, ids: Sequence[MemoryId], *, with_owner: bool
+) -> None:
+    """Leave the marks of memories that an erasure is about to delete."""
+    expiries: dict[bytes, datetime] = {}
+    for row in await tx.fetch(SQL.keys_of_memories, ids=list(ids)):
+        expiries |= _marks_without_text(removal, row, with_owner=with_owner)
+    await _add(tx, removal, expiries)
+
+
+async def mark_sessions(tx: Tx, removal: Removal, ids: Sequence[bytes]) -> None:
+    """For sessions that are about to be deleted, replace the marks of their texts by one each."""
+    rows = await tx.fetch(SQL.sessions, ids=list(ids))
+    marks = [removal.marks_of(row).session(row["key"]) for row in rows]
+    await tx.execute(SQL.drop_texts_of_sessions, marks=marks)
+    await _add(tx, removal, dict.fromkeys(marks, removal.now + SESSION_PERIOD))
+
+
+def _marks_without_text(
+    removal: Removal, row: Record, *, with_owner: bool
+) -> dict[bytes, datetime]:
+    """The marks of a memory's owner, idempotency key and session, each with its expiry."""
+    marks = removal.marks_of(row)
+    expiries = {}
+    if with_owner:
+        expiries[marks.owner()] = removal.now + WRITE_PERIOD
+    if row["idempotency_key"]:
+        expiries[marks.idempotency_key(row["idempotency_key"])] = removal.now + WRITE_PERIOD
+    if row["is_turn"] and row["sequence"]:
+        expiries[marks.session(row["sequence"])] = removal.now + SESSION_PERIOD
+    return expiries
+
+
+def _marks_of_texts(removal: Removal, row: Record) -> list[dict[str, Any]]:
+    """A row of `forgotten_texts` for each text that a memory has had."""
+    marks = removal.marks_of(row)
+    session = row["sequence"]
+    key = row["idempotency_key"]
+    is_turn = row["is_turn"] and session is not None
+    return [
+        {
+            "agent_id": row["agent_id"],
+            "project_id": row["project_id"],
+            "user_id": row["user_id"],
+            "write_mark": marks.write(row["scope_label"], row["source_id"], digest),
+            "key_mark": marks.idempotency_key(key) if key else None,
+            "session_mark": marks.session(session) if session else None,
+            "turn_mark": marks.turn(session, digest) if is_turn else None,
+            "position": row["position"] if is_turn and digest == row["digest"] else None,
+            "said_at": row["said_at"] if is_turn else None,
+            "stamp": removal.stamp,
+            "expires_at": removal.now + (SESSION_PERIOD if is_turn else WRITE_PERIOD),
+        }
+        for digest in {row["digest"], *row["digests"]}
+    ]
+
+
+def _entry(removal: Removal, expiries: Mapping[bytes, datetime]) -> dict[str, Any]:
+    return {
+        "erasure_id": removal.erasure_id,
+        "stamp": removal.stamp,
+        "marks": list(expiries),
+        "expiries": list(expiries.values()),
+    }
+
+
+async def _add(tx: Tx, removal: Removal, expiries: Mapping[bytes, datetime]) -> None:
+    if expiries:
+        await store(tx, _entry(removal, expiries))
+
+
+async def store(tx: Tx, entry: Mapping[str, Any]) -> None:
+    """Store marks, given as in the log of deletions. Idempotent."""
+    await tx.execute(SQL.add, **entry)
+    tx.log_deletion("marks", entry)
+
+
+async def removed_since(tx: Tx, seen: Mapping[bytes, Hlc]) -> Hlc | None:
+    """The stamp of the newest removal with one of the marks, from the time given for that mark."""
+    stamp: Hlc | None = await tx.fetchval(
+        SQL.removed_since, marks=list(seen), seen=list(seen.values())
+    )
+    return stamp
+
+
+async def repeated_keys(
+    tx: Tx, key_marks: Sequence[bytes], write_marks: Sequence[bytes], now: datetime
+) -> list[int]:
+    """The indexes of the writes that repeat a removed memory under its idempotency key."""
+    rows = await tx.fetch(SQL.repeated_keys, keys=key_marks, writes=write_marks, now=now)
+    return [row[0] for row in rows]
+
+
+async def of_session(tx: Tx, session_mark: bytes) -> SessionRemovals:
+    """What has been removed from a session."""
+    (row,) = await tx.fetch(SQL.of_session, mark=session_mark)
+    return SessionRemovals(*row)
+
+
+async def forgotten_turns(
+    tx: Tx,
+    session_mark: bytes,
+    project_id: ProjectId | None,
+    unread: range,
+    turn_marks: Sequence[bytes],
+) -> list[ForgottenTurn]:
+    """A session's forgotten turns outside the `unread` positions, and all with the given marks."""
+    rows = await tx.fetch(
+        SQL.forgotten_turns,
+        mark=session_mark,
+        project_id=project_id,
+        unread_from=unread.start,
+        unread_to=unread.stop,
+        marks=turn_marks,
+    )
+    return [ForgottenTurn(*row) for row in rows]
+
+
+async def free_positions(tx: Tx, session_mark: bytes, position: int) -> None:
+    """Let other turns take the places of a session's forgotten turns, from a position on."""
+    await tx.execute(SQL.free_positions, mark=session_mark, position=position)
+
+
+async def of_erasure(tx: Tx, erasure_id: str) -> tuple[int, datetime] | None:
+    """The number of marks that an erasure has left, and their last expiry; None without any."""
+    ((count, expiry),) = await tx.fetch(SQL.of_erasure, erasure_id=erasure_id)
+    return (count, expiry) if count else None
+
+
+async def drop_expired_texts(tx: Tx, before: datetime, limit: int) -> int:
+    """Delete up to `limit` expired marks of texts; returns their number."""
+    return await tx.execute(SQL.drop_expired_texts, before=before, limit=limit)
+
+
+async def drop_expired(tx: Tx, before: datetime, limit: int) -> int:
+    """Delete up to `limit` of the other expired marks; returns their number."""
+    return await tx.execute(SQL.drop_expired, before=before, limit=limit)

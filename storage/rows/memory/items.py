@@ -165,6 +165,7 @@ async def replace_autocommit(
     else:
         arguments = await trio.to_thread.run_sync(statement_arguments, model, given, expected)
     del arguments["standing"], arguments["weights"]  # an item has no standing statements
+    del arguments["marks"], arguments["seen"]  # an update brings no removed row back
     rows = await db.autocommit(
         SQL.replace,
         ids=[each.item.memory.id for each in values],

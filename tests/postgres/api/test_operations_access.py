@@ -320,7 +320,7 @@ def test_the_policy_covers_every_operation_and_every_operation_has_an_entry() ->
 
 
 def test_every_message_has_an_operation_or_is_of_the_connection() -> None:
-    envelopes = {messages.Invoke, messages.ForUsers}
+    envelopes = {messages.Invoke, messages.ForUsers, messages.Timed}
     assert set(MESSAGES) | OF_THE_CONNECTION | envelopes == set(get_args(messages.Request))
     assert set(EXAMPLES) == set(MESSAGES)
 

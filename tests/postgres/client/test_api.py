@@ -107,10 +107,12 @@ async def test_after_a_broken_connection_only_reads_are_repeated(
                 for request in map(read_request, frames.feed(data)):
                     await node.say(request)
                     reply = await node.hear()
-                    if isinstance(request, messages.Invoke):
-                        received.append(request.operation)
-                        if received.count(request.operation) == 1:
-                            await Raw(stream).say(messages.ResultPart(request.id, b'{"half'))
+                    is_timed = isinstance(request, messages.Timed)
+                    inner = read_request(request.request) if is_timed else request
+                    if isinstance(inner, messages.Invoke):
+                        received.append(inner.operation)
+                        if received.count(inner.operation) == 1:
+                            await Raw(stream).say(messages.ResultPart(inner.id, b'{"half'))
                             return
                     await Raw(stream).say(reply)
 

@@ -18,6 +18,7 @@ from storage.rows.deletion.deletion_log import open_deletion_log
 from tests.support.rollback_histories import RollbackHistory
 from tests.support.rollbacks import Site, servers, site
 from tests.support.seeds import each_seed
+from tests.support.sessions import append, transcript
 
 __all__ = ["servers", "site"]
 
@@ -154,6 +155,25 @@ async def test_a_failover_repeats_every_kind_of_step(site: Site) -> None:
     assert len(history.erasures) == 3
     with open_deletion_log(site.workspace().ledger) as log:
         assert {kind for _, steps in log.after(0, 10_000) for kind, _ in steps} == {*STEPS}
+
+
+@pytest.mark.parametrize("way", ["copy", "dump"])
+@pytest.mark.parametrize("removal", ["turn", "session", "user"])
+async def test_a_chat_brings_nothing_back_after_a_rollback(site: Site, way, removal) -> None:
+    async with AsyncExitStack() as stack:
+        await (history := RollbackHistory(site, stack)).run("remember")
+        (secret,) = (await append(history.edge, "s", "My secret", user_id="uma"))["ids"]
+        await history.take(way)
+        route, fields = {
+            "turn": ("POST /api/memory/forget", {"ids": [secret]}),
+            "session": ("POST /api/sessions/forget", {"session": "s"}),
+            "user": ("POST /api/erasures/user", {}),
+        }[removal]
+        await history.call(route, user_id="uma", **fields)
+        await history.go_back(0)
+        await append(history.edge, "s", "My secret", "", "Go on", user_id="uma")
+        turns = (await transcript(history.edge, "s", user_id="uma"))["turns"]
+        assert [each["content"] for each in turns] == ["Go on"]
 
 
 @each_seed([0])

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from node.memory.settings import Quota, Quotas
 from node.memory.superseding import corrections
 from tests.postgres.cli.test_cli_node import done, run
 from tests.postgres.sessions.test_context import post
@@ -81,9 +82,10 @@ async def test_abandoned_turns_never_return(edge: Edge) -> None:
 
 async def test_an_edit_that_is_refused_loses_nothing(edge: Edge) -> None:
     await append(edge, "s", *START, *OLD)
-    edge.world.configure(max_bytes=100)
-    body = {"session": "s", "messages": said(*START, "long " * 100)}
-    assert (await edge.post("/api/sessions/append", body)).status_code == 413
+    edge.world.configure(quotas=Quotas(agent=Quota(memories=1)))
+    body = {"session": "s", "messages": said(*START, "Another thing")}
+    assert (await edge.post("/api/sessions/append", body)).json()["code"] == "quota_exceeded"
+    edge.world.configure(quotas=Quotas())
     assert await texts(edge) == [*START, *OLD]
     await append(edge, "s", *START, *NEW)
     assert await texts(edge) == [*START, *NEW]

@@ -238,3 +238,10 @@ def test_sections_are_divided_for_a_model_that_reads_little() -> None:
         assert (head in part, part.count("```")) == ("Figs" in part, 2 * ("load(" in part))
     assert {*whole.field("source_id")} < {*found.field("source_id")}
     assert len({*found.field("source_id")}) == len(found.texts)
+
+
+@pytest.mark.parametrize("name", ["chat.json", "chat.jsonl"])
+def test_an_injected_context_is_not_imported_with_its_message(name):
+    context = "<mnemesh-context>\n- I am diabetic.\n</mnemesh-context>\n"
+    messages = [{"role": "user", "content": f"{context}Dinner?"}]
+    assert Read(name, json.dumps({"messages": messages})).texts == ["Dinner?"]

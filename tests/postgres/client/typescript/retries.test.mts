@@ -46,6 +46,20 @@ test("other calls are sent again only if they had no effect", async (t) => {
   assert.equal(node.calls.length, 4);
 });
 
+test("a late write begins again only if no attempt can have been stored", async (t) => {
+  const times: unknown[] = [];
+  const at = (time: string, step: Step): Step => (response) => {
+    times.push(response.req.headers["mnemesh-time"]);
+    step(response.setHeader("Mnemesh-Time", time));
+  };
+  const late = refusal(409, "late_write");
+  const node = await serve(t, at("5", late), at("6", fine), at("7", refusal(503, "commit_unknown")), at("8", late));
+  const memory = new Mnemesh({ url: node.url });
+  await memory.appendTurns("s", TURN, { position: 0 });
+  await assert.rejects(memory.appendTurns("s", TURN, { position: 1 }), { code: "late_write" });
+  assert.deepEqual(times, ["0", "5", "6", "6"]);
+});
+
 test("a rate limit, a foreign server and a redirect are reported at once", async (t) => {
   const redirect: Step = (response) => response.writeHead(307, { Location: "/api/other" }).end();
   const node = await serve(t, refusal(429, "rate_limited"), answer(200, "<html>"), redirect);

@@ -86,6 +86,8 @@ SOURCE: Any = {"rationale": "as was said", "source_kind": "test", "source_id": "
 OTHER_ROWS = (
     "INSERT INTO recall_log (question_id, agent_id, query, memory_ids, scores, duration_ms,"
     " created_at) VALUES ({memory}, {agent}, 'Tide', ARRAY[{memory}], '{{1}}', 1, now())",
+    "INSERT INTO forgotten_texts (write_mark, agent_id, project_id, stamp, expires_at)"
+    " VALUES ({memory}, {agent}, {project}, 1, now())",
     "INSERT INTO sessions (id, agent_id, project_id, key, started_at, active_at)"
     " VALUES ({memory}, {agent}, {project}, 'talk', now(), now())",
     "INSERT INTO session_contexts (session_id, position, tokens, max_tokens, items, created_at)"

@@ -164,12 +164,12 @@ async def test_a_chat_brings_nothing_back_after_a_rollback(site: Site, way, remo
         await (history := RollbackHistory(site, stack)).run("remember")
         (secret,) = (await append(history.edge, "s", "My secret", user_id="uma"))["ids"]
         await history.take(way)
-        route, fields = {
-            "turn": ("POST /api/memory/forget", {"ids": [secret]}),
-            "session": ("POST /api/sessions/forget", {"session": "s"}),
-            "user": ("POST /api/erasures/user", {}),
-        }[removal]
-        await history.call(route, user_id="uma", **fields)
+        if removal == "turn":
+            await history.call("POST /api/memory/forget", user_id="uma", ids=[secret])
+        elif removal == "session":
+            await history.call("POST /api/sessions/forget", user_id="uma", session="s")
+        else:
+            await history._erase("/user", user_id="uma")
         await history.go_back(0)
         await append(history.edge, "s", "My secret", "", "Go on", user_id="uma")
         turns = (await transcript(history.edge, "s", user_id="uma"))["turns"]

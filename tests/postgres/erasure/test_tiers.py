@@ -156,6 +156,8 @@ async def test_the_counters_find_every_row_that_a_removal_left(
             " nextval('recv_seq') FROM memories WHERE id = $1 AND agent_id = $2",
             "INSERT INTO recall_log (question_id, agent_id, query, memory_ids, scores, duration_ms,"
             " created_at) VALUES ($1::bytea, $2, 'heron', ARRAY[$1::bytea], '{1}', 1, now())",
+            "INSERT INTO forgotten_texts (write_mark, agent_id, stamp, expires_at)"
+            " VALUES ($1::bytea, $2, 1, now())",
             "INSERT INTO sessions (id, agent_id, key, started_at, active_at)"
             " VALUES ($1::bytea, $2, 'talk', now(), now())",
             "INSERT INTO graphs (agent_id, project_id, agent_epoch, project_epoch)"

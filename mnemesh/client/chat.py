@@ -51,7 +51,10 @@ _DOCUMENTS: Final = frozenset(("document", "file", "input_file", "text-plain", "
 _BODY_FIELDS: Final = ("parts", "blocks", "content")
 """A message with several of these has the same text in each, and the first says the most."""
 _TEXT_FIELDS: Final = ("text", "value", "refusal", "transcript", "stdout", "stderr")
-_NESTED_FIELDS: Final = ("content", "parts", "output", "source", "audio", "resource", "document")
+_NESTED_FIELDS: Final = (
+    *("content", "parts", "output", "source", "audio", "resource", "document"),
+    *("guardContent", "citationsContent"),  # Bedrock
+)
 _CALL_FIELDS: Final = ("tool_calls", "toolCalls", "function_call")
 _NOT_SAID: Final = re.compile(
     "role|name|model|status|object|phase|sdk_.*|reasoning.*|thinking|annotations|images"
@@ -237,7 +240,16 @@ def _output_of(part: Mapping[str, Any]) -> Any:
     output = next((value for value in values if value is not None), None)
     if _kind(part) == "tool-result" and isinstance(output, Mapping) and "type" in output:
         return output.get("value", output)
+    if _kind(part) == "web_search_tool_result" and isinstance(output, list):
+        return [_without_ciphertext(_plain(each)) for each in output]
     return output
+
+
+def _without_ciphertext(result: Any) -> Any:
+    """A result of Anthropic's web search without the page, which only that API can read."""
+    if not isinstance(result, Mapping):
+        return result
+    return {name: value for name, value in result.items() if name != "encrypted_content"}
 
 
 def _parts(given: Any, depth: int) -> Iterator[Part]:

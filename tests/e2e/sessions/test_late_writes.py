@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from base64 import b64decode
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -64,6 +65,16 @@ def test_a_late_request_brings_nothing_back(memory, proxy, write, removal):
 
         client.for_user(name).remember(TEXT)  # said anew, by a client that missed the removal
         assert [each.content for each in user.recall(TEXT).hits] == [TEXT]
+
+
+def test_an_open_chat_goes_on_after_an_erasure_whose_certificate_names_the_marks(node, memory):
+    user = memory.for_user("ida")
+    user.append_turns("chat", MESSAGES)
+    erasure = memory.api.erase_user("ida")
+    assert user.append_turns("chat", [*MESSAGES, {"role": "user", "content": "Hi"}]).erased == 1
+    assert [turn.content for turn in user.api.get_session(session="chat").turns] == ["Hi"]
+    certificate = node.api.get(f"/api/erasures/{erasure.erasure_id}/certificate")
+    assert b"keyed hashes of session keys" in b64decode(certificate["payload"])
 
 
 def test_writes_succeed_beside_a_stream_of_deletions(node, memory):

@@ -105,6 +105,18 @@ FORMS = {
     "ai object": (AIMessage([text("Hi")]), "assistant", "Hi"),
     "tool message object": (ToolMessage("17", tool_call_id="1"), "tool", "17"),
     "messages_to_dict": (messages_to_dict([HumanMessage("Hi")])[0], "user", "Hi"),
+    "guarded": (user({"guardContent": {"text": {"text": "Hi"}}}), "user", "Hi"),
+    "cited": (user({"citationsContent": {"content": [{"text": "Hi"}]}}), "user", "Hi"),
+    "web search": (
+        user(
+            {
+                "type": "web_search_tool_result",
+                "content": [{"title": "T", "encrypted_content": "A"}],
+            }
+        ),
+        "tool",
+        '[{"title": "T"}]',
+    ),
     "dumpd": (dumpd(AIMessage("Hi")), "assistant", "Hi"),
     "content and parts": ({"role": "user", "content": "Hi", "parts": [text("Hi")]}, "user", "Hi"),
     "thought": ({"role": "assistant", "content": "<think>Hmm</think>\nHi"}, "assistant", "Hi"),

@@ -22,12 +22,14 @@ SELECT current_setting('server_version') AS version, current_setting('fsync')::b
        pg_is_in_recovery() AS standby, clock_timestamp() AS now, current_setting('server_encoding') AS encoding;
 
 -- name: newest_stamp
--- The largest hybrid logical clock timestamp of any memory, diff, tombstone or fence.
+-- The largest hybrid logical clock timestamp of any memory, diff, tombstone, fence or mark of a removal.
 SELECT greatest(
     coalesce((SELECT max(hlc) FROM memories), 0),
     coalesce((SELECT max(hlc) FROM diffs), 0),
     coalesce((SELECT max(hlc) FROM tombstones), 0),
-    coalesce((SELECT max(hlc) FROM fences), 0)
+    coalesce((SELECT max(hlc) FROM fences), 0),
+    coalesce((SELECT max(stamp) FROM forgotten_texts), 0),
+    coalesce((SELECT max(stamp) FROM removal_marks), 0)
 );
 
 -- name: lacks_memories

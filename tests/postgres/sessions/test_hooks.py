@@ -292,14 +292,14 @@ async def test_a_compaction_does_not_bring_back_a_forgotten_turn(
 ) -> None:
     claude, log = Harness.installed(edge, "claude-code"), tmp_path / "transcript.jsonl"
     log.write_text("{}")
-    await claude.play("one", [prompt("I quit my job", tmp_path), prompt("Go on", tmp_path)])
+    await claude.play("s", [prompt("I quit my job", tmp_path), prompt("Go on", tmp_path)])
     await edge.services.spool.store()
-    first, _ = (await transcript(edge, "one"))["turns"]
+    first, _ = (await transcript(edge, "s"))["turns"]
     assert (await edge.post("/api/memory/forget", {"ids": [first["id"]]})).is_success
     event = {"hook_event_name": "PostCompact", "transcript_path": str(log)}
-    await claude.play("one", [event | {"compact_summary": "They quit"}])
+    await claude.play("s", [event | {"compact_summary": "They quit"}])
     await edge.services.spool.store()
-    assert "quit" not in json.dumps(await transcript(edge, "one"))
+    assert "quit" not in json.dumps(await transcript(edge, "s"))
 
 
 @pytest.mark.parametrize("given", [b"", b"[]", b'{"hook_event_name": "UserPromptSubmit"}', b"\xff"])

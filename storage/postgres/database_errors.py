@@ -104,6 +104,14 @@ class DatabaseFault:
     """Wall clock, UTC."""
 
 
+def is_of_terminated_connection(error: AttributeError) -> bool:
+    """Whether a connection was terminated between the preparation and execution of a statement.
+
+    asyncpg then calls a method of its protocol, which it has already set to None.
+    """
+    return error.obj is None and hasattr(asyncpg.protocol.Protocol, error.name or "")
+
+
 def translate(error: BaseException) -> DatabaseError:
     """Translate an error of asyncpg or of the network."""
     if isinstance(error, asyncpg.PostgresError):

@@ -49,6 +49,7 @@ from storage.postgres.database_errors import (
     NoSpace,
     ServerStopped,
     TransactionConflict,
+    is_of_terminated_connection,
     translate,
 )
 from storage.postgres.node_lock import NodeLock
@@ -106,6 +107,10 @@ async def _translated(call: Callable[..., Awaitable[T]], *args: Any, **kwargs: A
         return await call(*args, **kwargs)
     except DRIVER_ERRORS as error:
         failure = translate(error)
+    except AttributeError as error:
+        if not is_of_terminated_connection(error):
+            raise
+        failure = translate(ConnectionAbortedError())
     raise failure
 
 

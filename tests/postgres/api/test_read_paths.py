@@ -325,7 +325,7 @@ def test_every_route_and_message_is_judged() -> None:
     there = {f"{route.method} {route.path}" for route in ALL_ROUTES} | {"POST /mcp"}
     there |= {message.__name__ for message in get_args(messages.Request)}
     there.remove("Invoke")  # it answers as the route of its operation does
-    there.remove("ForUsers")  # it answers as the message in it does
+    there -= {"ForUsers", "Timed"}  # they answer as the message in them does
     judged = {path.covers for path in PATHS.values()}
     judged |= TELLING_NOTHING | TELLING_THE_WRITER | TELLING_ITS_AGENT | TELLING_ITEMS
     judged |= TELLING_ALL | TELLING_A_GRAPH

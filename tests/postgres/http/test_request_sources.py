@@ -130,7 +130,7 @@ async def test_a_configured_page_may_read_the_headers_of_the_api(edge: Edge) -> 
     edge.configure(network={"origins": [LISTED]})
     answer = await edge.get("/api/memories", headers={"Origin": LISTED})
     exposed = answer.headers["access-control-expose-headers"]
-    assert exposed == "ETag, Location, Retry-After, X-Request-Id"
+    assert exposed == "ETag, Location, Retry-After, X-Request-Id, Mnemesh-Time"
 
 
 @pytest.mark.parametrize(

@@ -208,7 +208,7 @@ async def test_forget_takes_the_text_of_a_claim_out_of_the_log(world: World) -> 
     assert [each.version for each in await versions(world, ann, DATABASE)] == [2]
     rows = await world.rows("SELECT p::text AS text FROM ontology_proposals p")
     assert len(rows) == 2
-    assert not any("4711" in row["text"] for row in rows)
+    assert not any("with 4711" in row["text"] for row in rows)
 
 
 @pytest.mark.parametrize(

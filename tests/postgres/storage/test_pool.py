@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import asyncpg
 import numpy as np
 import pytest
 import trio
@@ -580,3 +581,17 @@ async def test_a_savepoint_undoes_its_whole_body_after_inner_ones(notes: Databas
     with trio.fail_after(60):
         await notes.transact(work)
         assert await notes.read(value, COUNT) == 1
+
+
+async def test_a_connection_that_is_terminated_within_a_statement_is_unavailable(db, monkeypatch):
+    prepare = asyncpg.Connection._get_statement
+
+    async def prepare_and_terminate(connection, query, *args, **kwargs):
+        statement = await prepare(connection, query, *args, **kwargs)
+        if query == SLEEP.text:
+            connection.terminate()
+        return statement
+
+    monkeypatch.setattr(asyncpg.Connection, "_get_statement", prepare_and_terminate)
+    with pytest.raises(DatabaseUnavailable, match="ConnectionAbortedError"):
+        await db.read(lambda tx: tx.fetchval(SLEEP))

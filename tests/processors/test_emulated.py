@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -80,17 +81,11 @@ def run(*command: object, environment: dict[str, str] | None = None) -> tuple[in
     return done.returncode, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize(
-    ("machine", "cpu"),
-    [
-        ("aarch64", "neoverse-n1"),
-        ("aarch64", "cortex-a76"),
-        ("x86_64", "Haswell"),
-    ],
-)
-def test_every_vector_query_runs(folder: Path, machine: str, cpu: str) -> None:
+# No x86-64 processor is among them: under qemu 7.2, that server crashes in its signal handlers.
+@pytest.mark.parametrize("cpu", ["neoverse-n1", "cortex-a76"])
+def test_every_vector_query_runs(folder: Path, cpu: str) -> None:
     log = folder / "queries"
-    environment = emulated_server(folder, machine, cpu) | {"QUERY_LOG": str(log)}
+    environment = emulated_server(folder, "aarch64", cpu) | {"QUERY_LOG": str(log)}
     tests = [f"tests/postgres/{each}" for each in VECTOR_TESTS]
     command = [sys.executable, "-m", "pytest", "-q", "-p", "tests.processors.query_log", *tests]
     code, output = run(*command, f"--basetemp={folder / 'tests'}", environment=environment)
@@ -99,12 +94,23 @@ def test_every_vector_query_runs(folder: Path, machine: str, cpu: str) -> None:
     assert ran == set(vector_queries().values())
 
 
+@pytest.fixture(scope="module")
+def portable(tmp_path_factory) -> dict[str, str]:
+    """An environment whose hnswlib, unlike the installed one, is not built for this processor."""
+    target = tmp_path_factory.mktemp("portable")
+    install = [sys.executable, "-m", "pip", "install", "-qq", "--no-deps", "--no-cache-dir"]
+    install += ["--target", target, f"hnswlib=={version('hnswlib')}"]
+    subprocess.run(install, env=os.environ | {"HNSWLIB_NO_NATIVE": "1"}, check=True)
+    return os.environ | {"PYTHONPATH": str(target)}
+
+
 @pytest.mark.parametrize("cpu", ["IvyBridge", "Nehalem"])
-def test_a_start_and_the_doctor_name_the_way_out(folder: Path, cpu: str) -> None:
+def test_a_start_and_the_doctor_name_the_way_out(folder: Path, cpu: str, portable) -> None:
     workspace = ("--path", folder / "workspace")
     assert run(*COMMAND, "init", "--port", "0", *workspace)[0] == 0
     for command, expected in (("up", 1), ("doctor", 3)):
-        code, output = run("qemu-x86_64", "-cpu", cpu, *COMMAND, command, *workspace)
+        emulated = ("qemu-x86_64", "-cpu", cpu, *COMMAND, command, *workspace)
+        code, output = run(*emulated, environment=portable)
         assert code == expected, output
         assert "AVX2" in output
         assert "database.dsn" in output
@@ -113,9 +119,9 @@ def test_a_start_and_the_doctor_name_the_way_out(folder: Path, cpu: str) -> None
 @pytest.mark.parametrize(("machine", "cpu"), [("x86_64", "IvyBridge"), ("aarch64", "cortex-a72")])
 def test_a_first_start_notices_a_server_that_cannot_run(folder: Path, machine, cpu) -> None:
     """Only the server is emulated here, as if the node had overlooked a missing instruction."""
+    environment = emulated_server(folder, machine, cpu)
     workspace = ("--path", folder / "workspace")
     assert run(*COMMAND, "init", "--port", "0", *workspace)[0] == 0
-    environment = emulated_server(folder, machine, cpu)
     code, output = run(*COMMAND, "up", *workspace, environment=environment)
     assert code == 1
     assert "which this processor lacks" in output

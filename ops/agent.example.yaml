@@ -186,8 +186,9 @@ search:                             # [hot]
   reach: local                      # default for recalls; mesh also asks other nodes, auto only if local results are
                                     # weak, project only if this node does not keep everything. `mnemesh init` writes
                                     # project
-  index: auto                       # how vectors in RAM are searched: graph (HNSW), scan, or auto, which chooses the
-                                    # faster one
+  index: auto                       # how vectors in RAM are searched: graph (HNSW), scan, auto (the faster one), or
+                                    # prefer_graph (the graph, unless it fails the node's trial). `mnemesh init` writes
+                                    # prefer_graph
   weights: {}                       # overrides of the ranking signals' weights, such as {recency: 0}
 
 reranker:                           # [cold] a cross-encoder that rescores the best hits; needs onnxruntime

@@ -1392,6 +1392,8 @@ class IndexStatus(Record, frozen=True, kw_only=True):
     snapshot_bytes: int | None
     index: str
     measured_recall: float | None
+    index_reason: str
+    graph_searches: int
 
 
 class Item(Record, frozen=True, kw_only=True):

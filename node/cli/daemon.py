@@ -63,9 +63,11 @@ gossip:
   # listen: 0.0.0.0:3851
   # advertise: host.example:3851
 
-# A recall also asks other members of its project when this node does not keep everything.
 search:
+  # A recall also asks other members of its project when this node does not keep everything.
   reach: project
+  # The HNSW graph serves, unless the node measures that it is too inaccurate or too slow.
+  index: prefer_graph
 
 auth:
   mode: local

@@ -136,8 +136,12 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
     if hot["degraded"]:
         loaded += f"; incomplete: {hot['degraded']}"
     served = hot.get("index", "unknown")  # an older node does not say
+    if hot.get("index_reason"):
+        served += f", because {hot['index_reason']}"
     if hot.get("measured_recall") is not None:
-        served += f", which finds {hot['measured_recall']:.0%} of the ten nearest"
+        served += f"; the {hot['index']} finds {hot['measured_recall']:.0%} of the ten nearest"
+    if hot.get("graph_searches"):
+        served += f"; searches through the graph: {hot['graph_searches']:,}"
     snapshot = "none since startup"
     if hot["snapshot_at"]:
         snapshot = f"{_time(hot['snapshot_at'])}, {size(hot['snapshot_bytes'] or 0)}"

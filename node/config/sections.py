@@ -502,7 +502,8 @@ class SearchSection(Section):
     # default for recalls; mesh also asks other nodes, auto only if local results are weak, project
     # only if this node does not keep everything. `mnemesh init` writes project
     reach: Literal["local", "auto", "mesh", "project"] = "local"
-    # how vectors in RAM are searched: graph (HNSW), scan, or auto, which chooses the faster one
+    # how vectors in RAM are searched: graph (HNSW), scan, auto (the faster one), or prefer_graph
+    # (the graph, unless it fails the node's trial). `mnemesh init` writes prefer_graph
     index: IndexChoice = "auto"
     # overrides of the ranking signals' weights, such as {recency: 0}
     weights: dict[str, Annotated[float, Field(ge=0, le=100)]] = Field(default_factory=dict)

@@ -17,6 +17,7 @@ from node.index.residency import Residency
 from node.process.periodic import every
 from node.telemetry.metrics import EvictionMetrics
 from storage.health import Health
+from storage.hot.index_choice import FEW_RESIDENTS
 from storage.identity.clock import wall_ms
 from storage.postgres.pool import Database
 from storage.rows.memory import memories
@@ -46,20 +47,21 @@ class Eviction:
         """Wall clock in ms at the last tick, or at startup, which loads no expired memories."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Call `tick` every minute, and within 5 s of a lower ceiling, until cancelled."""
+        """Call `tick` every minute, and within 5 s of a lower ceiling or a change of index."""
         await every(
             self._interval, self.tick, name="eviction", health=self._health, task_status=task_status
         )
 
     def _interval(self) -> float:
-        stats = self._residency.graph.stats()
-        return 1.0 if stats.resident > stats.ceiling else INTERVAL_S
+        graph = self._residency.graph
+        stats = graph.stats()
+        is_urgent = stats.resident > stats.ceiling or graph.has_wrong_index
+        return 1.0 if is_urgent else INTERVAL_S
 
     async def tick(self) -> int:
         """Evict down to the ceiling, then one batch of idle memories; returns that batch's size.
 
-        Also flushes access counts, rebuilds the index if needed, and lets a large one choose
-        between graph and scan.
+        Also flushes access counts, rebuilds the index if needed, and runs a trial that is due.
         """
         started, before = trio.current_time(), len(self._residency.graph)
         if len(self._residency.graph) <= INLINE_RESIDENTS:
@@ -75,7 +77,7 @@ class Eviction:
             await trio.to_thread.run_sync(graph.rebuild, check, graph.needs_rebuild)
         elif before - len(graph) > INLINE_RESIDENTS:
             await trio.to_thread.run_sync(graph.release_rows)
-        if len(graph) > INLINE_RESIDENTS and not self._residency.is_importing:
+        if len(graph) > FEW_RESIDENTS and not self._residency.is_importing:
             await trio.to_thread.run_sync(graph.tune, check)
         return evicted
 

@@ -268,10 +268,13 @@ class Snapshots:
 
         `degraded` names the fault because of which the graph is not filled yet, if there is one.
         """
-        index, recall = self._residency.graph.serving()
+        graph = self._residency.graph
+        serving = graph.serving()
         return {
-            "index": index,
-            "measured_recall": recall,
+            "index": serving.name,
+            "index_reason": serving.reason,
+            "graph_searches": graph.stats().graph_searches_total,
+            "measured_recall": serving.recall,
             "degraded": self._residency.state.degraded,
             "started_from": self.start.source if self.start else None,
             "snapshot_refused": self.start.refused if self.start else None,

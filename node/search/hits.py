@@ -19,6 +19,8 @@ BETWEEN_PARTS: Final = " / "
 """Separator of entity, aspect (topic), group (subtopic) and key (name) in the path of a claim."""
 LEAST_MATCH: Final = 0.2
 """Minimum match between a query and a claim's path, 0 to 1; lower matches are ignored."""
+UNSTATED_IMPORTANCE: Final = 0.5
+"""A claim that was given no importance or confidence is stored with 0, and ranks with this."""
 SEARCH_HIT_SHARE: Final = 0.4
 """Fraction of the results reserved for vector and full-text hits, if there are enough."""
 
@@ -121,7 +123,7 @@ def claim_score(cosine: float, importance: float, match: float, weight: float) -
 
     "Rufus" answers the question for the name of Ada's dog by its path alone: Ada, pets, dog name.
     """
-    near = (1 - weight) * cosine + weight * importance
+    near = (1 - weight) * cosine + weight * (importance or UNSTATED_IMPORTANCE)
     return max(near, match) if match >= LEAST_MATCH else near
 
 

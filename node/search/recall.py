@@ -72,6 +72,7 @@ async def recall(
         result = await _nearest(context, search, started)
     else:
         result = await _answer(context, query, search, started, with_reranker)
+        context.residency.graph.note_recall_seconds(time.perf_counter() - started)
     residency = context.residency
     if cold := [hit.memory.id for hit in result.hits if hit.tier == "cold"]:
         residency.want(cold)

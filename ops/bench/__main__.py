@@ -24,7 +24,7 @@ NAMES: Final = {
     "sessions": "appends, contexts, and the hooks next to the last release's: [COMMIT] (2 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "backup": "encrypted backups, restores and erasures next to plain ones (30 minutes)",
-    "index": "graph next to scan, and the choice of auto; FOLDER is a .npy of vectors (10 minutes)",
+    "index": "graph next to scan, and the node's choice; FOLDER is a .npy of vectors (10 minutes)",
     "smoke": "each of these at its smallest size, to see that it runs: [NAME ...]",
 }
 MODULES: Final = {
@@ -75,7 +75,8 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         "--part",
         help="gossip, ask: run only this part; quality: bundled, minilm or signals;"
         " peers: ambitions, for only the recalls next to pgvector;"
-        " against: users, or laptop for the start and idling (3 minutes)",
+        " against: users, index for --size general memories,"
+        " or laptop for the start and idling (3 minutes)",
     )
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="gossip: draw the walk as SVG")

@@ -12,8 +12,9 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from itertools import groupby
 from pathlib import Path
@@ -22,12 +23,15 @@ from typing import Any, Final
 from rich.console import Console
 
 from ops.bench import laptop, quality_tasks
+from ops.bench.bench_node import NEW_SEARCH, cpu_s
+from ops.bench.real_corpus import RealCorpus
 from ops.bench.releases import LAST_RELEASE, export
 from ops.bench.result import Result, Timing, Turns
 from ops.bench.text_tasks import TextTask, changed_words, docstrings, ndcg, rank_of
 from ops.bench.users.population import User, questions
 from ops.corpus import real_texts
 from ops.mesh.nodes import ROOT, Node
+from storage.hot.index_choice import FEW_RESIDENTS
 
 SIZE: Final = 1_784
 MOST_TIME: Final = 1.1
@@ -42,6 +46,9 @@ USER_SIZE: Final = 18
 """One-line texts of each user; the median among the users who ask in `bench users`."""
 USER_RECALLS: Final = 200
 CHATS: Final = 2
+MOST_WITH_GRAPH: Final = 1.2
+"""How many times as long a recall or a write may take while the HNSW graph serves."""
+SETTLE_S: Final = 600.0
 
 
 class Side:
@@ -70,6 +77,8 @@ def run(
     """Run the benchmark; `folders` are the data's folder and, optionally, the commit."""
     if part == "laptop":
         return _laptop(console, [each for each in folders if not Path(each).is_dir()], size / SIZE)
+    if part == "index":
+        return _index(console, folders[-1] if folders else LAST_RELEASE, RealCorpus(size, texts))
     tasks = quality_tasks.load(Path(folders[0])) if folders else []
     talks = next((each for each in tasks if each.corpora[0].turns[0].speaker), None)
     if talks is None:
@@ -79,14 +88,7 @@ def run(
         return 2
     commit = folders[1] if len(folders) > 1 else LAST_RELEASE
     result = Result("against")
-    with tempfile.TemporaryDirectory(prefix="mnb-") as scratch, ExitStack() as stack:
-        root = Path(scratch)
-        root.chmod(0o755)
-        earlier = export(commit, root / "earlier")
-        sides = [
-            stack.enter_context(_side(root / name, checkout))
-            for name, checkout in (("A", ROOT), ("B", earlier))
-        ]
+    with _both_sides(commit) as sides:
         if part != "users":
             _notes(sides, docstrings(size), result)
             _conversations(sides, talks, result)
@@ -107,9 +109,57 @@ def _laptop(console: Console, commits: Sequence[str], share: float) -> int:
     return 0
 
 
+def _index(console: Console, commit: str, corpus: RealCorpus) -> int:
+    """Time recalls and writes among general memories, once the node has chosen its index."""
+    result = Result("against")
+    with _both_sides(commit) as sides:
+        _add_agent(sides, "notes")
+        drafts = [{"content": text} for text in corpus.texts]
+        _Comparison(sides, "remember_batch", 5).run("notes", _batches(drafts))
+        _wait_until_tuned(sides)
+        hot = sides[0].node.api.get("/api/status")["hot"]
+        result.figures |= {"index": hot["index"], "reason": hot["index_reason"]}
+        most = MOST_WITH_GRAPH if hot["index"] == "graph" else MOST_TIME
+        asked = [{"q": each.text} for each in corpus.questions]
+        _Comparison(sides, "recall").run("notes", asked).check_time(result, "default recall", most)
+        fast = [each | {"fast": True} for each in asked]
+        _Comparison(sides, "recall").run("notes", fast).show_time(result, "fast recall")
+        written = [{"content": each.text} for each in corpus.questions[:SINGLES]]
+        _Comparison(sides, "remember").run("notes", written).check_time(result, "remember", most)
+    result.show(console, commit)
+    return 0 if result.ok else 1
+
+
+def _wait_until_tuned(sides: Sequence[Side]) -> None:
+    """Wait until this checkout's node has run its trial, and both nodes are loaded and idle."""
+    deadline = time.monotonic() + SETTLE_S
+    while time.monotonic() < deadline:
+        before = sum(cpu_s(side.node) for side in sides)
+        time.sleep(5)
+        is_idle = sum(cpu_s(side.node) for side in sides) - before < 0.25
+        own, other = (side.node.api.get("/api/status") for side in sides)
+        is_tuned = "in a trial" in own["hot"]["index_reason"] or own["resident"] <= FEW_RESIDENTS
+        if is_idle and is_tuned and not (own["cold"] or other["cold"]):
+            return
+    raise SystemExit(f"the nodes were still busy after {SETTLE_S:.0f} seconds")
+
+
+@contextmanager
+def _both_sides(commit: str) -> Iterator[list[Side]]:
+    """This checkout's side, and that of the commit."""
+    with tempfile.TemporaryDirectory(prefix="mnb-") as scratch:
+        root = Path(scratch)
+        root.chmod(0o755)
+        earlier = export(commit, root / "earlier")
+        with _side(root / "A", ROOT) as own, _side(root / "B", earlier) as other:
+            yield [own, other]
+
+
 @contextmanager
 def _side(workspace: Path, checkout: Path) -> Iterator[Side]:
-    config = {"network": {"port": 0}}
+    config: dict[str, Any] = {"network": {"port": 0}}
+    if checkout == ROOT:
+        config["search"] = NEW_SEARCH
     node = Node(workspace.name, workspace, workspace.with_suffix(".log"), 0, config, root=checkout)
     node.write_config()
     command = [
@@ -150,12 +200,16 @@ class _Comparison:
                 self.answers[at] += answers
         return self
 
-    def check_time(self, result: Result, name: str) -> None:
+    def show_time(self, result: Result, name: str) -> float:
+        """Add the times to the table; returns the median time by the earlier commit's."""
         own, other = (each.whole for each in self._turns)
         result.compare(name, 1, own, other)
-        ratio = statistics.median(own.latencies) / statistics.median(other.latencies)
+        return statistics.median(own.latencies) / statistics.median(other.latencies)
+
+    def check_time(self, result: Result, name: str, most: float = MOST_TIME) -> None:
+        ratio = self.show_time(result, name)
         result.check(
-            name.replace(" ", "_"), "median time by the earlier commit's", ratio, "<=", MOST_TIME
+            name.replace(" ", "_"), "median time by the earlier commit's", ratio, "<=", most
         )
 
     def check_rate(self, result: Result, name: str, least: float) -> None:

@@ -21,6 +21,8 @@ from ops.mesh.nodes import Node, NodeFailed, await_exit, processes_below
 from storage.errors import MnemeshError
 
 START_S: Final = 180.0
+NEW_SEARCH: Final = {"index": "prefer_graph"}
+"""As in a new workspace."""
 
 
 def on_a_node(
@@ -38,6 +40,7 @@ def on_a_node(
     root = Path(tempfile.mkdtemp(prefix="mnb-"))
     root.chmod(0o755)
     config = {"network": {"port": 0}, "eviction": {"ceiling": 2 * ceiling}, **sections}
+    config["search"] = NEW_SEARCH | sections.get("search", {})
     node = Node("B", root / "B", root / "B.log", 0, config)
     node.write_config()
     result = Result(name)

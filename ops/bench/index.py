@@ -1,4 +1,4 @@
-"""The hot graph's two vector searches on the same real vectors, and which one `auto` chooses."""
+"""The hot graph's two vector searches on the same real vectors, and which one a node chooses."""
 
 from __future__ import annotations
 
@@ -17,14 +17,12 @@ from ops.bench.synthetic import Vectors
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.hot.state import EF_POWER, EF_RESIDENTS
-from storage.hot.trial import EFS, LEAST_RECALL
+from storage.hot.tuner import EFS, LEAST_RECALL
 from storage.model import MemoryKind, Resident, Visibility
 
 ASKED: Final = 200
 ROUND: Final = 20
 """Searches of one side before the other has its turn."""
-CLOSE: Final = 0.8
-"""A search that is at least this share as fast as the other is no wrong choice."""
 
 
 def run(
@@ -38,15 +36,16 @@ def run(
         corpus = RealCorpus(size, texts)
         asked, vectors = np.array([x.vector for x in corpus.questions[:ASKED]]), corpus.vectors
     least = [float(np.partition(vectors @ each, -TOP)[-TOP]) - TIE for each in asked]
-    result, settings = Result("index"), HotSettings(ceiling=2 * len(vectors))
+    result = Result("index")
+    settings = HotSettings(ceiling=2 * len(vectors), index="prefer_graph")
     result.figures |= {"vectors": len(vectors), "dimensions": vectors.shape[1]}
 
     graph = _filled(vectors, settings)
     begun = time.process_time()
     graph.tune()
-    chosen, own_recall = graph.serving()
-    result.figures |= {"auto": chosen, "trial_cpu_s": round(time.process_time() - begun, 1)}
-    result.figures["recall_in_status"] = own_recall
+    chosen, own_recall, reason = graph.serving()
+    result.figures |= {"chosen": chosen, "trial_cpu_s": round(time.process_time() - begun, 1)}
+    result.figures |= {"reason": reason, "recall_in_status": own_recall}
 
     if chosen == "graph":
         scan = _filled(vectors, replace(settings, index="scan"))
@@ -55,9 +54,8 @@ def run(
     (scan_recall, scan_ms), (graph_recall, graph_ms) = _measured([scan, graph], asked, least)
     result.figures |= {"scan_recall": scan_recall, "scan_ms": round(scan_ms, 3)}
     result.figures |= {"graph_recall": graph_recall, "graph_ms": round(graph_ms, 3)}
-    own = graph_ms if chosen == "graph" else scan_ms
-    speed = min(scan_ms, graph_ms) / own
-    result.check("auto_speed", f"the {chosen} by the faster search", speed, ">=", CLOSE)
+    own = graph_recall if chosen == "graph" else scan_recall
+    result.check("chosen_recall", f"recall@10 of the {chosen}", own, ">=", LEAST_RECALL)
     result.show(console, "")
     return 0 if result.ok else 1
 
@@ -69,7 +67,7 @@ def _best_graph(
     settings = replace(settings, index="graph")
     graph, scale = _filled(vectors, settings), max(len(vectors) / EF_RESIDENTS, 1) ** EF_POWER
     for ef in EFS:
-        graph.set_limits(replace(settings, ef=max(round(ef / scale), TOP)))
+        graph.set_limits(replace(settings, ef=max(round(ef / scale), 1)))
         if _measured([graph], asked, least)[0][0] >= LEAST_RECALL:
             break
     return graph

@@ -226,7 +226,7 @@ def ask(node: Node, task: Task, *, fast: bool = False) -> float:
 
 def configure(node: Node, search: Mapping[str, object]) -> None:
     """Reload the node with these settings of `search` in place of the defaults."""
-    node.write_config({"search": dict(search)})
+    node.write_config({"search": node.config["search"] | dict(search)})
     node.api.post("/api/reload", {})
 
 

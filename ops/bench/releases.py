@@ -9,7 +9,7 @@ from typing import Final
 
 from ops.mesh.nodes import ROOT, compile_kernels
 
-LAST_RELEASE: Final = "ad64d274"  # 0.4
+LAST_RELEASE: Final = "50ebb5d7"  # 0.5
 
 
 def export(commit: str, folder: Path) -> Path:

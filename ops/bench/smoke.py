@@ -28,7 +28,7 @@ DATA: Final = "DATA"
 SMALLEST: Final = {
     "quality": [f"{DATA} --part bundled"],
     "peers": ["--size 300"],
-    "against": [f"{DATA} --size 600", "--part laptop --size 100"],
+    "against": [f"{DATA} --size 600", "--part laptop --size 100", "--part index --size 200"],
     "million": ["--size 1000"],
     "users": ["--size 1000"],
     "gossip": [

@@ -117,7 +117,11 @@ def run(options: argparse.Namespace, documents: Sequence[Document], console: Con
         return 2
     root = new_root()
     ceiling = options.ceiling or ceiling_for(writers)
-    mesh = MeshRun(root, create_nodes(root, names, ceiling, tuned=False), writers, console, ceiling)
+    nodes = create_nodes(root, names, ceiling, tuned=False)
+    for node in nodes:
+        node.config["search"] = {"index": "graph"}  # however low the ceiling is
+        node.write_config()
+    mesh = MeshRun(root, nodes, writers, console, ceiling)
     total = sum(len(writer.documents) for writer in writers)
     console.print(
         f"[bold]mnemesh[/]: {len(names)} nodes, {len(writers)} agents, {total:,} texts; workspaces "

@@ -125,6 +125,14 @@ def check_own_recall(mesh: MeshRun, rng: random.Random) -> None:
         )
         mesh.say(f"{found} of {len(asked)} memories are the first hit for their own text")
         mesh.say(f"{half} are among the first {TOP} hits when a quarter of the words is missing")
+        mesh.findings.check(
+            "graph_searches",
+            "searches that went through the HNSW graph",
+            sum(node.api.get("/api/status")["hot"]["graph_searches"] for node in mesh.nodes),
+            ">=",
+            len(asked),
+            "storage/hot/searcher.py",
+        )
         check_tiers(mesh, cold, returned)
 
 

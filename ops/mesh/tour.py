@@ -20,7 +20,7 @@ from ops.mesh.forget_checks import recover, reload_config
 from ops.mesh.mesh_run import PROJECT, MeshRun, mesh_of
 from ops.mesh.nodes import Node, create_nodes
 
-CEILING: Final = 10  # memories in a node's RAM
+CEILING: Final = 10  # memories in the RAM of node A
 WAIT_S: Final = 90.0
 AGENTS: Final = {"A": "manager", "B": "cook", "C": "admin"}
 INTERESTS: Final = {
@@ -35,6 +35,7 @@ SERVER: Final = "The database server listens on port 5433."
 WANTED_BY: Final = {SOUP: "B", TROUT: "B", BACKUP: "C", SERVER: "C"}
 """What the manager shares, and the one other node that should get each memory."""
 BOOKINGS: Final = [f"Table {number} is booked for Friday." for number in range(1, 21)]
+HOSTS: Final = [f"Host {number} stands in rack {number % 17}." for number in range(400)]
 SHOWN_TIERS: Final = ("pg.memories", "pg.embeddings", "pg.diffs", "hnsw.slot")
 
 
@@ -44,6 +45,11 @@ def prepare(root: Path, console: Console) -> MeshRun:
     for node in nodes:
         node.config["auth"] = {"mode": "local"}
         node.config["erasure"] = {"backup_window": "auto"}
+        node.config["search"] = {"index": "prefer_graph"}
+        if node.name == "A":
+            node.config["search"] = {"index": "graph"}  # so that its erasure has links to remove
+        else:
+            del node.config["eviction"]
         node.write_config()
     return MeshRun(root, nodes, [], console, CEILING, shows_seconds=False)
 
@@ -65,6 +71,7 @@ class Tour:
             "Remember on node A": self.remember,
             "Gossip takes each memory to the interested node": self.gossip,
             "Recall on the other nodes": self.recall,
+            "Search through the HNSW graph": self.search_graph,
             "Evict to the cold tier, and reload": self.evict_and_reload,
             "Forget a memory on every node": self.forget,
             "Reload a TTL with SIGHUP": self.reload_ttl,
@@ -118,6 +125,22 @@ class Tour:
             self._say(f"The {AGENTS[node.name]} asks node {node.name}: {question}")
             self._say(f"  -> {found}")
             self._expect(f"the answer to {question!r}", found, answer)
+
+    def search_graph(self) -> None:
+        node = self.mesh.node("C")
+        notes = [{"content": text, "visibility": "private"} for text in HOSTS]
+        node.api.post("/api/memory/remember/batch", {"agent_id": AGENTS["C"], "memories": notes})
+        self._say(f"The admin adds {len(HOSTS)} private notes, so node C links its vectors.")
+        before = node.api.get("/api/status")["hot"]["graph_searches"]
+        question = "At what time do we save a copy of our data each night?"
+        found = [hit["content"] for hit in node.api.recall(AGENTS["C"], question, 1, fast=True)]
+        self._expect(f"the answer to {question!r}", found, [BACKUP])
+        self._say(f"The admin asks by meaning alone: {question}")
+        self._say(f"  -> {found[0]}")
+        hot = node.api.get("/api/status")["hot"]
+        served = (hot["index"], hot["graph_searches"] > before)
+        self._expect("that the graph answered", served, ("graph", True))
+        self._say("The status of node C confirms that the graph answered.")
 
     def evict_and_reload(self) -> None:
         api = self.home.api

@@ -27,6 +27,7 @@ from storage.hot.residents import OBJECT_BYTES, Residents
 from storage.hot.searcher import Searcher
 from storage.hot.settings import HotSettings, resident_bytes
 from storage.hot.state import START_CAPACITY, HotState
+from storage.hot.tuner import Tuner
 from storage.hot.writer import Writer
 from storage.model import Resident
 from storage.row_table import describe, described_rows
@@ -62,9 +63,11 @@ class HotGraph:
         rebuilder = Rebuilder(self._state)
         self.rebuild = rebuilder.rebuild
         self.needs_rebuild = rebuilder.needs_rebuild
-        self.tune = rebuilder.tune
-        self.serving = rebuilder.serving
         self.release_rows = rebuilder.release_rows
+        tuner = Tuner(self._state, rebuilder)
+        self.tune = tuner.tune
+        self.serving = tuner.serving
+        self.note_recall_seconds = self._state.chooser.recall_seconds.append
         writer = Writer(self._state)
         self.insert = writer.insert
         self.plan_eviction = writer.plan_eviction
@@ -148,7 +151,13 @@ class HotGraph:
             rebuilds_total=state.rebuilds,
             searches_total=state.searches,
             changes_total=state.changes,
+            graph_searches_total=state.graph_searches,
         )
+
+    @property
+    def has_wrong_index(self) -> bool:
+        """Whether a rebuild must change between graph and scan. It needs no lock."""
+        return self._state.has_wrong_index
 
     @property
     def is_busy(self) -> bool:
@@ -229,8 +238,8 @@ class HotGraph:
 
     @contextmanager
     def growing_to(self, residents: int) -> Iterator[None]:
-        """Announce a load of general residents, so that no links are made only to be dropped."""
-        self._state.expected = residents
+        """Announce the size after a load, so that no links are made only to be dropped."""
+        self._state.expected = self._state.index.live + residents - len(self)
         try:
             yield
         finally:
@@ -286,7 +295,7 @@ class HotGraph:
             unlinked.add(labels[personal], units[personal])
             if flat is not None:
                 flat.add(labels[~personal].tolist(), units[~personal])
-        if state.scans(len(used) - len(unlinked)):
+        if state.needs_signs(len(used) - len(unlinked)):
             rows.codes.add_signs(used)
         rows.describe(used, image.described)
         residents = Residents(rows)
@@ -299,18 +308,13 @@ class HotGraph:
             state.rows, state.residents, state.index = rows, residents, index
             state.next_serial = image.next_serial  # serial number of the next index label
             state.has_erased_slots, state.moved = True, None
-            # The choice between graph and scan holds until the residents have doubled or halved.
-            state.tried_at = image.tried_at
-            state.measured_ef = (image.winning_ef, image.tried_at) if image.winning_ef else None
+            state.chooser.verdict = image.verdict
 
     def _image(self) -> Image:
         state = self._state
         labels = state.rows.live_labels()
         rows, index = labels & ROW_MASK, state.index
         heat, last_ms = state.rows.heat[rows], state.rows.last_ms[rows]
-        ef, tried_at = state.measured_ef or (0, state.tried_at)
-        if index.is_flat and ef:  # `search.index: scan` has dropped the links since
-            ef = tried_at = 0
         return Image(
             residents=list(state.residents),
             labels=labels,
@@ -323,6 +327,5 @@ class HotGraph:
             ).ravel(),
             described=described_rows(state.rows.table, rows),
             is_flat=index.is_flat,
-            tried_at=tried_at,
-            winning_ef=ef,
+            verdict=state.chooser.verdict,
         )

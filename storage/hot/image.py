@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from storage.errors import MnemeshError
 from storage.hot.columns import ROW_BITS, ROW_MASK
+from storage.hot.index_choice import Verdict
 from storage.hot.settings import HotSettings
 from storage.model import EXEMPT_KINDS, Resident
 from storage.row_table import ROW, Described
@@ -97,10 +98,8 @@ class Image:
     """The columns that a search reads, for each resident."""
     is_flat: bool = False
     """Whether `unlinked` has all vectors, and not only those of users."""
-    tried_at: int = 0
-    """The size at which graph and scan were compared, so that a start need not repeat that."""
-    winning_ef: int = 0
-    """The `ef` with which the graph won; 0 if the scan did."""
+    verdict: Verdict | None = None
+    """The result of the graph's last trial, so that a start need not repeat it."""
 
     def have_user(self) -> NDArray[np.bool_]:
         """Which residents belong to a user."""
@@ -113,7 +112,7 @@ class Image:
             raise BadImage("the image uses a different vector space")
         if (state["M"], state["ef_construction"]) != (settings.m, settings.ef_construction):
             raise BadImage("the parameters of the index have changed")
-        if max(count, state["max_elements"]) > settings.ceiling:  # the most residents allowed
+        if count > settings.ceiling or state["max_elements"] > settings.slot_limit:
             raise BadImage("the image is larger than the ceiling")
         # Exempt kinds (long-lived summaries, descriptions of agents) are never evicted.
         if sum(each.kind in EXEMPT_KINDS for each in self.residents) > settings.ceiling // 2:

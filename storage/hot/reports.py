@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import msgspec
 
@@ -69,3 +70,16 @@ class HotStats(msgspec.Struct, frozen=True):
     searches_total: int
     changes_total: int = 0
     """Residents written or removed."""
+    graph_searches_total: int = 0
+    """The searches that went through the HNSW graph."""
+
+
+class Serving(NamedTuple):
+    """What searches the vectors of the general residents."""
+
+    name: str
+    """`graph` or `scan`."""
+    recall: float | None
+    """Its recall@10; None until that is measured."""
+    reason: str
+    """Completes a sentence after "because"."""

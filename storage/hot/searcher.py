@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
+from itertools import compress
 from typing import Final, cast
 
 import numpy as np
@@ -31,6 +32,8 @@ FETCH_MARGIN: Final = 1.5
 """Factor by which the graph is asked for more neighbours than the viewer is expected to need."""
 FETCH_LIMIT: Final = 2_048
 """Above this many neighbours a scan is as fast as the graph."""
+NARROW_SHARE: Final = 0.25
+"""A viewer who sees less than this share of the residents is served from a list of its rows."""
 SELECTIVE_SHARE: Final = 16
 """The field index serves filters that at most 1/16 of the residents pass, or at most
 SELECTIVE_ROWS. With more, it is faster to check the best rows of a search."""
@@ -61,11 +64,13 @@ class Searcher:
         """The residents that a viewer sees: the general ones, and those of its user.
 
         `words` are those of the general residents. The graph supplies their `wanted` neighbours of
-        `unit` where it is faster than a scan. `mean_words` is as for `Packed`.
+        `unit` unless the search is narrow. `mean_words` is as for `Packed`.
         """
         state, parts = self._state, []
         residents, table, used = state.residents, state.rows.table, state.rows.used
         state.searches += 1
+        if unit is not None:
+            state.chooser.narrow_searches += 1  # unless `_near_by_graph` resets the count
         chosen = selected = None
         if filters.is_indexed:
             most = max(SELECTIVE_ROWS, len(residents) // SELECTIVE_SHARE)
@@ -103,20 +108,16 @@ class Searcher:
         chosen: NDArray[np.bool_] | None = None,
     ) -> Part:
         """The rows of the classes that are `seen`. Filters may have listed all that can pass."""
-        state, near = self._state, None
-        residents, index = state.residents, state.index
+        state = self._state
+        residents = state.residents
         is_exact = (visible if rows is None else len(rows)) <= state.settings.exact_limit
-        is_linked = not (rows is not None or is_exact or index.is_flat or state.is_scanned)
-        if rows is None and (is_linked or 4 * visible < state.rows.used):
-            classes = [x for x, is_seen in zip(residents.classes.by_number, seen) if x and is_seen]  # noqa: B905
-            if any(each.has_user for each in classes):  # whose rows are neither linked nor listed
-                is_linked = False
-            elif 4 * visible < state.rows.used:
-                rows = residents.rows_of_agents({each.agent_id for each in classes})
-        count = math.ceil(FETCH_MARGIN * wanted * index.live / visible)
-        if is_linked and unit is not None and count <= FETCH_LIMIT:
-            labels = index.nearest(unit, count, state.ef)
-            near = None if labels is None else (labels & ROW_MASK).astype(np.int32)
+        near = None
+        if rows is None and not self._includes_users(seen):  # users' rows are not linked or listed
+            if unit is not None:
+                near = self._near_by_graph(unit, wanted, visible)
+            if visible < NARROW_SHARE * state.rows.used:
+                classes = compress(residents.classes.by_number, seen)
+                rows = residents.rows_of_agents({each.agent_id for each in classes if each})
         return Part(
             state.rows.table,
             state.rows.used,
@@ -129,6 +130,25 @@ class Searcher:
             records=residents.by_row,
             is_exact=is_exact,
         )
+
+    def _includes_users(self, seen: NDArray[np.int8]) -> bool:
+        classes = compress(self._state.residents.classes.by_number, seen)
+        return any(each.has_user for each in classes if each)
+
+    def _near_by_graph(self, unit: Vector, wanted: int, visible: int) -> Rows | None:
+        """Rows among which the viewer should find `wanted` neighbours; None if the scan serves."""
+        state = self._state
+        index = state.index
+        count = math.ceil(FETCH_MARGIN * wanted * index.live / visible)
+        is_narrow = visible < NARROW_SHARE * index.live and state.settings.index != "graph"
+        if is_narrow or count > FETCH_LIMIT:
+            return None
+        state.chooser.narrow_searches = 0
+        labels = index.nearest(unit, count, state.ef) if state.has_usable_graph else None
+        if labels is None:
+            return None
+        state.graph_searches += 1
+        return (labels & ROW_MASK).astype(np.int32)
 
     @property
     def table(self) -> Table:
@@ -172,15 +192,20 @@ class Searcher:
         if self._state.on_search is not None:
             self._state.on_search(seconds)
 
-    def general(self, unit: Vector, count: int, *, by_scan: bool = False) -> NDArray[np.int64]:
-        """The labels of the nearest residents without a user, for measuring the index."""
+    def general(
+        self, unit: Vector, count: int, among: NDArray[np.int64] | None = None
+    ) -> NDArray[np.int64]:
+        """The labels of the nearest residents without a user, for measuring the index.
+
+        They are found by the scan, or `among` the labels that a graph has returned.
+        """
         state = self._state
         seen = np.array([bool(x and not x.has_user) for x in state.residents.classes.by_number])
         visible = max(state.residents.general, 1)
-        part = self._general(seen.view(np.int8), visible, (), None if by_scan else unit, count)
-        rows = [row for _, row, _ in nearest(Scope([part], _ALWAYS), unit, count + SPARE)]
-        best = np.argsort(self.exact_cosines(rows, unit), kind="stable")[::-1][:count]
-        return state.rows.labels.take(np.array(rows, np.intp)[best])
+        listed = None if among is None else (among & ROW_MASK).astype(np.int32)
+        part = self._general(seen.view(np.int8), visible, (), None, count, listed)
+        rows = [row for _, row, _ in nearest(Scope([part], _ALWAYS), unit, count)]
+        return state.rows.labels.take(np.array(rows, np.intp))
 
     def search(
         self, vector: Vector, k: int, *, accept: Callable[[Resident], bool] | None = None

@@ -7,7 +7,7 @@ from typing import Literal
 
 from storage.errors import InvalidInput
 
-IndexChoice = Literal["auto", "graph", "scan"]
+IndexChoice = Literal["auto", "prefer_graph", "graph", "scan"]
 
 DAY_MS = 86_400_000
 MAX_CEILING = 1 << 27
@@ -54,11 +54,11 @@ class HotSettings:
     ef_construction: int = 100
     """Size of the HNSW candidate list of an insert."""
     ef: int = 60
-    """Size of the HNSW candidate list of a search; scaled up above 40,000 residents."""
+    """Size of the HNSW candidate list of a search in a small graph, until a trial sets it."""
     batch: int = 500
     """Maximum residents chosen for eviction at a time."""
     exact_limit: int = 4_000
-    """A search over at most this many residents compares them all."""
+    """A scan of at most this many residents compares them all."""
     dead_share: float = 1 / 3
     """Share of dead (deleted) slots above which the index is rebuilt."""
     threads: int = 2
@@ -66,7 +66,15 @@ class HotSettings:
     seed: int = 100
     """Seed of HNSW's random level assignment."""
     index: IndexChoice = "auto"
-    """`graph` always links the vectors, `scan` never does, and `auto` measures which is faster."""
+    """`graph` always links the vectors, and `scan` never does. See `index_choice` for the rest."""
+    spare_slots: int = 10_000
+    """Slots beyond the ceiling, at most as many again. They keep the inserts into a full graph
+    quick between its rebuilds, since reusing a dead slot takes ten times as long."""
+
+    @property
+    def slot_limit(self) -> int:
+        """The most slots, live and dead, of the HNSW index."""
+        return self.ceiling + min(self.ceiling, self.spare_slots)
 
     def for_dimension(self, dimension: int) -> HotSettings:
         """These settings with a ceiling in bytes converted to a number of residents."""

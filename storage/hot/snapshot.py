@@ -49,6 +49,7 @@ from storage.hot.image import (
     residents_of,
     whole_index,
 )
+from storage.hot.index_choice import Verdict
 from storage.identity import records
 from storage.model import NodeId
 from storage.row_table import ROW
@@ -301,8 +302,7 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         "stamp": {name: getattr(stamp, name) for name in SnapshotStamp.__slots__ if name != "mark"},
         "residents": len(image.residents),
         "flat": image.is_flat,
-        "tried_at": image.tried_at,
-        "winning_ef": image.winning_ef,
+        "verdict": image.verdict and list(image.verdict),
         "next_serial": image.next_serial,  # counter from which new labels are made
         "index": index_scalars(image.index),
         "words": saved_words.totals_of(image.words),
@@ -361,13 +361,12 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
             unlinked=columns["unlinked"],
             described=columns["described"],
             is_flat=header["flat"],
-            tried_at=int(header.get("tried_at", 0)),
-            winning_ef=int(header.get("winning_ef", 0)),
+            verdict=msgspec.convert(header.get("verdict"), Verdict | None),
         )
         stamp = SnapshotStamp(**header["stamp"], mark=mark)
     except BadImage as error:
         raise SnapshotRefused(f"inconsistent: {error}") from error
-    except (KeyError, TypeError) as error:
+    except (KeyError, TypeError, msgspec.ValidationError) as error:
         raise SnapshotRefused("inconsistent: the header is incomplete") from error
     except ValueError as error:
         raise SnapshotRefused(f"inconsistent: {error}") from error

@@ -19,6 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.hot.columns import Rows, label_of
+from storage.hot.index_choice import Choice, IndexChooser
 from storage.hot.residents import Residents
 from storage.hot.settings import HotSettings
 from storage.hot.shadow_index import ShadowIndex
@@ -30,15 +31,15 @@ from storage.vectors.signs import MIN_DIMENSION
 
 START_CAPACITY: Final = 1_024
 """Slots of a new index."""
-EF_RESIDENTS: Final = 40_000
+EF_RESIDENTS: Final = 1_500
 """Number of residents up to which a search uses `settings.ef` unscaled."""
 EF_POWER: Final = 2 / 3
 """Exponent of that scaling. With 1/2, recall@10 in a million was 0.957 to 0.970 across builds."""
+MAX_EF: Final = 1_500
 SCAN_RESIDENTS: Final = 4_000
-"""Residents from which a scan of sign bits is faster than a graph search that finds 98 % of the
-neighbours in real text."""
-TRIAL_COMPONENTS: Final = 50_000_000
-"""Residents times dimensions from which the graph may beat the scan, so that `auto` tries it."""
+"""Residents from which a scan picks a short list by sign bits."""
+LINKED_AT_ONCE: Final = 500
+"""An insert links up to this many residents itself, in about 20 ms. More need a rebuild."""
 MOST_MOVED: Final = 20_000
 """Memories that enter or leave the graph before it stops listing them."""
 MAX_LONG_CHARACTERS: Final = 8 << 20
@@ -93,7 +94,9 @@ class HotState:
         capacity = min(START_CAPACITY, settings.ceiling)
         self.lock = FairLock()
         self.write_lock = FairLock()
-        self.index = LabelIndex(dim, capacity, settings)
+        self.chooser = IndexChooser(dim)
+        is_linked = settings.index == "graph"
+        self.index = LabelIndex(dim, capacity, settings) if is_linked else FlatIndex(dim, settings)
         self.rows = Rows(dim, capacity)
         self.residents = Residents(self.rows)
         self.shadow: ShadowIndex | None = None
@@ -101,65 +104,72 @@ class HotState:
         self.has_erased_slots = False
         """Whether the dead slots came zeroed from a snapshot."""
         self.expected = 0
-        """Residents that a running load will reach."""
+        """The most general residents that a running load will reach."""
         self.moved: set[bytes] | None = None
         """The memories that were added or removed since `Searcher.take_moved`; None if unknown."""
-        self.measured_ef: tuple[int, int] | None = None
-        """The `ef` at which the graph was accurate and faster than the scan, and its size then."""
-        self.tried_at = 0
-        """The number of general residents when `auto` last compared graph and scan."""
+        self.graph_searches = 0
+        """The searches that went through the HNSW graph."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0
         self.next_serial = 1
         """Serial number of the next label."""
         self.on_search: Callable[[float], None] | None = None
         self.on_rebuild: Callable[[float], None] | None = None
 
-    @property
-    def is_scanned(self) -> bool:
-        """Whether searches scan the sign bits instead of following the links."""
-        may_scan = self.index.is_flat or not self._keeps_links
-        return may_scan and self.scans(self._weighed(self.index.live))
-
-    def scans(self, residents: int) -> bool:
-        """Whether a scan serves so many residents better than the graph."""
+    def needs_signs(self, residents: int) -> bool:
+        """Whether a scan of so many residents uses their sign bits."""
         return residents >= SCAN_RESIDENTS and self.dim >= MIN_DIMENSION
 
     @property
-    def is_worth_a_trial(self) -> bool:
-        """Whether the graph may be faster than the scan."""
-        return self.index.live * self.dim >= TRIAL_COMPONENTS or self.measured_ef is not None
-
-    def _needs_no_links(self, residents: int) -> bool:
-        if self.settings.index == "scan":
-            return True
-        return not self._keeps_links and self.scans(residents)
+    def choice(self) -> Choice:
+        """Whether the general residents should be linked now, and why."""
+        index = self.index
+        is_linked = not index.is_flat
+        return self.chooser.choose(self.settings, index.live, self.expected, is_linked=is_linked)
 
     @property
-    def _keeps_links(self) -> bool:
-        choice = self.settings.index
-        return choice == "graph" or (choice == "auto" and self.measured_ef is not None)
+    def has_usable_graph(self) -> bool:
+        """Whether a search can follow the links."""
+        return not (self.index.is_flat or self.index.is_disconnected)
 
-    def drop_links(self) -> None:
+    @property
+    def has_wrong_index(self) -> bool:
+        """Whether the links must be made, mended or dropped."""
+        return self.index.is_disconnected or self.choice.wants_graph == self.index.is_flat
+
+    def general_labels(self) -> NDArray[np.int64]:
+        """The labels of the residents without a user."""
+        labels = self.rows.live_labels()
+        return labels[~self.index.unlinked.are_stored(labels)]
+
+    def drop_unwanted_links(self) -> None:
         """Replace the HNSW index by a flat one if it is, or will soon be, only scanned."""
-        if not self.index.is_flat and self._needs_no_links(max(self.index.live, self.expected)):
+        if not self.index.is_flat and not self.choice.wants_graph:
             self.index = FlatIndex.of(self.index, self.rows.live_labels(), self.settings)
 
-    @property
-    def stays_flat(self) -> bool:
-        """Whether the index is flat, and neither its size nor the settings ask for links."""
-        residents = self._weighed(max(self.index.live, self.expected))
-        return self.index.is_flat and self._needs_no_links(residents)
-
-    def _weighed(self, residents: int) -> int:
-        """A flat index is scanned down to fewer residents, or it would be linked time and again."""
-        return residents + residents // 4 * self.index.is_flat
+    def _link_if_small(self) -> None:
+        """Link a flat index that has just become large enough for a graph."""
+        flat = self.index
+        is_quick = flat.is_flat and flat.live <= LINKED_AT_ONCE and self.shadow is None
+        if not (is_quick and self.choice.wants_graph):
+            return
+        labels = flat.labels()
+        capacity = max(len(labels), min(START_CAPACITY, self.settings.ceiling))
+        graph = LabelIndex(self.dim, capacity, self.settings)
+        graph.add(labels, flat.vectors(labels))
+        graph.unlinked = flat.unlinked
+        self.index = graph
+        self.has_erased_slots = False
 
     @property
     def ef(self) -> int:
         """The `ef` of a search; it grows with the number of residents to maintain recall."""
-        ef, residents = self.measured_ef or (self.settings.ef, EF_RESIDENTS)
-        more = self.index.live / residents
-        return ef if more <= 1 else round(ef * more**EF_POWER)
+        verdict = self.chooser.verdict
+        if verdict and verdict.ef:
+            ef, residents = verdict.ef, verdict.size
+        else:
+            ef, residents = self.settings.ef, EF_RESIDENTS
+        growth = max(self.index.live / residents, 1.0)
+        return min(int(ef * growth**EF_POWER), MAX_EF)
 
     def add(
         self,
@@ -174,7 +184,8 @@ class HotState:
         `units` are their unit vectors. `heats` score how recently and often each was used; the
         coldest is evicted first.
         """
-        self.drop_links()
+        self.drop_unwanted_links()
+        self._link_if_small()
         rows = self.rows.next_free(len(residents))
         labels = [label_of(self.next_serial + n, row) for n, row in enumerate(rows)]
         self.next_serial += len(labels)
@@ -185,7 +196,8 @@ class HotState:
             self.index.unlinked.add([*compress(labels, ~is_general)], units[~is_general])
         self.residents.add(residents, labels, units, described, heats, now_ms)
         self._note_moved(each.id for each in residents)
-        if self.scans(self.index.live):  # also beside the graph, for the searches that it fails
+        self.chooser.writes_since_trial += len(linked)
+        if self.needs_signs(self.index.live):  # also beside the graph, for narrow searches
             self.rows.prepare_scan()
         if self.shadow is not None:
             self.shadow.note_added(linked)
@@ -197,6 +209,7 @@ class HotState:
         if entry is None:
             return False
         self.changes += 1
+        self.chooser.writes_since_trial += entry.resident.user_id is None
         self._note_moved([memory_id])
         self.index.mark_deleted(entry.label, memory_id)
         self.residents.remove(entry.row)

@@ -1,15 +1,13 @@
 """Measures searches of the hot graph on its own vectors: their recall, and their time.
 
-The best probes are residents that the index lacks. For an index that has all of them, a probe lies
-on the way from one resident to another. The truth is a comparison of all int8 codes. For worker
-threads; the lock is held for one search at a time, and no vector is kept beyond that.
+A probe lies on the way from one resident to another. The truth is a comparison of all int8 codes.
+For worker threads; the lock is held for one search at a time, and no vector is kept beyond that.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from functools import partial
 from statistics import fmean, median
 from typing import Final, NamedTuple, TypeAlias
 
@@ -18,15 +16,9 @@ from numpy.typing import NDArray
 
 from storage.foreground import pause
 from storage.hot.columns import ROW_MASK
-from storage.hot.searcher import Searcher
 from storage.hot.state import HotState
-from storage.vectors.linked_index import LabelIndex
 
 WANTED: Final = 10
-LEAST_RECALL: Final = 0.98
-SAMPLING_ERROR: Final = 0.005
-"""How far the recall of a few hundred probes may be above the true one."""
-EFS: Final = (40, 60, 90, 135, 200, 300, 450, 675, 1_000, 1_500)
 COMPARED_ROWS: Final = 4_096
 """Codes compared per lock acquisition."""
 TIE: Final = 1e-4
@@ -35,7 +27,8 @@ MIXTURE: Final = np.array([1, 0.4], np.float32)
 stored vector is too easy, and the point halfway between two takes a graph three times as long."""
 
 Labels: TypeAlias = NDArray[np.int64]
-Search: TypeAlias = Callable[[NDArray[np.float32]], Labels]
+Vector: TypeAlias = NDArray[np.float32]
+Search: TypeAlias = Callable[[Vector], Labels]
 """The WANTED neighbours of a unit vector. Needs the lock."""
 
 
@@ -47,17 +40,18 @@ class Measured(NamedTuple):
 
 
 class Trial:
-    """Probes with their true neighbours among some residents. `check` may raise to cancel.
-
-    `probes` has the labels from which each probe is made, of shape (count, 1) or (count, 2).
-    """
+    """`count` probes with their true neighbours among `labels`. `check` may raise to cancel."""
 
     def __init__(
-        self, state: HotState, labels: Labels, probes: Labels, check: Callable[[], object]
+        self, state: HotState, labels: Labels, count: int, check: Callable[[], object]
     ) -> None:
-        self._state, self._check = state, check
-        self._probes, rows = probes, labels & ROW_MASK
-        self._least = [self._tenth(rows, each) - TIE for each in probes]
+        self._state = state
+        self._check = check
+        if len(labels) < WANTED:  # the others were removed a moment ago
+            count = 0
+        self._probes = np.random.default_rng(state.settings.seed).choice(labels, (count, 2))
+        rows = labels & ROW_MASK
+        self._least = [self._tenth(rows, each) - TIE for each in self._probes]
 
     def measure(self, *searches: Search) -> list[Measured]:
         """Run the searches in turns, so that a change in the machine's load affects them alike."""
@@ -76,17 +70,6 @@ class Trial:
             for each in done
         ]
 
-    def fastest_ef(self, index: LabelIndex, share: float) -> int | None:
-        """The least `ef` at which a graph reaches LEAST_RECALL in this share of the scan's time."""
-        scan = partial(Searcher(self._state).general, count=WANTED, by_scan=True)
-        for ef in EFS:
-            found, other = self.measure(partial(_by_links, index, ef), scan)
-            if found.seconds >= share * other.seconds:
-                break
-            if found.recall >= LEAST_RECALL + SAMPLING_ERROR:
-                return ef
-        return None
-
     def _run(self, search: Search, probe: NDArray[np.float32], least: float) -> Measured:
         """Needs the lock."""
         begun = time.thread_time()
@@ -98,7 +81,7 @@ class Trial:
     def _vector(self, labels: Labels) -> NDArray[np.float32]:
         """Needs the lock."""
         codes, rows = self._state.rows.codes, labels & ROW_MASK
-        mixed: NDArray[np.float32] = (MIXTURE[: len(rows)] * codes.scales[rows]) @ codes.codes[rows]
+        mixed: NDArray[np.float32] = (MIXTURE * codes.scales[rows]) @ codes.codes[rows]
         return mixed / np.float32(max(float(np.linalg.norm(mixed)), TIE))
 
     def _tenth(self, rows: NDArray[np.int64], labels: Labels) -> float:
@@ -112,8 +95,3 @@ class Trial:
                 part = rows[start : start + COMPARED_ROWS]
                 cosines.append(self._state.rows.cosines(probe, part))
         return float(np.partition(np.concatenate(cosines), -WANTED)[-WANTED])
-
-
-def _by_links(index: LabelIndex, ef: int, unit: NDArray[np.float32]) -> Labels:
-    found = index.nearest(unit, WANTED, ef)
-    return np.empty(0, np.int64) if found is None else found

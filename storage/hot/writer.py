@@ -236,7 +236,7 @@ class Writer:
                     f"ceiling {new.ceiling} must be at least twice the {exempt} exempt memories"
                 )
             state.settings = new
-            state.index.limit = new.ceiling
+            state.index.limit = new.slot_limit
         return LimitsReport(frozenset(applied), frozenset(refused), self.evict_excess(new.batch))
 
     def evict_excess(self, most: int = 4 * REMOVE_ROWS) -> tuple[bytes, ...]:

@@ -56,7 +56,7 @@ class LabelIndex:
 
     def __init__(self, dim: int, capacity: int, settings: HotSettings) -> None:
         self.capacity = capacity
-        self.limit = settings.ceiling
+        self.limit = settings.slot_limit
         self.live = 0
         self.is_disconnected = False
         """Whether so many slots were zeroed at once that a search may not reach all live ones."""
@@ -81,7 +81,7 @@ class LabelIndex:
         """An index from the pickled state of hnswlib, `live` labels and zeroed dead slots."""
         index = cls.__new__(cls)
         index.capacity = state["max_elements"]
-        index.limit = settings.ceiling
+        index.limit = settings.slot_limit
         index.live, index.is_disconnected = live, False
         index.unlinked = UnlinkedVectors(state["dim"])
         index._dim = state["dim"]

@@ -19,6 +19,13 @@ DIM = 6
 IDLE_MS = 50
 numbers = st.integers(0, 30)
 groups = st.lists(numbers, min_size=1, max_size=8, unique=True)
+indexes = st.sampled_from(
+    [
+        {"index": "graph"},
+        {"index": "graph", "spare_slots": 0},
+        {"index": "auto", "exact_limit": 4},  # changes between graph and scan
+    ]
+)
 
 
 def id_of(number: int) -> bytes:
@@ -32,14 +39,12 @@ def ids(group: list[int]) -> list[bytes]:
 class HotGraphMachine(RuleBasedStateMachine):
     """`model` holds record and vector of what must be resident; reports name what was evicted."""
 
-    @initialize(ceiling=st.integers(1, 20), exact_limit=st.sampled_from([0, 100]))
-    def start(self, ceiling: int, exact_limit: int) -> None:
+    @initialize(ceiling=st.integers(1, 20), index=indexes)
+    def start(self, ceiling: int, index: dict) -> None:
         self.now = 1_000
         self.ceiling = ceiling
-        settings_ = HotSettings(
-            ceiling=ceiling, exact_limit=exact_limit, idle_ms=IDLE_MS, batch=5, threads=1
-        )
-        self.graph = HotGraph(DIM, settings_, lambda: self.now)
+        self.limits = HotSettings(ceiling=ceiling, idle_ms=IDLE_MS, batch=5, threads=1, **index)
+        self.graph = HotGraph(DIM, self.limits, lambda: self.now)
         self.masks: dict[frozenset[int], AccessMask] = {}
         self.rng = np.random.default_rng(5)
         self.model: dict[bytes, tuple[Resident, np.ndarray]] = {}
@@ -103,14 +108,14 @@ class HotGraphMachine(RuleBasedStateMachine):
 
     @rule(group=groups)
     def forget(self, group: list[int]) -> None:
-        had_bytes = self.graph.occupants(ids(group))
+        had_bytes = self.in_slots(group)
         assert self.graph.forget(ids(group)) == len(had_bytes)
         self.drop(ids(group))
         self.clean.update(ids(group))
 
     @rule(group=groups, rebuild=st.booleans())
     def purge(self, group: list[int], rebuild: bool) -> None:
-        had_bytes = self.graph.occupants(ids(group))
+        had_bytes = self.in_slots(group)
         report = self.graph.purge(ids(group), rebuild=rebuild)
         assert {i for i, found in report.slots.items() if found} == had_bytes
         assert {i for i, n in report.vectors.items() if n} == set(ids(group)) & set(self.model)
@@ -181,6 +186,9 @@ class HotGraphMachine(RuleBasedStateMachine):
     @invariant()
     def always_clean_after_forgetting(self) -> None:
         assert self.graph.occupants(self.clean) == set()
+
+    def in_slots(self, group: list[int]) -> set[bytes]:
+        return set() if self.graph._state.index.is_flat else self.graph.occupants(ids(group))
 
     def exempt(self, memory_id: bytes) -> bool:
         return memory_id in self.model and self.model[memory_id][0].kind in EXEMPT_KINDS

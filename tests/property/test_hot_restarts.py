@@ -16,10 +16,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, invariant, precondition, rule
 
 from storage.hot.graph import HotGraph
-from storage.hot.settings import HotSettings
 from storage.hot.snapshot import NAME, SnapshotFolder, SnapshotOwner, SnapshotRefused, SnapshotStamp
 from storage.model import Resident
-from tests.property.test_hot_graph import DIM, HotGraphMachine, ids
+from tests.property.test_hot_graph import DIM, HotGraphMachine, ids, indexes
 
 STAMP = SnapshotStamp("7", 1, 0, 0, 0)
 
@@ -27,10 +26,9 @@ STAMP = SnapshotStamp("7", 1, 0, 0, 0)
 class SnapshotMachine(HotGraphMachine):
     """`filed` is the model at the last snapshot, None while there is no file."""
 
-    @initialize(ceiling=st.integers(1, 20), exact_limit=st.sampled_from([0, 100]))
-    def start(self, ceiling: int, exact_limit: int) -> None:
-        super().start(ceiling, exact_limit)
-        self.exact_limit = exact_limit
+    @initialize(ceiling=st.integers(1, 20), index=indexes)
+    def start(self, ceiling: int, index: dict) -> None:
+        super().start(ceiling, index)
         self.folder = Path(tempfile.mkdtemp(prefix="hot-"))
         self.snapshots = SnapshotFolder(self.folder, SnapshotOwner(b"n" * 16, "m", DIM, 1))
         self.filed: dict[bytes, tuple[Resident, np.ndarray]] | None = None
@@ -59,17 +57,7 @@ class SnapshotMachine(HotGraphMachine):
                 del image[cut % len(image) :]
                 damaged = True
             path.write_bytes(image)
-        self.graph = HotGraph(
-            DIM,
-            HotSettings(
-                ceiling=self.ceiling,
-                exact_limit=self.exact_limit,
-                idle_ms=50,
-                batch=5,
-                threads=1,
-            ),
-            lambda: self.now,
-        )
+        self.graph = HotGraph(DIM, self.limits, lambda: self.now)
         self.labels = {}
         self.snapshots.drop_remains()
         before: dict[bytes, tuple[Resident, np.ndarray]] = {}

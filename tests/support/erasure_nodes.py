@@ -117,7 +117,7 @@ def make_node(db: Database, folder: Path, wall: Wall, **settings: Any) -> Erasur
         mesh_id=MESH,
         wall=wall,
     )
-    graph = HotGraph(DIM, HotSettings(ceiling=1000), wall.ms)
+    graph = HotGraph(DIM, HotSettings(ceiling=1000, index="graph"), wall.ms)
     closed: list[Scope] = []
 
     async def note_closed(scope: Scope) -> None:

@@ -306,7 +306,7 @@ async def make_world(
 ) -> World:
     """A node on a migrated database, with its `default` agent and a workspace in `folder`."""
     now = [START]
-    hot = hot or HotSettings(ceiling=5_000)
+    hot = hot or HotSettings(ceiling=5_000, index="graph")
     services = await open_services(
         make_workspace(folder), config(), db, embedder or FakeEmbedder(), hot, lambda: now[0]
     )

@@ -240,7 +240,7 @@ class MeshNode(Opened):
             settings,
             db,
             self.embedder,
-            HotSettings(ceiling=5_000),
+            HotSettings(ceiling=5_000, index="graph"),
             self.wall,
         )
         self.mesh.hellos.features = self.features

@@ -106,6 +106,8 @@ class IndexStatus(Result):
     snapshot_bytes: int | None
     index: str  # `graph` or `scan`: what searches the vectors
     measured_recall: float | None  # the share of the ten nearest that it finds; None until measured
+    index_reason: str = ""  # why that index serves
+    graph_searches: int = 0  # the searches that went through the HNSW graph since the start
 
 
 class DiskSpace(Result):

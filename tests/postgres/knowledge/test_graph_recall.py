@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any, NoReturn
 
 import pytest
@@ -73,8 +74,19 @@ async def test_a_recall_finds_claims_one_link_away_and_the_rules(world: World) -
     hits = {hit.memory.id: hit for hit in answer.hits}
     assert {each.id for each in found} <= hits.keys()
     near = hits[found[-1].id]
-    assert near.score == pytest.approx(0.7 * near.cosine + 0.3 * found[-1].importance)
+    assert near.score == pytest.approx(0.7 * near.cosine + 0.3 * (found[-1].importance or 0.5))
     assert answer.degraded == ()
+
+
+async def test_a_linked_claim_without_importance_or_confidence_is_a_hit(world: World) -> None:
+    ann = await world.agent("ann")
+    claim = {"entity": "Pilot", "aspect": "facts", "claim_key": "what", "value": "steers by a lamp"}
+    link = {"source_entity": "Harbour", "link_type": "uses", "target_entity": "Pilot"}
+    changes = [asked("set_claim_value", **claim), asked("create_link", **link)]
+    await apply_all(world.context, ann, [replace(each, confidence=0.0) for each in changes])
+    answer = await world.recall(ann, "Tell me about Harbour")
+    assert [each.importance for each in answer.walk] == [0]
+    assert [hit.memory.content for hit in answer.hits] == ["steers by a lamp"]
 
 
 async def test_a_weak_link_is_not_followed_and_a_pinned_entity_always_counts(world: World) -> None:

@@ -59,7 +59,10 @@ def graph(clock: Clock) -> Callable[..., HotGraph]:
     """On one thread, so that a graph is the same in every run."""
 
     def make(dim: int = 8, **settings: Any) -> HotGraph:
-        return HotGraph(dim, HotSettings(**{"threads": 1, **settings}), clock)
+        # A test that sets `exact_limit` leaves the choice to the size.
+        index = "auto" if settings.get("exact_limit") else "graph"
+        usual = {"threads": 1, "index": index, "spare_slots": 0}
+        return HotGraph(dim, HotSettings(**usual | settings), clock)
 
     return make
 

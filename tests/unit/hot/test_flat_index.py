@@ -20,15 +20,17 @@ VECTORS /= np.linalg.norm(VECTORS, axis=1, keepdims=True)
 
 
 @pytest.fixture(autouse=True)
-def scanned_from_100(monkeypatch: pytest.MonkeyPatch) -> None:
+def linked_from_20_to_100(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 100)
+    monkeypatch.setattr("storage.hot.index_choice.FEW_RESIDENTS", 20)
+    monkeypatch.setattr("storage.hot.index_choice.UNTRIED_RESIDENTS", 100)
 
 
 def id_of(number: int) -> bytes:
     return b"memory%010d" % number
 
 
-def new_graph(index="auto") -> HotGraph:
+def new_graph(index="prefer_graph") -> HotGraph:
     return HotGraph(DIMENSION, HotSettings(exact_limit=0, index=index), lambda: 0)
 
 
@@ -69,8 +71,8 @@ def test_links_are_dropped_when_the_graph_grows_and_made_when_it_shrinks() -> No
     insert(graph, range(100, 400))
     assert_has(graph, range(2, 400), is_flat=True)
     assert not graph.occupants([id_of(1)])
-    graph.evict(map(id_of, range(300)))
-    assert_has(graph, range(300, 400), is_flat=True)
+    graph.evict(map(id_of, range(250)))
+    assert_has(graph, range(250, 400), is_flat=True)
     graph.evict(map(id_of, range(350)))
     assert graph.needs_rebuild()
     graph.rebuild()
@@ -82,8 +84,10 @@ def test_links_are_dropped_when_the_graph_grows_and_made_when_it_shrinks() -> No
 def test_a_forced_index_holds_at_any_size_until_the_setting_changes(first, second, count) -> None:
     def check(index: str) -> None:
         assert (graph._state.index.is_flat, graph.needs_rebuild()) == (index == "scan", False)
-        assert graph._state.is_scanned == (index == "scan" and count == 400)
+        before = graph.stats().graph_searches_total
         assert by_vector(graph, VECTORS[7], 1, general)[0].resident.id == id_of(7)
+        assert graph.stats().graph_searches_total - before == (index == "graph")
+        assert graph.serving() == (index, None, f"search.index is {index}")
 
     graph, general = new_graph(first), AccessMask(lambda one: one.user_id is None)
     insert(graph, range(count))
@@ -98,7 +102,7 @@ def test_a_forced_index_holds_at_any_size_until_the_setting_changes(first, secon
 def test_a_large_load_makes_no_links() -> None:
     graph = new_graph()
     with graph.growing_to(400):
-        insert(graph, range(10))
+        insert(graph, range(60))
         assert graph._state.index.is_flat
         assert not graph.needs_rebuild()
     assert graph.needs_rebuild()

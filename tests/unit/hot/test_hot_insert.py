@@ -223,7 +223,7 @@ def test_records_of_one_agent_share_their_ids(graph, resident, rng):
 
 
 def test_a_lower_ceiling_evicts_and_a_higher_one_makes_room(graph, resident, rng):
-    hot = graph(ceiling=20)
+    hot = graph(ceiling=20, index="auto", spare_slots=HotSettings().spare_slots)
     hot.insert([resident(n) for n in range(20)], rng.normal(size=(20, 8)))
     report = hot.set_limits(HotSettings(ceiling=5, idle_ms=9, threads=1))
     assert (report.applied, report.refused) == (frozenset({"ceiling", "idle_ms"}), frozenset())

@@ -1,4 +1,4 @@
-"""`auto` links the vectors where the graph is faster than the scan, and checks that again."""
+"""Which of graph and scan serves, by the size, the searches and the node's own trials."""
 
 from __future__ import annotations
 
@@ -7,83 +7,188 @@ from itertools import count
 import numpy as np
 import pytest
 
-from storage.hot import rebuild
+from storage.hot import index_choice, tuner
+from storage.hot.access_mask import AccessMask
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.hot.snapshot import SnapshotOwner, SnapshotStamp, read_image, write_image
 from storage.model import MemoryKind, Resident, Visibility
+from tests.support.hits import by_vector
+
+ANN = b"a" * 16
+BOB = b"b" * 16
+ALWAYS = 1e6
+NEVER = -1e6
+NUMBERS = count()
 
 
-def grow(graph, size):
-    rng, first = np.random.default_rng(len(graph)), len(graph)
-    vectors = rng.normal(size=(size, 8)) @ np.random.default_rng(0).normal(size=(8, 128))
-    ids = [number.to_bytes(16, "big") for number in range(first, first + size)]
-    records = [Resident(x, MemoryKind.CELL, b"a" * 16, None, Visibility.GLOBAL, "", 0) for x in ids]
+def new_graph(index="prefer_graph", **settings):
+    return HotGraph(128, HotSettings(index=index, threads=1, **settings), lambda: 0)
+
+
+def grow(graph, size, agent=ANN, subjects=8):
+    rng = np.random.default_rng(graph.stats().inserted_total)
+    basis = np.random.default_rng(0).normal(size=(subjects, 128))
+    vectors = rng.normal(size=(size, subjects)) @ basis
+    ids = [next(NUMBERS).to_bytes(16, "big") for _ in range(size)]
+    records = [Resident(x, MemoryKind.CELL, agent, None, Visibility.GLOBAL, "", 0) for x in ids]
     graph.insert(records, vectors.astype(np.float32))
     return ids
 
 
+def answered_by(graph, memory_id, agent=ANN):
+    before = graph.stats().graph_searches_total
+    mask = AccessMask(lambda one: one.agent_id == agent)
+    assert by_vector(graph, graph.vector(memory_id), 1, mask)[0].resident.id == memory_id
+    return "graph" if graph.stats().graph_searches_total > before else "scan"
+
+
 @pytest.fixture(autouse=True)
-def _small_sizes(monkeypatch):
-    monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 100)
-    monkeypatch.setattr("storage.hot.state.TRIAL_COMPONENTS", 1)
-    monkeypatch.setattr(rebuild, "SAMPLE_ROWS", 150)
-    for name in ("SAMPLE_MARGIN", "MARGIN"):
-        monkeypatch.setattr(rebuild, name, 1e6)  # so that no clock decides
+def allow(monkeypatch):
+    """Sets the time that the graph may take, so that no clock decides."""
+
+    def set_share(share):
+        monkeypatch.setattr(index_choice, "SHARE_OF_SCAN", share)
+        monkeypatch.setattr(index_choice, "SHARE_OF_RECALL", share)
+
+    monkeypatch.setattr(tuner, "SAMPLE_ROWS", 350)
+    monkeypatch.setattr(tuner, "TRIAL_PROBES", 40)
+    set_share(ALWAYS)
+    return set_share
 
 
-def test_the_graph_serves_while_it_wins_and_forgets_what_is_erased(monkeypatch):
-    graph = HotGraph(128, HotSettings(), lambda: 0)
+def test_the_graph_serves_beyond_a_few_hundred_and_is_not_kept_below():
+    graph = new_graph()
     ids = grow(graph, 300)
-    assert graph.serving() == ("scan", None)
-    graph.tune()
+    assert graph._state.index.is_flat
+    assert answered_by(graph, ids[0]) == graph.serving().name == "scan"
+    assert "at most 300" in graph.serving().reason
     grow(graph, 100)
-    assert graph.serving() == ("graph", pytest.approx(1, abs=0.05))
+    assert answered_by(graph, ids[0]) == graph.serving().name == "graph"
+    graph.evict(ids[:200])
+    assert graph.needs_rebuild()
+    graph.rebuild()
+    assert graph._state.index.is_flat
+
+
+def test_auto_builds_no_graph_where_the_scan_is_faster():
+    graph = new_graph("auto")
+    ids = grow(graph, 500)
+    graph.tune()
+    assert graph._state.index.is_flat
+    assert answered_by(graph, ids[0]) == graph.serving().name == "scan"
+
+
+@pytest.mark.parametrize("index", ["prefer_graph", "auto"])
+def test_the_graph_serves_while_it_passes_and_forgets_what_is_erased(monkeypatch, allow, index):
+    monkeypatch.setattr(index_choice, "TRIAL_COMPONENTS", 1)
+    graph = new_graph(index, exact_limit=100)
+    ids = grow(graph, 400)
+    graph.tune()
+    assert graph.serving()[:2] == ("graph", pytest.approx(1, abs=0.02))
+    assert "trial at 400 memories" in graph.serving().reason
     assert not graph.needs_rebuild()
     vector = graph.vector(ids[0])
     graph.purge(ids[:1], rebuild=True)
-    assert (graph.serving()[0], graph.dead_copies({ids[0]: vector})) == ("graph", 0)
-    monkeypatch.setattr(rebuild, "MARGIN", 0.0)
+    assert (answered_by(graph, ids[1]), graph.dead_copies({ids[0]: vector})) == ("graph", 0)
+
+    allow(NEVER)
     graph.tune()
-    assert graph.serving()[0] == "graph"  # it has not doubled
-    grow(graph, 300)
+    assert graph.serving().name == "graph"  # too little has changed for another trial
+    grow(graph, 250)
     graph.tune()
-    assert graph.serving() == ("scan", pytest.approx(1, abs=0.05))
-    assert graph.search(graph.vector(ids[1]), 1)[0].resident.id == ids[1]
+    assert answered_by(graph, ids[1]) == graph.serving().name == "scan"
+    assert "needed more than the allowed" in graph.serving().reason
+    assert graph._state.index.is_flat
+
+    allow(ALWAYS)
+    graph.evict(ids[2:335])
+    graph.tune()
+    assert answered_by(graph, ids[1]) == "graph"
 
 
-def restarted(saved, folder):
-    graph, owner = HotGraph(128, HotSettings(), lambda: 0), SnapshotOwner(bytes(16), "m", 128, 1)
+@pytest.mark.parametrize(("index", "serving"), [("prefer_graph", "scan"), ("graph", "graph")])
+def test_an_inaccurate_graph_serves_only_if_it_is_forced(monkeypatch, index, serving):
+    monkeypatch.setattr(tuner, "EFS", (20,))
+    graph = new_graph(index, m=2, ef_construction=2)
+    grow(graph, 600, subjects=128)
+    graph.tune()
+    assert graph.serving().name == serving
+    assert ("did not find 98%" in graph.serving().reason) == (serving == "scan")
+
+
+def test_slow_recalls_leave_the_graph_more_time(allow):
+    allow(0.2)
+    graph = new_graph()
+    for seconds in (0.010, 0.010, 2.0):
+        graph.note_recall_seconds(seconds)
+    state = graph._state
+    assert state.chooser.allowed_seconds(state.settings, 0.001) == pytest.approx(0.003)
+
+
+def test_a_graph_that_nothing_searches_is_dropped_until_a_search_needs_it():
+    graph = new_graph()
+    of_ann = grow(graph, 400)
+    of_bob = grow(graph, 20, BOB)
+    served = {answered_by(graph, of_bob[0], BOB) for _ in range(index_choice.NARROW_SEARCHES)}
+    assert (served, graph.needs_rebuild()) == ({"scan"}, True)
+    graph.rebuild()
+    assert graph._state.index.is_flat
+    assert answered_by(graph, of_ann[0]) == "scan"
+    assert graph.serving().reason == "the graph is being built"
+    graph.rebuild()
+    assert answered_by(graph, of_ann[0]) == "graph"
+
+
+def test_a_full_graph_is_rebuilt_before_its_inserts_become_slow():
+    graph = new_graph(ceiling=400)
+    grow(graph, 400)
+    grow(graph, 250)
+    assert (len(graph), graph.reuses_slots(), graph.needs_rebuild()) == (400, False, True)
+    grow(graph, 200)
+    assert graph.stats().capacity == 800
+
+
+@pytest.mark.parametrize(("share", "serving"), [(NEVER, "scan"), (ALWAYS, "graph")])
+def test_a_restart_repeats_no_trial(tmp_path, allow, share, serving):
+    saved = new_graph()
+    grow(saved, 400)
+    allow(share)
+    saved.tune()
+    owner = SnapshotOwner(bytes(16), "m", 128, 1)
     with saved.locked_image() as image:
-        write_image(folder / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
-    graph.restore(read_image(folder / "file", owner)[0])
-    return graph
-
-
-@pytest.mark.parametrize(("margin", "serving"), [(0, "scan"), (1e6, "graph")])
-def test_a_restart_repeats_no_trial(tmp_path, monkeypatch, margin, serving):
-    saved = HotGraph(128, HotSettings(), lambda: 0)
-    grow(saved, 300)
-    with monkeypatch.context() as first:
-        first.setattr(rebuild, "MARGIN", margin)
-        saved.tune()
-    graph = restarted(saved, tmp_path)
+        write_image(tmp_path / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
+    graph = new_graph()
+    graph.restore(read_image(tmp_path / "file", owner)[0])
+    allow(-share)
     grow(graph, 10)
     graph.tune()
-    assert (graph.serving()[0], graph._state.rebuilds) == (serving, 0)
+    assert (graph.serving().name, graph.serving().reason) == (serving, saved.serving().reason)
 
 
-def test_the_probes_and_what_is_stored_during_a_trial_are_linked_too():
-    graph = HotGraph(128, HotSettings(), lambda: 0)
-    ids, calls = grow(graph, 300), count()
+def test_what_is_stored_during_a_trial_is_linked_too(monkeypatch):
+    monkeypatch.setattr(index_choice, "UNTRIED_RESIDENTS", 0)
+    graph = new_graph()
+    ids = grow(graph, 400)
+    assert graph.serving() == ("scan", None, "a graph of this size must first pass a trial")
+    calls = count()
     graph.tune(lambda: next(calls) % 20 or ids.extend(grow(graph, 1)))
-    assert graph.serving()[0] == "graph"
-    assert [graph.search(graph.vector(each), 1)[0].resident.id for each in ids] == ids
-    assert graph._state.index.live == len(ids) > 300
+    assert {answered_by(graph, each) for each in ids} == {"graph"}
+    assert graph._state.index.live == len(ids) > 400
+
+
+def test_a_trial_that_an_erasure_disturbs_has_no_verdict():
+    graph = new_graph()
+    ids = grow(graph, 600)
+    graph.tune(lambda: graph.purge(ids[:200], rebuild=False))
+    assert not graph.occupants(ids[:200])
+    assert graph.serving().reason == "the graph is being built"
+    graph.rebuild()
+    assert answered_by(graph, ids[-1]) == "graph"
 
 
 def test_a_forced_scan_is_measured_but_never_linked():
-    graph = HotGraph(128, HotSettings(index="scan"), lambda: 0)
-    grow(graph, 300)
+    graph = new_graph("scan", exact_limit=0)
+    grow(graph, 400)
     graph.tune()
-    assert graph.serving() == ("scan", pytest.approx(1, abs=0.05))
+    assert graph.serving()[:2] == ("scan", pytest.approx(1, abs=0.05))

@@ -67,7 +67,7 @@ def test_inserts_take_new_slots_and_dead_ones_only_at_the_limit(five, rng):
 
 
 def test_an_index_doubles_while_it_keeps_what_it_has(rng):
-    index = LabelIndex(8, 4, HotSettings(ceiling=30))
+    index = LabelIndex(8, 4, HotSettings(ceiling=30, spare_slots=0))
     vectors = rng.normal(size=(30, 8)).astype(np.float32)
     capacities = []
     for label in range(30):
@@ -78,7 +78,7 @@ def test_an_index_doubles_while_it_keeps_what_it_has(rng):
 
 
 def test_a_full_index_takes_as_many_as_are_dead(rng):
-    index = LabelIndex(8, 3, HotSettings(ceiling=3))
+    index = LabelIndex(8, 3, HotSettings(ceiling=3, spare_slots=0))
     index.add(range(3), rng.normal(size=(3, 8)).astype(np.float32))
     index.mark_deleted(1, b"one")
     index.add([3], rng.normal(size=(1, 8)).astype(np.float32))
@@ -116,7 +116,7 @@ def test_a_label_that_is_not_live_has_no_vector(five, label):
 
 
 def test_no_vector_is_ever_found_under_a_dead_label_after_much_reuse(rng):
-    index = LabelIndex(8, 20, HotSettings(ceiling=20))
+    index = LabelIndex(8, 20, HotSettings(ceiling=20, spare_slots=0))
     index.add(range(20), rng.normal(size=(20, 8)).astype(np.float32))
     living = list(range(20))
     for label in range(20, 220):

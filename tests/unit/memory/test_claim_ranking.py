@@ -13,7 +13,8 @@ from node.search.hits import best_of, claim_score, path_matcher
         (0.5, 0.8, 0.0, 0.59),
         (0.0, 1.0, 0.0, 0.3),
         (0.5, 0.8, 0.6, 0.6),
-        (0.1, 0.0, 0.19, 0.07),
+        (0.1, 0.1, 0.19, 0.1),
+        (0.0, 0.0, 0.0, 0.15),
     ],
 )
 def test_a_path_that_matches_counts_for_more_than_a_near_text(

@@ -25,7 +25,9 @@ DAY = timedelta(days=1)
 async def small(db: Database, tmp_path: Path) -> World:
     """A node whose graph holds 20 memories for at most a day."""
     return await make_world(
-        db, tmp_path, hot=HotSettings(ceiling=20, idle_ms=86_400_000, batch=5, seed=1)
+        db,
+        tmp_path,
+        hot=HotSettings(ceiling=20, idle_ms=86_400_000, batch=5, seed=1, index="graph"),
     )
 
 

@@ -13,21 +13,21 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 import click
-from rich.cells import cell_len
+from rich.cells import cell_len, set_cell_size
 
 from erasure.offline.report import escaped, printable
 
 if TYPE_CHECKING:
     from rich.text import Text
 
-PLAIN_WIDTH: Final = 120  # columns, if the output is not a terminal
+PLAIN_WIDTH: Final = 120  # columns, if the width is unknown
 MEMORY_HEADS: Final = ("id", "created", "agent", "type", "text")
 """The columns of `memory_rows`."""
 _UNITS: Final = ((86_400 * 365, "y"), (86_400, "d"), (3_600, "h"), (60, "m"))
 
 
 def terminal_width() -> int:
-    """The output width: $COLUMNS, else the terminal's width, else 120 for a file or a pipe."""
+    """The output width: $COLUMNS, else the terminal's width, else 120."""
     return shutil.get_terminal_size((PLAIN_WIDTH, 0)).columns
 
 
@@ -58,6 +58,7 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print a table whose last column takes the remaining width; `none` without rows.
 
     Nothing is truncated: if a column or a word does not fit, each row is printed as a block.
+    A file or a pipe has no width unless $COLUMNS is set, and gets one line for each row.
     """
     from rich import box  # 70 ms, which commands without a table do not spend
     from rich.console import Console
@@ -71,6 +72,9 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     columns = [
         [Text(head), *column] for head, column in zip(heads, zip(*cells, strict=True), strict=True)
     ]
+    if not sys.stdout.isatty() and not os.environ.get("COLUMNS"):
+        _print_unwrapped(columns)
+        return
     room = terminal_width() - 3 * len(heads) - 1  # without lines and spaces between columns
     room -= sum(max(map(_longest_line, column)) for column in columns[:-1])
     if room < max(map(_longest_word, columns[-1])):
@@ -90,6 +94,21 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
         emoji=False,
         no_color=bool(os.environ.get("NO_COLOR")),  # rich 13 also obeys an empty value
     ).print(shown)
+
+
+def _print_unwrapped(columns: Sequence[Sequence[Text]]) -> None:
+    """Print the layout of a terminal, but with each row on one line, however long that is."""
+    texts = [[cell.plain.replace("\n", " ") for cell in column] for column in columns]
+    widths = [max(map(cell_len, column)) for column in texts[:-1]]
+    lines = []
+    for *first, last in zip(*texts, strict=True):
+        padded = map(set_cell_size, first, widths)
+        lines.append("   ".join([*padded, last]).rstrip())
+    is_unicode = (sys.stdout.encoding or "utf-8").lower().startswith("utf")
+    rule = ("─" if is_unicode else "-") * cell_len(lines[0])
+    lines.insert(1, rule)
+    body = "".join(f" {line}\n" for line in lines)
+    sys.stdout.write(f"\n{body}\n")
 
 
 def _longest_line(cell: Text) -> int:

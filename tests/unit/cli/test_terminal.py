@@ -67,8 +67,9 @@ def test_no_encoding_of_the_terminal_makes_a_command_fail(charset: str) -> None:
     assert json.loads(line) == {"text": text}
 
 
-def test_a_plain_file_takes_120_columns(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pipe_gets_one_line_for_each_row(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("COLUMNS", raising=False)
     monkeypatch.setattr(sys, "stdout", io.StringIO())
-    table(["id", "text"], [["1", "word " * 40]])
-    assert max(map(len, sys.stdout.getvalue().splitlines())) in range(100, 121)
+    table(["id", "text"], [["1" * 200, "word " * 40], ["2", "two\nlines"]])
+    _, _, *rows = sys.stdout.getvalue().strip().splitlines()
+    assert [row.split() for row in rows] == [["1" * 200, *["word"] * 40], ["2", "two", "lines"]]

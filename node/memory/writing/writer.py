@@ -504,7 +504,11 @@ async def _resolve_conflict(
             if reused := await _reused_key(tx, memory, new.request_digest, equal):
                 return reused
             is_restated = _is_restatement(memory, equal, now)
-            await memories.count_seen_again(tx, equal.id, now if is_restated else None)
+            is_repeat = memory.content_hash == equal.content_hash and not _is_retry(memory, equal)
+            repeated_by = memory.updated_by if is_repeat else None
+            await memories.count_seen_again(
+                tx, equal.id, now, is_restated=is_restated, repeated_by=repeated_by
+            )
             if is_restated:
                 equal = replace(equal, restated_at=now)
                 written.restated.append(equal.id)
@@ -519,9 +523,13 @@ async def _resolve_conflict(
     return SaveFailed()
 
 
+def _is_retry(new: Memory, equal: Memory) -> bool:
+    return new.idempotency_key is not None and new.idempotency_key == equal.idempotency_key
+
+
 def _is_restatement(new: Memory, equal: Memory, now: datetime) -> bool:
     """Whether a duplicate says that its text is true now, unlike a retry or a repeated import."""
-    is_retry = new.idempotency_key is not None and new.idempotency_key == equal.idempotency_key
+    is_retry = _is_retry(new, equal)
     return not (is_retry or new.dated or new.source_id) and new.created_at == now > equal.stated_at
 
 

@@ -30,6 +30,7 @@ from storage.model import (
     ScopeKind,
     Viewer,
     Visibility,
+    id_text,
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
@@ -300,10 +301,20 @@ async def by_source(
 
 
 async def count_seen_again(
-    tx: Tx, memory_id: MemoryId, restated_at: datetime | None = None
+    tx: Tx, memory_id: MemoryId, now: datetime, *, is_restated: bool, repeated_by: str | None
 ) -> None:
-    """Increment the count of how often a memory was stored; `restated_at` if it was stated anew."""
-    await tx.execute(SQL.increment_seen, id=memory_id, restated_at=restated_at)
+    """Increment the count of how often a locked memory was stored.
+
+    The first repeat with a `repeated_by` becomes an event in its history.
+    """
+    await tx.execute(
+        SQL.increment_seen,
+        id=memory_id,
+        id_text=id_text(memory_id),
+        now=now,
+        restated_at=now if is_restated else None,
+        repeated_by=repeated_by,
+    )
 
 
 async def by_ids(tx: Tx, ids: Sequence[MemoryId], *, lock: bool = False) -> list[Memory]:

@@ -178,6 +178,8 @@ async def test_each_repeatable_write_changes_nothing_the_second_time(
 ) -> None:
     tables = "memories memory_history tombstones agents sessions erasures ontology_proposals"
     counts = " + ".join(f"(SELECT count(*) FROM {table})" for table in tables.split())
+    # Without an idempotency key, a second write is a duplicate, which the history notes once.
+    counts += " - (SELECT count(*) FROM memory_history WHERE metadata ? 'dedupedExistingId')"
     tried = set()
 
     async def rows(tx: Any) -> int:

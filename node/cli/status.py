@@ -75,9 +75,10 @@ def status(
     else:
         has_peers = answer["mesh"]["members"] and answer.get("role") != "standby"
         members = node.call(Api.members)["members"] if has_peers else []
-        _print_problems(problems, {one["node_id"]: one.get("name") for one in members})
+        names = {one["node_id"]: one.get("name") for one in members}
+        _print_problems(problems, names)
         for one in answer.get("warnings", ()):
-            click.echo(safe(f"warning: project {one['project']}: {one['text']}"))
+            click.echo(safe(f"warning: {_subject(one, names)}{one['text']}"))
             click.echo(safe(f"  fix: {one['todo']}\n"))
         _print_state(answer, members)
     if problems:
@@ -101,13 +102,19 @@ def _print_problems(problems: list[dict[str, Any]], names: dict[str, str | None]
         click.echo("healthy, no problems\n")
         return
     for one in problems:
-        peer = f"{names[one['peer']]} ({one['peer']})" if names.get(one["peer"]) else one["peer"]
-        about = {"node": peer, "project": one["project"], "erasure": one["erasure"]}
-        named = "".join(f"{kind} {name}: " for kind, name in about.items() if name)
         since = f", since {_time(one['since'])}" if one["since"] else ""
         click.echo(safe(f"{one['code']}{since}"))
-        click.echo(safe(f"  {named}{one['text']}"))
+        click.echo(safe(f"  {_subject(one, names)}{one['text']}"))
         click.echo(safe(f"  fix: {one['todo']}\n"))
+
+
+def _subject(problem: dict[str, Any], names: dict[str, str | None]) -> str:
+    """What a problem is about, as the beginning of its text: `project team: `."""
+    peer = problem["peer"]
+    if names.get(peer):
+        peer = f"{names[peer]} ({peer})"
+    about = {"node": peer, "project": problem["project"], "erasure": problem["erasure"]}
+    return "".join(f"{kind} {name}: " for kind, name in about.items() if name)
 
 
 def _erased_bytes(left: dict[str, Any] | None) -> list[tuple[str, str]]:

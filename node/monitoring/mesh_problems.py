@@ -21,9 +21,11 @@ from node.embed.catalog import how_to_match, label_of
 from node.monitoring.node_problems import MAX_LISTED
 from node.services import Services
 from node.telemetry.problem_list import NodeProblem
+from storage.errors import MnemeshError
 from storage.identity import clock
 from storage.identity.access_list import ProjectAccess
 from storage.model import NodeId, id_text
+from storage.rows.deletion import erasures
 from storage.rows.mesh import outbox
 
 FIRST_CONTACT: Final = timedelta(seconds=10)
@@ -308,3 +310,26 @@ async def deletion_problems(services: Services) -> AsyncIterator[NodeProblem]:
             oldest,
             peer=peer.hex(),
         )
+
+
+async def erasure_warnings(services: Services) -> list[NodeProblem]:
+    """Unreachable members for which an erasure waits, even those whose absence is normal."""
+    absent = [each.node_id for each in members(services.mesh) if each.status != PeerState.ALIVE]
+    if not absent:
+        return []
+    try:
+        waiting = await services.db.read(erasures.awaiting_nodes, absent, MAX_LISTED)
+    except MnemeshError:  # the database is among the problems
+        return []
+    return [
+        NodeProblem(
+            "erasure_waiting",
+            "is unreachable, and "
+            + ("an erasure waits" if count == 1 else f"{count} erasures wait")
+            + " for its confirmation",
+            "start it, or remove it with `mnemesh project revoke` if it is gone for good",
+            since,
+            peer=peer.hex(),
+        )
+        for peer, count, since in waiting
+    ]

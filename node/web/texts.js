@@ -191,6 +191,7 @@ export const T = {
     free: (disk) => `${gib(disk.free_bytes)} of ${gib(disk.total_bytes)} GiB free`,
     title: "This node",
     problems: "Needs attention",
+    warning: "Warning: ",
     fine: "Nothing needs attention.",
     proposals: "Proposed changes to the knowledge graph wait for a decision.",
     requests: "Data subject requests wait for an answer.",

@@ -20,7 +20,7 @@ from node.api.inputs import Input, Names, Nothing
 from node.api.operation import Call, operation
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
-from node.monitoring.mesh_problems import key_warnings
+from node.monitoring.mesh_problems import erasure_warnings, key_warnings
 from node.monitoring.problem_checks import check_problems
 from node.monitoring.sharing_hints import sharing_warnings
 from node.process.roles import Role
@@ -280,14 +280,20 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         mesh=msgspec.convert({**views.status(services.mesh), "only_here": only_here}, MeshStatus),
         problems=[*map(_problem, await check_problems(services))],
         name=own_name(services.mesh.replica),
-        warnings=[
-            *map(_problem, (*key_warnings(services.mesh), *await sharing_warnings(services)))
-        ],
+        warnings=[*map(_problem, await _warnings(call))],
         role=services.lifecycle.role,
         version=VERSION,
         model_switch=switch_info(call) or UNSET,
         erased_bytes=await _erased_bytes(call),
     )
+
+
+async def _warnings(call: Call) -> list[NodeProblem]:
+    return [
+        *await erasure_warnings(call.services),
+        *key_warnings(call.services.mesh),
+        *await sharing_warnings(call.services),
+    ]
 
 
 async def _erased_bytes(call: Call) -> Omittable[ErasedBytes]:

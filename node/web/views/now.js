@@ -124,12 +124,14 @@ function Charts() {
   </div>`;
 }
 
-const Problem = ({ of }) =>
-  html`<li><strong>${Object.entries(T.now.about).map(
-      ([kind, name]) => of[kind] && html`${name} <code>${of[kind]}</code>: `,
+function Problem({ of, names, isWarning }) {
+  const about = { ...of, peer: names.get(of.peer) || of.peer };
+  return html`<li class=${isWarning && "task"}><strong>${isWarning && T.now.warning}${Object.entries(T.now.about).map(
+      ([kind, name]) => about[kind] && html`${name} <code title=${of[kind]}>${about[kind]}</code>: `,
     )}${of.text}</strong>
     <p><${Marked} text=${of.todo} /></p>
-    <small><code>${of.code}</code> ${T.now.since} <${When} at=${of.since} /></small></li>`;
+    <small><code>${of.code}</code> ${of.since && html`${T.now.since} <${When} at=${of.since} />`}</small></li>`;
+}
 
 /** What waits for a person's decision, as pairs of a text and the address that shows it. */
 async function waiting(scope, me) {
@@ -146,13 +148,19 @@ async function waiting(scope, me) {
 function Attention({ status, scope, me }) {
   const found = useAnswer(() => waiting(scope, me), []);
   const node = status.data;
-  const [problems, tasks] = [node?.problems || [], found.data || []];
+  const problems = node?.problems || [];
+  const warnings = node?.warnings || [];
+  const tasks = found.data || [];
+  const peers = [...problems, ...warnings].map((each) => each.peer).join("");
+  const mesh = useAnswer(async () => peers && get("/api/members"), [peers]);
+  const names = new Map((mesh.data?.members || []).map((each) => [each.node_id, each.name]));
   return html`<div>
     ${(status.fault || found.fault) && html`<${Fault} fault=${status.fault || found.fault} />`}
     ${node && !node.ready && html`<p class="fault">${T.now.notReady}</p>`}
-    ${problems.length + tasks.length > 0
+    ${problems.length + warnings.length + tasks.length > 0
       ? html`<h2>${T.now.problems}</h2><ul class="problems">
-        ${problems.map((each) => html`<${Problem} of=${each} />`)}
+        ${problems.map((each) => html`<${Problem} of=${each} names=${names} />`)}
+        ${warnings.map((each) => html`<${Problem} of=${each} names=${names} isWarning />`)}
         ${tasks.map(([text, address]) => html`<li class="task"><a href=${address}>${text}</a></li>`)}</ul>`
       : node?.ready && !status.fault && found.data && html`<p class="good">${T.now.fine}</p>`}</div>`;
 }

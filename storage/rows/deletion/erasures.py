@@ -222,6 +222,14 @@ async def overdue(tx: Tx, now: datetime, limit: int) -> list[tuple[str, datetime
     return [(row["erasure_id"], row["due_by"], row["waiting"]) for row in rows]
 
 
+async def awaiting_nodes(
+    tx: Tx, nodes: Sequence[NodeId], limit: int
+) -> list[tuple[NodeId, int, datetime]]:
+    """(node, erasures that wait for its receipt, time of the oldest) for those of `nodes`."""
+    rows = await tx.fetch(SQL.awaiting_nodes, nodes=list(nodes), limit=limit)
+    return [(row["node_id"], row["erasures"], row["since"]) for row in rows]
+
+
 async def unknown_fences(tx: Tx) -> list[tuple[str, int, int, Handle]]:
     """(id, scope, epoch, handle) of erasures that have a fence here, but no row."""
     rows = await tx.fetch(SQL.unknown_fences)

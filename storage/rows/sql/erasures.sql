@@ -55,6 +55,13 @@ FROM erasures e
 WHERE e.due_by < :now AND e.state <> 'closed' AND (e.state <> 'certified' OR e.role = 'origin')
 ORDER BY e.due_by, e.erasure_id LIMIT :limit;
 
+-- name: awaiting_nodes
+-- For each of the given nodes, the open erasures of this node that it has not confirmed.
+SELECT r.node_id, count(*) AS erasures, min(e.requested_at) AS since
+FROM erasure_recipients r JOIN erasures e ON e.erasure_id = r.erasure_id
+WHERE r.node_id = ANY (:nodes::bytea[]) AND r.settled_at IS NULL AND e.role = 'origin' AND e.state <> 'closed'
+GROUP BY r.node_id ORDER BY since, r.node_id LIMIT :limit;
+
 -- name: known_ids
 -- Those of the given erasure ids that have a row.
 SELECT erasure_id FROM erasures WHERE erasure_id = ANY (:ids::text[]);

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
 from node.config.units import format_duration
+from node.config.yaml_file import entries
 
 REMOVED_KEYS: Final = (
     *("agent.description", "agent.created", "agent.updated"),
@@ -32,7 +33,7 @@ _YAML_1_1_FLAGS: Final = {"yes": True, "on": True, "no": False, "off": False}
 def modernise(raw: Mapping[str, Any], warnings: list[str]) -> dict[str, Any]:
     """A copy of the file's data in today's form; appends to `warnings`."""
     data = copy.deepcopy(dict(raw))
-    for key, section, name in _entries(data, ""):
+    for key, section, name in entries(data):
         if key in REMOVED_KEYS:
             del section[name]
             warnings.append(f"{key}: no longer has any effect and is ignored; remove it")
@@ -40,14 +41,6 @@ def modernise(raw: Mapping[str, Any], warnings: list[str]) -> dict[str, Any]:
             section[name] = value
             warnings.append(f"{key}: read as {str(value).lower()}; write it that way")
     return data
-
-
-def _entries(section: dict[str, Any], path: str) -> Iterator[tuple[str, dict[str, Any], str]]:
-    """Dotted key, enclosing map and name of each entry; the caller may delete the entry."""
-    for name in list(section):
-        yield f"{path}{name}", section, name
-        if isinstance(section.get(name), dict):
-            yield from _entries(section[name], f"{path}{name}.")
 
 
 def _current_form(key: str, value: object) -> str | int | None:

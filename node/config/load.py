@@ -19,6 +19,7 @@ from pydantic_core import ErrorDetails, PydanticCustomError
 from gossip.settings import GossipSettings, membership_preset
 from node.config.field_types import Hot, Section, is_loopback, keyed
 from node.config.first_release import modernise
+from node.config.other_names import rename
 from node.config.sections import (
     A2aSection,
     AgentPortSection,
@@ -200,6 +201,7 @@ class LoadedConfig(msgspec.Struct, frozen=True):
     config: Config
     source: Path | None  # its file; None: no file, all defaults
     warnings: tuple[str, ...] = ()  # values that were adjusted
+    is_empty: bool = False  # whether the file has no key at all
 
 
 def load_config(folder: Path, environ: Mapping[str, str]) -> LoadedConfig:
@@ -236,7 +238,10 @@ def parse_config(
     """Validate file data with environment overrides. Raises ConfigError with all problems."""
     name = source.name if source else "configuration"
     warnings: list[str] = []
-    merged = _with_environment(modernise(raw, warnings), environ, name)
+    problems: list[str] = []
+    data = modernise(raw, warnings)
+    written_as = rename(data, warnings, problems)
+    merged = _with_environment(data, environ, name)
     try:
         config = Config.model_validate(merged, context={"warnings": warnings})
     except ValidationError as error:
@@ -245,9 +250,12 @@ def parse_config(
             if environ.get(variable):
                 key = f"{'.'.join(place)}: "
                 found = [each.replace(key, f"{key}{variable} ", 1) for each in found]
-        problems = dict.fromkeys(found)
-        raise ConfigError(name, tuple(problems)) from None
-    return LoadedConfig(config, source, tuple(dict.fromkeys(warnings)))
+        for key, written in written_as.items():
+            found = [each.replace(f"{key}: ", f"{written}: ", 1) for each in found]
+        problems += found
+    if problems:
+        raise ConfigError(name, tuple(dict.fromkeys(problems)))
+    return LoadedConfig(config, source, tuple(dict.fromkeys(warnings)), is_empty=not raw)
 
 
 def _with_environment(

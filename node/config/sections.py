@@ -171,7 +171,8 @@ class EvictionSection(Section):
 
     # memories in RAM, 1 to 100000000, or a size such as 4GiB; 2.5 KB each at 256 dimensions
     ceiling: Ceiling = 1_000_000
-    # evict memories not recalled for this long; null: off. `mnemesh init` writes 7d
+    # evict memories not recalled for this long; null: off. `mnemesh init` writes 7d. Also named
+    # `cell_idle_eviction`
     idle: PositiveDuration | None = None
 
     def settings(self, index: IndexChoice = "auto") -> HotSettings:
@@ -697,9 +698,11 @@ class RetentionSection(Section):
     register_ttl: _Ttl = 1095 * DAY_MS
     # rows per transaction, 1 to 10000
     batch_limit: Annotated[int, clamp("retention", 500, 1, 10_000)] = 500
-    # announcements, counted from their expiry, at least 1
+    # hours to keep announcements (diffs) after their expiry, at least 1. Also named
+    # `diff_retention`
     diff_grace_h: Annotated[int, Field(ge=1, le=87_600)] = 24
-    delivery_retention_d: Annotated[int, Field(ge=1, le=3_650)] = 30  # delivery records, at least 1
+    # days to keep delivery records, at least 1. Also named `delivery_retention`
+    delivery_retention_d: Annotated[int, Field(ge=1, le=3_650)] = 30
     # deletion records (tombstones), at least 7
     tomb_min_retention_d: Annotated[int, Field(ge=7, le=3_650)] = 90
 

@@ -13,6 +13,7 @@ import os
 import re
 import stat
 import unicodedata
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -86,6 +87,14 @@ def parse_yaml_text(text: str, *, as_typed: bool = False) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise YamlProblem(stray_character(text) or "must be a map at the top level")
     return value
+
+
+def entries(section: dict[str, Any], path: str = "") -> Iterator[tuple[str, dict[str, Any], str]]:
+    """Dotted key, enclosing map and name of each entry; the caller may delete the entry."""
+    for name in list(section):
+        yield f"{path}{name}", section, name
+        if isinstance(section.get(name), dict):
+            yield from entries(section[name], f"{path}{name}.")
 
 
 def stray_character(text: str, error: yaml.MarkedYAMLError | None = None) -> str | None:

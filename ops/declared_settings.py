@@ -18,7 +18,7 @@ from node.config.field_types import Section
 from node.config.load import Config
 from node.config.reload import is_hot
 from node.config.sections import RateLimit
-from node.config.units import format_duration, parse_duration, parse_size
+from node.config.units import format_duration, format_size, quantity_of
 
 HEADER: Final = """\
 # Every agent.yaml key with its default. All keys are optional; copy only those you change.
@@ -61,12 +61,6 @@ def declared(section: object, prefix: str = "") -> Iterator[Setting]:
             yield Setting(key, hint, _as_yaml(value, hint), meaning, ())
 
 
-def quantity_of(hint: Any) -> str | None:
-    """`duration` or `size`, if a field with this annotation is written with such a unit."""
-    parsers = {"duration": parse_duration, "size": parse_size}
-    return next((name for name, parser in parsers.items() if parser.__name__ in str(hint)), None)
-
-
 def example_file() -> str:
     """The text of `agent.example.yaml`."""
     return "\n".join([HEADER, *("".join(_lines(each)) for each in declared(Config()))])
@@ -93,8 +87,7 @@ def _as_yaml(value: object, hint: Any) -> str:
     if isinstance(value, int) and quantity_of(hint) == "duration":
         return format_duration(value)
     if isinstance(value, int) and quantity_of(hint) == "size":
-        sizes = {unit: parse_size(f"1{unit}") for unit in ("GiB", "MiB", "KiB", "B")}
-        return next(f"{value // size}{unit}" for unit, size in sizes.items() if value % size == 0)
+        return format_size(value)
     return value if isinstance(value, str) and value else json.dumps(value)
 
 

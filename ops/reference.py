@@ -29,9 +29,10 @@ from node.api.problems import status_of
 from node.cli.main import cli
 from node.config.load import Config
 from node.config.reload import is_hot
+from node.config.units import quantity_of
 from node.knowledge.change_table import CHANGES, PAYLOADS
 from node.telemetry.metrics import Metrics
-from ops.declared_settings import declared, example_file, quantity_of
+from ops.declared_settings import declared, example_file
 from storage.errors import MnemeshError
 
 ROOT: Final = Path(__file__).resolve().parents[1]

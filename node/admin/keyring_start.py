@@ -21,7 +21,6 @@ import trio
 from erasure import backup_keys, ledger_check
 from node.config.load import Config
 from node.process.workspace import Workspace
-from node.workers.settings import retention_settings
 from storage.backups import binding
 from storage.backups.keyring import Keyring, KeyringRefused, create_keyring, open_keyring
 from storage.identity.keyring import KeyStore
@@ -125,7 +124,8 @@ async def upkeep(services: Services) -> None:
     await backup_keys.destroy_released(services.erasure)
     await trio.to_thread.run_sync(note_token_secret, services.workspace, keyring)
     if config.erasure.settings().backup_window_ms is not None:
-        keep_s = retention_settings(config).tombstone_ttl_ms / 1000
+        settings = await services.workers.retention.enforced_settings()
+        keep_s = settings.tombstone_ttl_ms / 1000
         await trio.to_thread.run_sync(keyring.prune, keep_s)
 
 

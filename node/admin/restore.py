@@ -461,6 +461,7 @@ async def _mark(
         if not knows:
             await node_state.put(tx, node_state.UNKNOWN_DELETIONS, b"")
             await node_state.set_last_run(tx, retention.TASK, now)  # time to place lost holds
+            await node_state.put(tx, node_state.ENFORCED_TTLS, b"")  # so that no step runs sooner
 
     await db.transact(mark)
     return Restored(

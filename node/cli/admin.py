@@ -219,8 +219,9 @@ def _scope_text(scope: str | dict[str, str | None]) -> str:
 def reload(node: Node, as_json: bool) -> None:
     """Apply changes in agent.yaml to the running node.
 
-    Prints the keys that changed and those that need a restart. If the file has an error, nothing is
-    applied and the command exits with status 1.
+    Prints the old and new value of each setting that changed or needs a restart. A shortened TTL
+    deletes rows after a minute, and the command says how many. If the file is empty or has an
+    error, nothing is applied and the command exits with status 1.
 
     \b
     Example:
@@ -233,12 +234,26 @@ def reload(node: Node, as_json: bool) -> None:
     if as_json:
         print_json(answer)
     else:
-        click.echo(safe(answer["status"]))
-        for key in ("changed", "restart", "warnings", "problems"):
-            for one in answer[key]:
-                click.echo(f"  {key}: {safe(one)}", err=key == "problems")
+        _print_reload(answer)
     if answer["status"] == "rejected":
         click.get_current_context().exit(ERROR)
+
+
+def _print_reload(answer: Answer) -> None:
+    click.echo(safe(answer["status"]))
+    values = {  # a node of an earlier release sends none
+        one["key"]: f" from {one['old']} to {one['new']}" for one in answer.get("settings", ())
+    }
+    for kind in ("changed", "restart", "warnings", "problems"):
+        for one in answer[kind]:
+            click.echo(safe(f"  {kind}: {one}{values.get(one, '')}"), err=kind == "problems")
+    for due in answer.get("due", ()):
+        count = "an unknown number of" if due["rows"] is None else f"{due['rows']:,}"
+        rows = "1 row" if due["rows"] == 1 else f"{count} rows"
+        at = datetime.fromisoformat(due["at"])
+        click.echo(safe(f"  due: {rows} of {due['category']}, to be deleted at {at:%H:%M:%S} UTC"))
+    if answer.get("due"):
+        click.echo("To take a shortened TTL back, restore its value and reload before that time.")
 
 
 @click.group(cls=CommandGroup)
@@ -350,7 +365,7 @@ def retention_run(node: Node, as_json: bool) -> None:
     """Delete expired data now instead of waiting for the next scheduled run.
 
     It deletes retention.batch_limit rows at a time until nothing is due, and reports what is left.
-    Exits with status 1 if a step fails.
+    A TTL that was just shortened applies at once. Exits with status 1 if a step fails.
 
     \b
     Example:

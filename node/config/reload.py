@@ -10,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
@@ -18,9 +19,13 @@ from pydantic import BaseModel
 
 from node.config.field_types import HOT
 from node.config.load import Config, ConfigError, LoadedConfig
+from node.config.value_words import in_words
 from storage.errors import MnemeshError
 
 _DEFAULTS: Final = Config()
+EMPTY_FILE: Final = (
+    "agent.yaml is empty, which would reset every setting; to use the defaults, write `version: 1`"
+)
 
 Setter: TypeAlias = Callable[[Config], None]
 Check: TypeAlias = Callable[[Config, Config], Awaitable[list[str]]]
@@ -35,6 +40,22 @@ class Change(msgspec.Struct, frozen=True):
     new: object
 
 
+class ChangeInWords(msgspec.Struct, frozen=True):
+    """A changed key with its values as they may be shown and logged."""
+
+    key: str
+    old: str
+    new: str
+
+
+class RowsDue(msgspec.Struct, frozen=True):
+    """The rows of a category that a shortened TTL deletes, unless it is taken back in time."""
+
+    category: str
+    rows: int | None  # None if the database did not count them in time
+    at: datetime
+
+
 class ReloadPlan(msgspec.Struct, frozen=True):
     """Changed keys, and the old configuration with the hot changes applied."""
 
@@ -45,21 +66,20 @@ class ReloadPlan(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ReloadResult:
-    """The result of a reload: keys and messages, no values."""
+    """The result of a reload: keys and messages, but no secrets."""
 
     status: Status
     changed: tuple[str, ...] = ()  # keys that were applied
     restart: tuple[str, ...] = ()  # keys that need a restart
     problems: tuple[str, ...] = ()  # why the file was rejected
     warnings: tuple[str, ...] = ()  # values that were adjusted
+    values: tuple[ChangeInWords, ...] = ()  # of the keys in `changed` and `restart`
+    due: tuple[RowsDue, ...] = ()
 
     def as_dict(self) -> dict[str, Any]:
-        """The result as JSON values."""
-        return {
-            each.name: list(value) if isinstance(value, tuple) else value
-            for each in dataclasses.fields(self)
-            for value in (getattr(self, each.name),)
-        }
+        """The status, keys and messages as JSON values."""
+        lists = ("changed", "restart", "problems", "warnings")
+        return {"status": self.status} | {name: list(getattr(self, name)) for name in lists}
 
     def text(self) -> str:
         """The result as human-readable lines."""
@@ -145,7 +165,7 @@ class Reloader:
         self._checks.append(check)
 
     async def reload(self) -> ReloadResult:
-        """Read the file and apply it. A wrong or missing file gives the status `rejected`."""
+        """Read the file and apply it. A wrong, empty or missing file is `rejected`."""
         async with self.lock:
             try:
                 loaded = await trio.to_thread.run_sync(self.load)
@@ -153,15 +173,22 @@ class Reloader:
                 return ReloadResult("rejected", problems=error.problems)
             if loaded.source is None:
                 return ReloadResult("rejected", problems=("agent.yaml does not exist",))
+            if loaded.is_empty:
+                return ReloadResult("rejected", problems=(EMPTY_FILE,))
             planned = make_plan(self.current, loaded.config)
             restart = tuple(change.key for change in planned.cold)
+            values = tuple(map(_describe, planned.hot + planned.cold))
             if not planned.hot:
-                return ReloadResult("unchanged", restart=restart, warnings=loaded.warnings)
+                return ReloadResult(
+                    "unchanged", restart=restart, warnings=loaded.warnings, values=values
+                )
             problems = await self._check(planned.config) or self._apply(planned.config)
             if problems:
                 return ReloadResult("rejected", problems=tuple(problems))
             changed = tuple(change.key for change in planned.hot)
-            return ReloadResult("applied", changed, restart, warnings=loaded.warnings)
+            return ReloadResult(
+                "applied", changed, restart, warnings=loaded.warnings, values=values
+            )
 
     async def _check(self, config: Config) -> list[str]:
         try:
@@ -179,6 +206,11 @@ class Reloader:
                 return [str(error)]
         self.current = config
         return []
+
+
+def _describe(change: Change) -> ChangeInWords:
+    key = change.key
+    return ChangeInWords(key, in_words(key, change.old), in_words(key, change.new))
 
 
 def _leaves(value: Any, path: str) -> list[tuple[str, object]]:

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from dataclasses import replace
 from datetime import datetime
 
 import trio
 
-from node.config.reload import Reloader, ReloadResult
+from node.config.reload import Reloader, ReloadResult, RowsDue
 from node.process import service_manager
 from node.process.lifecycle import Lifecycle
+from node.process.roles import Role
 from node.telemetry.logs import set_level
 from node.telemetry.metrics import Metrics
+from storage.model import iso_time
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +31,9 @@ class Reloads:
         lifecycle: Lifecycle,
         metrics: Metrics,
         wall: Callable[[], datetime],
+        rows_due: Callable[[], Awaitable[tuple[RowsDue, ...]]],
     ) -> None:
+        self._rows_due = rows_due
         self._reloader, self._lifecycle = reloader, lifecycle
         self._metrics, self._wall = metrics.reload, wall
         self.last: tuple[datetime, ReloadResult] | None = None
@@ -38,7 +42,7 @@ class Reloads:
         """Set when `agents.roster`, the configured list of agents, may have changed."""
 
     async def run(self) -> ReloadResult:
-        """Apply the configuration file atomically; logs keys, never values."""
+        """Apply the configuration file atomically, and log what has changed."""
         with service_manager.reloading() if self._lifecycle.not_ready is None else nullcontext():
             result = await self._reloader.reload()
         if result.status == "rejected" and self.last is not None:
@@ -50,6 +54,8 @@ class Reloads:
         if "log.level" in result.changed:
             set_level(self._reloader.current.log.level)
         self.last = self._wall(), result
+        if self._lifecycle.role is Role.ACTIVE:  # no other process deletes rows
+            result = replace(result, due=await self._rows_due())
         _log(result)
         return result
 
@@ -66,8 +72,18 @@ def _log(result: ReloadResult) -> None:
         "warning": result.warnings,
         "problem": result.problems,
     }
-    data = {"request": secrets.token_hex(4)} | {key: each for key, each in named.items() if each}
+    request = {"request": secrets.token_hex(4)}  # so that no line is dropped as a repetition
+    data = request | {key: each for key, each in named.items() if each}
     if result.status == "rejected":
         log.error("agent.yaml was rejected, the node keeps its settings", extra={"data": data})
     else:
         log.info("agent.yaml was read again", extra={"data": data})
+    for change in result.values:
+        values = request | {"setting": change.key, "old_value": change.old, "new_value": change.new}
+        if change.key in result.changed:
+            log.info("a setting was changed", extra={"data": values})
+        else:
+            log.info("a setting will change at the next start", extra={"data": values})
+    for due in result.due:
+        rows = request | {"rows_of": due.category, "rows": due.rows, "due_at": iso_time(due.at)}
+        log.warning("a shortened TTL deletes rows unless it is taken back", extra={"data": rows})

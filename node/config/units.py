@@ -21,6 +21,7 @@ _MS = {
     "d": 86_400_000,
     "y": 365 * 86_400_000,
 }
+_WORDS = {"ms": "millisecond", "s": "second", "m": "minute", "h": "hour", "d": "day"}
 _BYTES = {"B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
 _QUANTITY = re.compile(r"([0-9]{1,18})([A-Za-z]{1,3})", re.ASCII)
 
@@ -49,6 +50,29 @@ def format_duration(ms: int) -> str:
         return "0s"
     unit, size = next(each for each in reversed(_MS.items()) if ms % each[1] == 0)
     return f"{ms // size}{unit}"
+
+
+def duration_in_words(ms: int) -> str:
+    """A duration such as `6 minutes` or `365 days`."""
+    if ms == 0:
+        return "0 seconds"
+    unit = next(each for each in reversed(_WORDS) if ms % _MS[each] == 0)
+    count = ms // _MS[unit]
+    return f"1 {_WORDS[unit]}" if count == 1 else f"{count} {_WORDS[unit]}s"
+
+
+def format_size(size: int) -> str:
+    """The shortest text that `parse_size` reads back as `size`."""
+    if size == 0:
+        return "0B"
+    unit = next(each for each in reversed(_BYTES) if size % _BYTES[each] == 0)
+    return f"{size // _BYTES[unit]}{unit}"
+
+
+def quantity_of(hint: object) -> str | None:
+    """`duration` or `size`, if a field with this annotation is written with such a unit."""
+    parsers = {"duration": parse_duration, "size": parse_size}
+    return next((name for name, parser in parsers.items() if parser.__name__ in str(hint)), None)
 
 
 def _parse(value: object, units: dict[str, int], maximum: int, expected: str) -> int:

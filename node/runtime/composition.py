@@ -151,7 +151,7 @@ def compose(
         workspace=workspace,
         lifecycle=lifecycle,
         reloader=reloader,
-        reloads=Reloads(reloader, lifecycle, parts.metrics, node.wall),
+        reloads=Reloads(reloader, lifecycle, parts.metrics, node.wall, workers.retention.rows_due),
         authority=parts.authority,
         asyncio_thread=db.asyncio_thread,
         db=db,

@@ -52,7 +52,6 @@ from node.serving import standby
 from node.telemetry.logs import open_logs
 from node.workers import statement_scan
 from node.workers.disk_space import WalLimit, check_free_space
-from node.workers.settings import retention_settings
 from storage.activity import REST_S
 from storage.errors import MnemeshError, NotActive, StartRefused, first_error, is_disk_full
 from storage.identity.clock import wall_ms
@@ -438,6 +437,8 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(partial(repeat, lambda: 1.0, agent, name="default agent"))
     nursery.start_soon(corrections.run, services.writing)
     nursery.start_soon(services.workers.retention.run, settled_s)
+    follow_ttls = services.workers.retention.follow_ttls
+    nursery.start_soon(partial(watch, lambda: 1.0, follow_ttls, name="changed TTLs", first_after=0))
     nursery.start_soon(services.workers.model_worker.run)
     scan, hourly = partial(statement_scan.scan, services.db), lambda: statement_scan.INTERVAL_S
     nursery.start_soon(partial(repeat, hourly, scan, name="statements", first_after=0.0))
@@ -525,7 +526,8 @@ async def _switch_model(services: Services) -> None:
 
 
 async def _prune_deletions(services: Services, state: Failover) -> None:
-    keep_s = retention_settings(services.reloader.current).tombstone_ttl_ms / 1000
+    settings = await services.workers.retention.enforced_settings()
+    keep_s = settings.tombstone_ttl_ms / 1000
     await trio.to_thread.run_sync(state.deletions.prune, keep_s)
 
 

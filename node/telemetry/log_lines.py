@@ -34,10 +34,13 @@ DATA_KEYS: Final = frozenset(
         *("address", "changed", "code", "erasure", "failedSteps", "kind", "method", "path", "peer"),
         *("problem", "project", "reason", "request", "restart", "result", "route", "source"),
         *("state", "step", "todo", "warning", "worker"),
+        *("setting", "old_value", "new_value", "rows_of", "due_at"),  # of a reload
     }
 )
 """Keys whose string values are logged. They may hold ids of peers and requests, never of agents."""
-_FREE_TEXT_KEYS = frozenset({"path", "problem", "reason", "todo", "warning"})
+_FREE_TEXT_KEYS = frozenset(
+    {"path", "problem", "reason", "todo", "warning", "old_value", "new_value", "rows_of"}
+)
 _TOKEN = re.compile(r"[\w.:/@#+\-\[\]]{1,128}", re.ASCII)
 _RAISED = re.compile(rb"^([\w.]{1,128}(?:Error|Exception))(?::|$)", re.MULTILINE)
 _PLACEHOLDER = re.compile(r"%(?:\((\w+)\))?([-+ #0]*\d*(?:\.\d+)?[a-zA-Z])|%%")

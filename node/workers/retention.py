@@ -4,13 +4,15 @@ A run repeats its steps, a batch at a time, until nothing is due. A failed step 
 report and the others still run, except that the steps about soft-deleted memories depend on each
 other. An expired memory is soft-deleted. A live one is removed only with the memory that it was
 derived from.
+
+Scheduled runs use the TTLs of `enforced_ttls.py`, which holds a shortened one back for a minute.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -19,10 +21,12 @@ import trio
 
 from erasure import tombstone
 from node.config.load import Config
+from node.config.reload import RowsDue
 from node.index.residency import Residency
 from node.memory.soft_delete import expire_rows
 from node.process.periodic import SOON_S, every_across_starts
 from node.telemetry.metrics import RetentionMetrics
+from node.workers.enforced_ttls import EnforcedTtls
 from node.workers.settings import RetentionSettings
 from storage.errors import KeyStoreError, MnemeshError
 from storage.foreground import slices
@@ -95,6 +99,22 @@ MESH: Final = tuple(step.name for step in STEPS if step.every_tick)
 LIFECYCLE: Final = tuple(step.name for step in STEPS if not step.every_tick)
 RESULT_NAMES: Final = {step.name: step.result for step in STEPS}
 CATEGORIES: Final = {step.category: step.name for step in STEPS if step.category}
+DIFF_TTL: Final = "diff_ttl_ms"
+STEPS_OF_TTL: Final = {
+    "soft_deleted_ttl_ms": WITH_DELETED,
+    "history_ttl_ms": ("history", "graph_history"),
+    "completed_job_ttl_ms": ("jobs_completed",),
+    "dead_job_ttl_ms": ("jobs_dead",),
+    "register_ttl_ms": ("registers",),
+    "leaves_ttl_ms": ("erasure_leaves",),
+    DIFF_TTL: ("diffs",),
+    "delivery_ttl_ms": ("deliveries",),
+    "a2a_task_ttl_ms": ("a2a_tasks",),
+    "recall_log_ttl_ms": ("sessions", "recall_log"),
+    "tombstone_ttl_ms": ("tombstone_records",),
+    "outbox_ttl_ms": ("outbox",),
+}
+"""The steps that enforce each TTL of RetentionSettings."""
 
 EXPIRED_ROWS, OVERWRITTEN_ROWS = 16, 4
 """Memories that are expired, or whose vectors are overwritten, at a time: a few ms of work."""
@@ -105,6 +125,8 @@ PAUSE_S: Final = 0.1
 PAUSED: Final = "retention removes nothing while the clock is ahead of that of other nodes"
 LONG_RUN: Final = timedelta(minutes=10)
 """A run that takes longer is reported as a backlog."""
+COUNT_S: Final = 5.0
+"""Seconds that a reload waits for the count of due rows; the next SIGHUP waits behind it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +140,7 @@ class Cutoffs:
     dead_jobs: datetime
     registers: datetime
     leaves: datetime
+    diffs: datetime  # compared with the time of deletion that each diff carries
     deliveries: datetime
     a2a_tasks: datetime
     recalls: datetime
@@ -139,6 +162,7 @@ def cutoffs(settings: RetentionSettings, now: datetime) -> Cutoffs:
         dead_jobs=ago(settings.dead_job_ttl_ms),
         registers=ago(settings.register_ttl_ms),
         leaves=ago(settings.leaves_ttl_ms),
+        diffs=now,
         deliveries=ago(settings.delivery_ttl_ms),
         a2a_tasks=ago(settings.a2a_task_ttl_ms),
         recalls=ago(settings.recall_log_ttl_ms),
@@ -221,6 +245,9 @@ class Retention:
         self._db = db
         self._residency = residency  # keeps the in-memory vector index in step with the rows
         self._settings = settings
+        self._ttls = EnforcedTtls()
+        self._stored_ttls: dict[str, int] | None = None
+        """The enforced TTLs as the database has them; None until they are read."""
         self._metrics = metrics
         self._last_lifecycle: datetime | None = None
         self._last_tick = node.wall()
@@ -248,7 +275,7 @@ class Retention:
             "erasure_names": lambda at: self._run(retention.drop_erasure_names, at.now),
             "erasure_leaves": self._drop_leaves,
             "registers": lambda at: self._run(retention.drop_registers, at.registers),
-            "diffs": lambda at: self._run(retention.drop_diffs, at.now),
+            "diffs": self._drop_diffs,
             "deliveries": lambda at: self._run(retention.compact_deliveries, at.deliveries),
             "a2a_tasks": self._drop_a2a_tasks,
             "recall_log": lambda at: self._run(logged_recalls.drop_old, at.recalls),
@@ -305,28 +332,116 @@ class Retention:
         expire too early.
         """
         now = self._last_tick = self._node.wall()
+        await self.enforced_settings()
+        if await self._pause_if_ahead():
+            return RetentionReport().as_dict()
+        steps = steps_due(self._settings(), now, self._last_lifecycle)
+        return await self._work(steps, now, self._enforced)
+
+    async def _pause_if_ahead(self) -> bool:
         is_ahead = await self._db.read(node_state.get, node_state.CLOCK_AHEAD)
         self._is_paused = bool(is_ahead) and clock.largest_error_ms() is None
         if self._is_paused:
             log.warning("nothing is removed while the clock is ahead of that of other nodes")
-            return RetentionReport().as_dict()
-        return await self._work(steps_due(self._settings(), now, self._last_lifecycle), now)
+        return self._is_paused
 
     async def sweep(self) -> dict[str, object]:
-        """Run all steps now; returns the report."""
-        return await self._work(ALL, self._node.wall())
+        """Run all steps now, even with a TTL that was just shortened; returns the report."""
+        self._note_ttls()
+        if DIFF_TTL in self._ttls.waiting or DIFF_TTL in self._ttls.shortened:
+            await self._redate_diffs(self._settings(), also_earlier=True)
+        return await self._work(ALL, self._node.wall(), self._settings)
+
+    async def follow_ttls(self) -> None:
+        """Run the steps of each shortened TTL whose minute has ended. Called every few seconds.
+
+        The enforced TTLs are stored afterwards, so that a restart or a failover neither cuts the
+        minute short nor loses the run. A step that fails is tried again at its usual time.
+        """
+        await self.enforced_settings()
+        enforced = dict(self._ttls.current)
+        if shortened := set(self._ttls.shortened):
+            if await self._pause_if_ahead():
+                return
+            if DIFF_TTL in shortened:
+                await self._redate_diffs(self._enforced(), also_earlier=True)
+            due = {step for name in shortened for step in STEPS_OF_TTL[name]}
+            steps = [step for step in ALL if step in due]
+            await self._work(steps, self._node.wall(), self._enforced)
+            self._ttls.shortened -= {  # but not one that was shortened again during the run
+                name for name in shortened if self._ttls.current[name] >= enforced[name]
+            }
+        await self._prolong_diffs()
+        if enforced != self._stored_ttls:
+            encoded = msgspec.json.encode(enforced)
+            await self._db.transact(node_state.put, node_state.ENFORCED_TTLS, encoded)
+            self._stored_ttls = enforced
+
+    async def enforced_settings(self) -> RetentionSettings:
+        """The settings for any scheduled deletion: a TTL in its minute still has its old value."""
+        if self._stored_ttls is None:
+            stored = await self._db.read(node_state.get, node_state.ENFORCED_TTLS)
+            self._stored_ttls = msgspec.json.decode(stored or b"{}", type=dict[str, int])
+            for name in self._stored_ttls.keys() & STEPS_OF_TTL.keys():
+                self._ttls.current[name] = self._stored_ttls[name]
+        return self._enforced()
+
+    def _enforced(self) -> RetentionSettings:
+        self._note_ttls()
+        return replace(self._settings(), **self._ttls.current)
+
+    def _note_ttls(self) -> None:
+        settings = self._settings()
+        configured = {name: getattr(settings, name) for name in STEPS_OF_TTL}
+        self._ttls.follow(configured, self._node.wall())
+
+    def _waiting_steps(self) -> dict[str, datetime]:
+        """The steps whose TTL was just shortened, and when its minute ends."""
+        self._note_ttls()
+        return {
+            step: waiting.until
+            for name, waiting in self._ttls.waiting.items()
+            for step in STEPS_OF_TTL[name]
+        }
+
+    async def rows_due(self) -> tuple[RowsDue, ...]:
+        """What the TTLs that were just shortened will delete at the end of their minute."""
+        waiting = self._waiting_steps()
+        if not waiting:
+            return ()
+        rows: dict[str, int] = {}
+        try:
+            with trio.move_on_after(COUNT_S):
+                counts = await self._count_due(max(waiting.values()))
+                rows = dict.fromkeys(waiting, 0)
+                rows |= {step: due - held for step, (due, held) in counts.items()}
+        except MnemeshError as error:
+            log.warning("the rows that become due could not be counted: %s", error)
+        return tuple(
+            RowsDue(category, rows.get(step), waiting[step])
+            for category, step in CATEGORIES.items()
+            if step in waiting
+        )
+
+    async def _count_due(self, when: datetime) -> Mapping[str, tuple[int, int]]:
+        """Rows past their configured TTL at that time, and how many of them are held, by step."""
+        settings = self._settings()
+        sooner = timedelta(milliseconds=self._enforced().diff_ttl_ms - settings.diff_ttl_ms)
+        at = replace(cutoffs(settings, when), diffs=when + sooner)
+        return await self._db.read(retention.count_due, self._node.node_id, asdict(at))
 
     async def states(self) -> dict[str, StepState]:
         """The backlog of the steps of `CATEGORIES`, by category."""
         settings = self._settings()
-        at = cutoffs(settings, self._node.wall())
-        counts = await self._db.read(retention.count_due, self._node.node_id, asdict(at))
+        waiting = self._waiting_steps()
+        counts = await self._count_due(self._node.wall())
         return {
             category: StepState(
                 step,
                 *counts.get(step, (0, 0)),
                 self.last_success.get(step),
-                next_run(settings, step, self._last_tick, self._last_lifecycle),
+                waiting.get(step)
+                or next_run(settings, step, self._last_tick, self._last_lifecycle),
             )
             for category, step in CATEGORIES.items()
         }
@@ -336,6 +451,7 @@ class Retention:
 
         A member may still have that memory, and tombstone and delivery rows identify the member.
         """
+        self._note_ttls()  # the old ones, if the worker has not started yet
         kept = ("tomb_min_retention_d", "delivery_retention_d")
         lowered = [
             name for name in kept if getattr(new.retention, name) < getattr(old.retention, name)
@@ -351,20 +467,23 @@ class Retention:
             if getattr(new.retention, name) < days
         ]
 
-    async def _work(self, steps: Sequence[str], now: datetime) -> dict[str, object]:
+    async def _work(
+        self, steps: Sequence[str], now: datetime, settings: Callable[[], RetentionSettings]
+    ) -> dict[str, object]:
         async with self._one_run:
             started = trio.current_time()
             report = RetentionReport()
-            at = cutoffs(self._settings(), now)
+            at = cutoffs(settings(), now)
             self._running_since = self._node.wall()
             try:
                 left = await self._batch(steps, at, report)
                 while left:
                     await trio.sleep(PAUSE_S)
+                    at = cutoffs(settings(), now)  # a longer TTL saves the remaining rows
                     left = await self._batch(left, at, report)
             finally:
                 self._running_since = None
-            if EMBEDDINGS in steps:
+            if steps == ALL:
                 self._last_lifecycle = now
                 if not report.failed:
                     await self._db.transact(node_state.set_last_run, ALL_STEPS, now)
@@ -497,6 +616,27 @@ class Retention:
         contexts = await self._run(sessions.drop_contexts, at.recalls)
         empty: int = await self._db.transact(sessions.drop_empty, self._node.removal(), self._limit)
         return contexts + empty
+
+    async def _drop_diffs(self, at: Cutoffs) -> int:
+        await self._prolong_diffs()
+        return await self._run(retention.drop_diffs, at.diffs)
+
+    async def _prolong_diffs(self) -> None:
+        if DIFF_TTL in self._ttls.lengthened:
+            settings = self._enforced()
+            await self._redate_diffs(settings, also_earlier=False)
+            if settings == self._enforced():
+                self._ttls.lengthened.discard(DIFF_TTL)
+
+    async def _redate_diffs(self, settings: RetentionSettings, *, also_earlier: bool) -> None:
+        """Apply a changed TTL to the stored diffs, which carry their time of deletion."""
+        ttl = timedelta(milliseconds=settings.diff_ttl_ms)
+        after: bytes | None = b""
+        while after is not None:
+            after = await self._db.transact(
+                retention.redate_diffs, ttl, after, self._limit, also_earlier=also_earlier
+            )
+            await trio.sleep(DELAY_S)
 
     async def _drop_a2a_tasks(self, at: Cutoffs) -> int:
         """Delete old A2A (Agent2Agent protocol) tasks; idle ones are ended first."""

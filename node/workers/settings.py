@@ -26,6 +26,7 @@ class RetentionSettings:
     dead_job_ttl_ms: int = 30 * DAY_MS
     register_ttl_ms: int = 1095 * DAY_MS  # answered data subject requests and released legal holds
     leaves_ttl_ms: int = 6 * 365 * DAY_MS  # Merkle leaves: the HMACs of erased ids
+    diff_ttl_ms: int = DAY_MS  # counted from the end of their walk
     delivery_ttl_ms: int = 30 * DAY_MS  # records of the peers and agents a memory was sent to
     a2a_task_ttl_ms: int = 30 * DAY_MS  # tasks of the Agent2Agent protocol
     recall_log_ttl_ms: int = 90 * DAY_MS  # logged searches
@@ -200,6 +201,7 @@ def retention_settings(config: Config) -> RetentionSettings:
         dead_job_ttl_ms=section.dead_job_ttl,
         register_ttl_ms=section.register_ttl,
         leaves_ttl_ms=config.erasure.settings().audit_until_ms,
+        diff_ttl_ms=section.diff_grace_h * HOUR_MS,
         delivery_ttl_ms=section.delivery_retention_d * DAY_MS,
         a2a_task_ttl_ms=config.a2a.task_retention_days * DAY_MS,
         recall_log_ttl_ms=config.telemetry.retention_days * DAY_MS,

@@ -152,6 +152,22 @@ class MemberList(Result):
     quarantines: list[Quarantine]
 
 
+class ChangedSetting(Result):
+    """The old and the new value of a setting in words. Secrets are hidden."""
+
+    key: str
+    old: str
+    new: str
+
+
+class DueRows(Result):
+    """The rows that a shortened TTL deletes `at` that time, unless it is taken back."""
+
+    category: str
+    rows: int | None  # None if the database did not count them in time
+    at: Time
+
+
 class Reloaded(Result):
     """The keys that were applied or need a restart, or why the file was rejected."""
 
@@ -162,6 +178,8 @@ class Reloaded(Result):
     warnings: list[str]
     error: Omittable[str] = UNSET
     code: Omittable[str] = UNSET
+    settings: Omittable[list[ChangedSetting]] = UNSET  # those in `changed` and `restart`
+    due: Omittable[list[DueRows]] = UNSET
 
 
 class NewToken(CamelResult):
@@ -318,7 +336,10 @@ def _model_of(mesh: GossipContext, peer: NodeId) -> str | None:
 )
 async def reload(call: Call, given: Nothing) -> Reply[Reloaded]:
     """Reload the configuration file; a file with an error changes nothing."""
-    done = msgspec.convert((await call.services.reloads.run()).as_dict(), Reloaded)
+    result = await call.services.reloads.run()
+    done = msgspec.convert(result.as_dict(), Reloaded)
+    done.settings = [ChangedSetting(each.key, each.old, each.new) for each in result.values]
+    done.due = [DueRows(each.category, each.rows, iso_time(each.at)) for each in result.due]
     if done.status != "rejected":
         return Reply(done)
     done.error, done.code = "; ".join(done.problems), ConfigError.code
@@ -406,11 +427,11 @@ async def retention_sweep(call: Call, given: Nothing) -> SweepReport:
     return msgspec.convert(await call.services.workers.retention.sweep(), SweepReport)
 
 
-@operation(READERS, Route("GET", "/api/retention"))
+@operation((*READERS, Permission.DIAGNOSTICS), Route("GET", "/api/retention"))
 async def show_retention(call: Call, given: Nothing) -> RetentionList:
     """How long each category of data is kept and why, and the rows due for deletion."""
-    states = await call.services.workers.retention.states()
     rows = msgspec.convert(retention_periods(call.services.reloader.current), list[RetentionState])
+    states = await call.services.workers.retention.states()
     for row in rows:
         if (state := states.get(row.category)) is not None:
             row.step, row.due, row.held = state.step, state.due, state.held

@@ -31,6 +31,8 @@ LEAST_AHEAD_MS = 1_500
 """An idle node raises its reserve when it is fewer milliseconds ahead; checked each second."""
 FILE_NAME = "hlc"
 """The file with the copy of the reserve."""
+ENFORCED_TTLS = "enforced_ttls"
+"""The TTLs that retention last used, as JSON, by which a start recognises a shortened one."""
 CLOCK_AHEAD = "clock_ahead"
 """The key that has a value while most peers' clocks are more than 60 s behind this node's."""
 RESTORED = "restored"

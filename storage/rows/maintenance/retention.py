@@ -7,7 +7,7 @@ The DELETE repeats the condition of the SELECT. The caller supplies the cutoff t
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from storage.identity import clock
 from storage.model import Memory, MemoryId, NodeId
@@ -129,6 +129,20 @@ async def drop_completed_jobs(tx: Tx, before: datetime, limit: int) -> int:
 async def drop_dead_jobs(tx: Tx, before: datetime, limit: int) -> int:
     """Delete old failed jobs; returns their number."""
     return await tx.execute(SQL.delete_dead_jobs, before=before, limit=limit)
+
+
+async def redate_diffs(
+    tx: Tx, ttl: timedelta, after: bytes, limit: int, *, also_earlier: bool
+) -> bytes | None:
+    """Give the diffs after an id another TTL; returns the last one's id, or None at the end."""
+    last: bytes | None = await tx.fetchval(
+        SQL.redate_diffs,
+        ttl_s=ttl.total_seconds(),
+        after=after,
+        limit=limit,
+        also_earlier=also_earlier,
+    )
+    return last
 
 
 async def drop_diffs(tx: Tx, before: datetime, limit: int) -> int:

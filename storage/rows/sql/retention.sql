@@ -141,6 +141,17 @@ WITH due AS MATERIALIZED (
 )
 DELETE FROM memory_jobs j USING due WHERE j.id = due.id AND j.status = 'dead' AND j.failed_at < :before;
 
+-- name: redate_diffs
+-- Set `drop_after` of a page of diffs to their expiry plus a TTL; returns the last id of the page.
+WITH page AS MATERIALIZED (
+    SELECT diff_id, expires_at + make_interval(secs => :ttl_s) AS drop_after FROM diffs
+    WHERE diff_id::bytea > :after::bytea AND drop_after < 'infinity' ORDER BY diff_id LIMIT :limit
+), redated AS (
+    UPDATE diffs d SET drop_after = p.drop_after FROM page p
+    WHERE d.diff_id = p.diff_id AND d.drop_after < 'infinity' AND (d.drop_after < p.drop_after OR :also_earlier)
+)
+SELECT diff_id FROM page ORDER BY diff_id DESC LIMIT 1;
+
 -- name: keep_diffs_of_copies
 -- Exempt one due diff of each copy from deletion by age. It goes with its memory, or its next version.
 -- One of a former model is kept unless its agent has signed the memory again.
@@ -336,7 +347,7 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     UNION ALL
     SELECT 'diffs', EXISTS (SELECT FROM outbox o WHERE o.subject = d.memory_id AND o.topic = 'gossip.revision'
                             AND o.state IN ('ready', 'sent'))
-    FROM diffs d WHERE d.drop_after < :now
+    FROM diffs d WHERE d.drop_after < :diffs
     UNION ALL
     SELECT 'deliveries', EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
                          OR EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)

@@ -233,7 +233,7 @@ cancel_model_switch   yes   403     403      403      403   403     403    401  
 issue_token           yes   403     403      403      403   403     403    401     401     401
 list_tokens           yes   403     403      403      403   403     403    401     401     401
 revoke_token          yes   403     403      403      403   403     403    401     401     401
-show_retention        yes   yes     403      403      403   403     403    401     401     401
+show_retention        yes   yes     yes      403      403   403     403    401     401     401
 retention_sweep       yes   403     403      403      403   403     403    401     401     401
 audit_graph           yes   403     403      403      403   403     403    401     401     401
 """

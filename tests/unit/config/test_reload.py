@@ -13,6 +13,7 @@ import trio
 from gossip.settings import GossipSettings
 from node.config.load import Config, load_config, parse_config
 from node.config.reload import Reloader, flatten, is_hot, make_plan
+from node.config.value_words import PRIVATE_KEYS, in_words
 from storage.errors import Conflict
 from storage.postgres.database_errors import DatabaseUnavailable
 
@@ -179,6 +180,54 @@ async def test_a_missing_file_changes_nothing(tmp_path: Path) -> None:
         result = await reloader.reload()
     assert (result.status, result.problems) == ("rejected", ("agent.yaml does not exist",))
     assert reloader.current.eviction.ceiling == 5
+
+
+@pytest.mark.parametrize(
+    "text", ["", " \n\n", "# a comment\n", "{}", "null", "~", "---\n", "\ufeff"]
+)
+async def test_a_file_without_keys_changes_nothing(tmp_path: Path, text: str) -> None:
+    file = tmp_path / "agent.yaml"
+    file.write_text("retention: {soft_deleted_ttl: 365d}")
+    reloader = reloader_on(tmp_path)
+    file.write_text(text, encoding="utf-8")
+    (problem,) = (await reloader.reload()).problems
+    assert problem.startswith("agent.yaml is empty")
+    assert reloader.current.retention.soft_deleted_ttl == 365 * DAY
+    file.write_text("version: 1")
+    await reloader.reload()
+    assert reloader.current == Config()
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "words"),
+    [
+        ("retention.history_ttl", 360_000, "6 minutes"),
+        ("retention.diff_grace_h", 36, "36 hours"),
+        ("retention.batch_limit", 500, "500"),
+        ("a2a.task_retention_days", 1, "1 day"),
+        ("erasure.backup_window", 7 * DAY, "7 days"),
+        ("erasure.backup_window", "auto", "auto"),
+        ("eviction.idle", 7 * DAY, "7 days"),
+        ("eviction.idle", None, "not set"),
+        ("quotas.user.bytes", 1 << 30, "1GiB"),
+        ("gossip.repair.period_s", 0.5, "500 milliseconds"),
+        ("gossip.limits.tombstones_per_s", 200, "200 a second"),
+        ("gossip.peers", ("a:1", "b:2"), "a:1, b:2"),
+        ("search.weights", {"recency": 0.5}, "recency: 0.5"),
+        ("pipeline.enabled", False, "false"),
+        ("language_model.proxy", "http://ann:hunter2@proxy:1", "a hidden value"),
+        ("language_model.agents", ("ann", "bob"), "a list of 2"),
+    ],
+)
+def test_a_value_is_put_into_words(key: str, value: object, words: str) -> None:
+    assert in_words(key, value) == words
+
+
+def test_every_setting_has_words_and_those_that_can_be_secret_are_hidden() -> None:
+    defaults = flatten(Config())
+    assert all(in_words(key, value) for key, value in defaults.items())
+    secret = {key for key in defaults if key.endswith((".dsn", ".proxy", "_url", "_env"))}
+    assert secret <= set(PRIVATE_KEYS) <= defaults.keys()
 
 
 async def test_a_refusing_part_gets_the_others_rolled_back(tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ from storage.hot.settings import HotSettings
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database
 from storage.rows.memory import memories
+from tests.postgres.workers.test_consolidation import many, worker
 from tests.support.memory import World, config, lit, make_world
 
 DAY = timedelta(days=1)
@@ -210,3 +211,41 @@ async def test_a_memory_that_a_wrong_clock_left_out_at_the_start_is_found_again(
     await worker.tick()
 
     assert await small.found(agent, "brief eta") == {row.id}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("hours", "kind"), [(0, "l2"), (25, "beacon")])
+async def test_descriptions_and_upper_summaries_outlast_the_ceiling_and_idleness(
+    small: World, hours: int, kind: str
+) -> None:
+    project = await small.project("team")
+    agent = await small.agent("a1", project_id=project, description="harbours and boats")
+    await many(small, agent, project)
+    consolidation = worker(small, agent)
+    await consolidation.tick()
+    small.pass_time(hours=hours)
+    await consolidation.tick()
+    exempt = dict(
+        await small.rows("SELECT id, kind FROM memories WHERE kind NOT IN ('cell', 'l1')")
+    )
+    assert set(exempt.values()) == {"agent", kind}
+
+    async def evict_all_others() -> None:
+        for number in range(30):
+            await small.store(agent, f"passing {number} at {small.ms()}")
+        assert len(small.graph) <= 20
+        small.pass_time(days=2)
+        while await eviction(small).tick():
+            pass
+
+    await evict_all_others()
+    assert len(small.graph) == small.graph.stats().exempt == 0
+    interests = await small.services.mesh.replica.hooks.interests(project)
+    assert interests is not None
+    assert interests.agent_vectors
+    assert kind in {each.kind for each in interests.summaries}
+
+    await small.restart()
+    await evict_all_others()
+    assert [exempt[each] for each in exempt if each in small.graph] == ["agent"]
+    assert len(small.graph) == small.graph.stats().exempt == 1

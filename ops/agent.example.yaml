@@ -51,7 +51,8 @@ readers:                            # [cold] processes that answer reads and pas
 eviction:                           # [hot]
   ceiling: 1000000                  # memories in RAM, 1 to 100000000, or a size such as 4GiB; 2.5 KB each at 256
                                     # dimensions
-  idle: null                        # evict memories not recalled for this long; null: off. `mnemesh init` writes 7d
+  idle: null                        # evict memories not recalled for this long; null: off. `mnemesh init` writes 7d.
+                                    # Also named `cell_idle_eviction`
 
 gossip:                             # a new memory is sent from peer to peer (a walk); each copy costs energy, which
                                     # limits the number of copies
@@ -255,8 +256,9 @@ retention:                          # [hot] values out of range are clamped, wit
   dead_job_ttl: 30d                 # failed jobs, 0 to 3650d
   register_ttl: 3y                  # answered data subject requests and released holds, 0 to 3650d
   batch_limit: 500                  # rows per transaction, 1 to 10000
-  diff_grace_h: 24                  # announcements, counted from their expiry, at least 1
-  delivery_retention_d: 30          # delivery records, at least 1
+  diff_grace_h: 24                  # hours to keep announcements (diffs) after their expiry, at least 1. Also named
+                                    # `diff_retention`
+  delivery_retention_d: 30          # days to keep delivery records, at least 1. Also named `delivery_retention`
   tomb_min_retention_d: 90          # deletion records (tombstones), at least 7
 
 log:                                # JSON lines in the workspace's .daemon/logs, one file per day

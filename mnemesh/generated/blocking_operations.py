@@ -3881,7 +3881,7 @@ class BlockingApi:
     def show_retention(self) -> types.RetentionList:
         """How long each category of data is kept and why, and the rows due for deletion.
 
-        HTTP: `GET /api/retention`. Access: erase or audit.
+        HTTP: `GET /api/retention`. Access: erase or audit or diagnostics.
         """
         return self._invoke("show_retention", mnemesh.types.RetentionList, {}, is_read=True)
 

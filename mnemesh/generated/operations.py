@@ -3901,7 +3901,7 @@ class Api:
     async def show_retention(self) -> types.RetentionList:
         """How long each category of data is kept and why, and the rows due for deletion.
 
-        HTTP: `GET /api/retention`. Access: erase or audit.
+        HTTP: `GET /api/retention`. Access: erase or audit or diagnostics.
         """
         return await self._invoke("show_retention", mnemesh.types.RetentionList, {}, is_read=True)
 

@@ -347,6 +347,14 @@ class ChangedMemory(Record, frozen=True, kw_only=True):
     recovered_from: str
 
 
+class ChangedSetting(Record, frozen=True, kw_only=True):
+    """The old and the new value of a setting in words. Secrets are hidden."""
+
+    key: str
+    old: str
+    new: str
+
+
 class ChangesMade(Record, frozen=True, kw_only=True):
     """The operations of a batch."""
 
@@ -648,6 +656,14 @@ class DreamState(Record, frozen=True, kw_only=True):
     """When the language model last went over the graph."""
 
     last_pass_at: datetime | None = field(name="lastPassAt")
+
+
+class DueRows(Record, frozen=True, kw_only=True):
+    """The rows that a shortened TTL deletes `at` that time, unless it is taken back."""
+
+    category: str
+    rows: int | None
+    at: datetime
 
 
 class DuplicateMemory(Record, frozen=True, kw_only=True):
@@ -2364,6 +2380,8 @@ class Reloaded(Record, frozen=True, kw_only=True):
     warnings: list[str]
     error: str | None = None
     code: str | None = None
+    settings: list[ChangedSetting] | None = None
+    due: list[DueRows] | None = None
 
 
 class Reopened(Record, frozen=True, kw_only=True):

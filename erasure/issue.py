@@ -33,6 +33,7 @@ from erasure.offline.schema import (
     NOT_COVERED,
     NOT_OF_USER,
     NOT_SELECTED,
+    OTHER_BACKUPS,
     Graph,
     ReceiptStatus,
     RecipientStatus,
@@ -84,8 +85,9 @@ WAITING = (
     "turns that wait on other machines, as in the spool of a hook or an application's queue",
 )
 """Listed in `not_covered`: a node refuses what arrives from there, but cannot delete it there."""
-OTHER_BACKUPS = "backups that other programs made, such as snapshots of the disk"
-"""Listed in `not_covered` by a node that has made no backups, or only encrypted ones."""
+CARE_OF_BACKUPS = "whether backups are secured, left unused and deleted on time"
+"""Listed in `not_covered` with the stance `beyond-use`. The format requires the statements of
+`beyond_use` with that stance, but the operator declares only how long backups are kept."""
 SHARED_FILES = "the agent's key and identity files in backups, encrypted under the cluster key"
 """Listed in `not_covered` with destroyed keys, by a node whose files are in its database."""
 MIN_RECEIPT_WAIT = timedelta(days=1)
@@ -426,9 +428,11 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
     verified, counted = row.verification or {}, row.tiers or {}
     tiers = {name: _tier(fields) for name, fields in counted["tiers"].items()}
     completed = row.completed_at or row.started_at
+    # Even if the origin finds nothing, its files and backups may have what was deleted earlier.
     found = row.role == Role.ORIGIN or any(tier.found for tier in tiers.values())
     done = verified["done"]
     keys = await backup_keys.claim(ctx, row) if found else None
+    left = await pending(tx, ctx, row, completed, found=found, keys=keys)
     return RunSummary(
         mesh_id=ctx.node.mesh_id,
         node_id=ctx.node.node_id,
@@ -439,12 +443,13 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         tiers=tiers,
         graph=Graph(counted["graph"]),  # how the in-memory vector index was cleaned
         retained=tuple(Retained(**one) for one in verified["retained"]),
-        pending=await pending(tx, ctx, row, completed, found=found, keys=keys),
+        pending=left,
         verification=Verification(**{**done, "scanned": tuple(done["scanned"])}),
         ledger=entry,
         not_covered=(
             *await not_covered(tx, ctx),
             *verified.get("unconfirmed", ()),
+            *((CARE_OF_BACKUPS,) if left.stance == "beyond-use" else ()),
             *(_beyond_keys(ctx, row) if keys else ()),
             *((*NOT_SELECTED, FORMER_HOMES) if row.kind == ScopeKind.SELECTION else ()),
             *((*NOT_OF_USER, _other_owners(row)) if row.kind == ScopeKind.USER else ()),

@@ -83,14 +83,10 @@ async def clean_all(ctx: ErasureContext, ids: Sequence[str]) -> list[int]:
     if left:
         await _rewrite_tables(ctx, evidence, not_covered)
         await _renew_log(ctx, evidence, not_covered)
-    window = ctx.settings.backup_window_ms
-    kept = "not declared" if window is None else f"kept for {window // 86_400_000} days"
-    if ctx.knows_no_backups():
-        kept = "the node has made none"
-    evidence.append(Evidence("declaration", "backups", ctx.node.wall(), kept))
+    evidence.append(_known_of_backups(ctx))
     change = LateChange(
         AddendumKind.PHYSICAL,
-        "files of the database were rewritten" if left else "backups are deleted",
+        "files of the database were rewritten" if left else "the state of backups has changed",
         evidence=tuple(evidence),
         not_covered=tuple(not_covered),
     )
@@ -100,6 +96,17 @@ async def clean_all(ctx: ErasureContext, ids: Sequence[str]) -> list[int]:
         if count:
             await tree_heads.publish(ctx, one)  # the signed Merkle root of the erasure log
     return signed
+
+
+def _known_of_backups(ctx: ErasureContext) -> Evidence:
+    """What the node knows about backups; a declaration only if the operator has made one."""
+    now = ctx.node.wall()
+    window = ctx.settings.backup_window_ms
+    if ctx.knows_no_backups():
+        return Evidence("observation", "backups", now, "the node has made none")
+    if window is None:
+        return Evidence("observation", "backups", now, "not declared")
+    return Evidence("declaration", "backups", now, f"kept for {window / 86_400_000:g} days")
 
 
 async def _has_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool | None:

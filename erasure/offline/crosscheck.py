@@ -21,9 +21,9 @@ _RECEIPT_STATUS = {
     RecipientStatus.NEVER_HAD: ReceiptStatus.NEVER_HAD,
 }
 """The expected status in a recipient's receipt, by its status in the closure."""
-# What a document declares about backups; "beyond use": unused until they are deleted.
+# What is known about the backups of a node, by the stance in its documents.
 _BACKUP_STANCES = {
-    "beyond-use": "kept beyond use",
+    "beyond-use": "kept for the declared time",
     "ciphertext": "encrypted",
     "undeclared": "the operator has not declared how long they are kept",
 }
@@ -52,6 +52,13 @@ class SignedDocument:
     def node_id(self) -> str:
         """The node that signed it."""
         return str(self.predicate["node_id"])
+
+    @property
+    def counts_records(self) -> bool:
+        """Whether it states that its node found any record."""
+        if self.doc in (Doc.CERTIFICATE, Doc.RECEIPT):
+            return any(tier["found"] for tier in self.predicate["tiers"].values())
+        return self.doc is Doc.ADDENDUM and bool(self.predicate["removed"])
 
 
 def still_held(receipt: dict[str, Any], addenda: Iterable[dict[str, Any]]) -> int:
@@ -120,6 +127,14 @@ class Crosscheck:
         """The number of records that a legal hold still keeps, on all nodes."""
         later = (one.predicate for one in self.addenda.get(self.certificate.node_id, ()))
         return still_held(self.certificate.predicate, later) + sum(self.held_by_peers.values())
+
+    @property
+    def chains(self) -> list[list[SignedDocument]]:
+        """The certificate and each receipt, each followed by the addenda of its node."""
+        return [
+            [one, *self.addenda.get(one.node_id, ())]
+            for one in (self.certificate, *self.receipts.values())
+        ]
 
     def check(self) -> None:
         """Compare all documents; adds errors and pending items to the report."""

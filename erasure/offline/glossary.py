@@ -72,6 +72,9 @@ LEVELS: Final[Mapping[str, str]] = MappingProxyType(
 )
 """The guarantee that each level gives for the removed records of a tier."""
 
+EXACT_IDS: Final = "Ids are compared exactly, so check the spelling, capital letters and spaces."
+"""Follows each statement that nothing was found for a user."""
+
 
 def count_lines(counts: Mapping[str, int], levels: Mapping[str, str] | None = None) -> list[str]:
     """A line for each tier with records: number, meaning, name and level; at most 78 columns."""

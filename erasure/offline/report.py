@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING
@@ -51,6 +51,15 @@ class PendingKind(StrEnum):
     FILE = "file"  # a file that was named does not exist
     DOCUMENT = "document"  # the ledger, a document that it lists, or a notice is missing
     WITNESS = "witness"  # no other node cosigned a tree head that covers the certificate
+
+
+class Outcome(StrEnum):
+    """What has become of the data of an erasure, in a word or two."""
+
+    UNFINISHED = "not finished"
+    ERASED = "erased"
+    ERASED_IN_PART = "erased in part"  # a node left without answering
+    NOTHING_FOUND = "nothing found"
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +109,7 @@ class PendingItem:
 class Summary:
     """The state of an erasure in sentences for people; see `summary.summarise`."""
 
+    outcome: Outcome = Outcome.UNFINISHED
     headline: str = ""
     done: list[str] = field(default_factory=list)
     left: list[str] = field(default_factory=list)
@@ -171,7 +181,7 @@ class Report:
         found = {cause.verdict for cause in self.causes}
         if self.pending:
             found.add(Verdict.PENDING)
-        return next((verdict for verdict in _PRECEDENCE if verdict in found), Verdict.COMPLETE)
+        return most_severe(found)
 
     @property
     def exit_code(self) -> int:
@@ -191,9 +201,7 @@ class Report:
 
     def lines(self) -> list[str]:
         """The output of `mnemesh verify`, without line ends."""
-        lines = [f"result: {_HEADLINES[self.verdict]} (exit {self.exit_code})"]
-        if self.held:
-            lines[0] += f"; records NOT ERASED because of a legal hold: {self.held}"
+        lines = [result_line(self.verdict, self.held)]
         for name, value in self.facts.items():
             lines.extend(f"{name}: {each}" for each in self.plain_facts.get(name, [f"{value}"]))
         lines.extend(self.records)
@@ -203,6 +211,17 @@ class Report:
         lines.extend(f"note: {note}" for note in self.notes)
         lines.extend(self.summary.lines() if self.summary else ())
         return [printable(line) for line in lines]
+
+
+def most_severe(verdicts: Collection[Verdict]) -> Verdict:
+    """The verdict that decides the exit code; COMPLETE if there is none."""
+    return next((verdict for verdict in _PRECEDENCE if verdict in verdicts), Verdict.COMPLETE)
+
+
+def result_line(verdict: Verdict, held: int) -> str:
+    """The first line of a report; `held` counts the records that a legal hold keeps."""
+    line = f"result: {_HEADLINES[verdict]} (exit {int(verdict)})"
+    return f"{line}; records NOT ERASED because of a legal hold: {held}" if held else line
 
 
 def escaped(text: str) -> str:

@@ -85,6 +85,8 @@ NOT_OF_USER = (
     "data stored for the same id later: it needs a new request",
 )
 """What the erasure of a user does not cover."""
+OTHER_BACKUPS = "backups that other programs made, such as snapshots of the disk"
+"""Listed in `not_covered` by a node that has made no backups, or only encrypted ones."""
 BASES = frozenset(
     {f"gdpr-17-1-{letter}" for letter in "abcdef"} | {"contract", "retention", "other"}
 )

@@ -6,12 +6,14 @@ documents alone, and claim no more than those do. Commands stand between backtic
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final
 
-from erasure.offline.crosscheck import Crosscheck
-from erasure.offline.report import PendingKind, Summary
-from erasure.offline.schema import FENCE, AddendumKind, RecipientStatus
+from erasure.offline.crosscheck import Crosscheck, SignedDocument
+from erasure.offline.glossary import EXACT_IDS
+from erasure.offline.report import Outcome, PendingKind, Summary
+from erasure.offline.schema import FENCE, OTHER_BACKUPS, AddendumKind, RecipientStatus
 
 SCOPES: Final = {
     "agent": "the data of an agent",
@@ -37,10 +39,14 @@ TERMS: Final = {
     "tombstones stable": "Kept until no old copy can arrive any more",
     "release": "Kept until the legal hold is released",
 }
-ERASED: Final = "The data is erased from every place that the certificate covers."
-ERASED_IN_PART: Final = "The data is erased from every node that answered."
+HEADLINES: Final = {
+    Outcome.UNFINISHED: "The erasure is not finished yet.",
+    Outcome.ERASED: "The data is erased from every place that the certificate covers.",
+    Outcome.ERASED_IN_PART: "The data is erased from every node that answered.",
+    Outcome.NOTHING_FOUND: "Nothing was found to erase.",
+}
+NOTHING_FOUND_IN_PART: Final = "Nothing was found to erase on the nodes that answered."
 ONLY_EVIDENCE: Final = " The evidence is not complete yet."
-UNFINISHED: Final = "The erasure is not finished yet."
 
 
 def summarise(documents: Crosscheck) -> Summary:
@@ -49,14 +55,35 @@ def summarise(documents: Crosscheck) -> Summary:
     for describe in (_deletion, _other_nodes, _holds, _files, _backups):
         describe(documents, summary)
     is_unfinished = bool(summary.left)
+    has_lost_nodes = count_lost_nodes(documents) > 0
+    if _found_nothing(documents) and not _waits_for_nodes(documents):
+        summary.outcome = Outcome.NOTHING_FOUND
+    elif not is_unfinished:
+        summary.outcome = Outcome.ERASED_IN_PART if has_lost_nodes else Outcome.ERASED
+    summary.headline = HEADLINES[summary.outcome]
+    if summary.outcome is Outcome.NOTHING_FOUND and has_lost_nodes:
+        summary.headline = NOTHING_FOUND_IN_PART
+    if _found_nothing(documents) and documents.certificate.predicate["scope"]["kind"] == "user":
+        if summary.outcome is Outcome.UNFINISHED:
+            summary.headline += " Nothing was found so far."
+        summary.headline += f" {EXACT_IDS}"
     _lost_nodes(documents, summary)
-    erased, before = ERASED_IN_PART if summary.left else ERASED, len(summary.left)
+    left_of_data = len(summary.left)
     _evidence(documents, summary)
-    if is_unfinished:
-        summary.headline = UNFINISHED
-    else:
-        summary.headline = erased + (ONLY_EVIDENCE if len(summary.left) > before else "")
+    if not is_unfinished and len(summary.left) > left_of_data:
+        summary.headline += ONLY_EVIDENCE
     return summary
+
+
+def count_lost_nodes(documents: Crosscheck) -> int:
+    """The number of nodes that were revoked before they answered."""
+    later = [documents.closure, *documents.addenda.get(documents.certificate.node_id, ())]
+    statuses = {
+        entry["node_id"]: entry["status"]
+        for one in filter(None, later)
+        for entry in one.predicate["recipients"]
+    }
+    return [*statuses.values()].count(RecipientStatus.EXPELLED)
 
 
 def retained_text(one: Mapping[str, Any]) -> str:
@@ -87,7 +114,7 @@ def _deletion(documents: Crosscheck, summary: Summary) -> None:
 
 
 def _other_nodes(documents: Crosscheck, summary: Summary) -> None:
-    if not _pending(documents, PendingKind.RECIPIENT, PendingKind.RECEIPT):
+    if not _waits_for_nodes(documents):
         if documents.receipts:
             others = counted(len(documents.receipts), "other node")
             summary.done.append(f"{others} confirmed the erasure with a signed receipt.")
@@ -102,13 +129,7 @@ def _other_nodes(documents: Crosscheck, summary: Summary) -> None:
 
 
 def _lost_nodes(documents: Crosscheck, summary: Summary) -> None:
-    later = [documents.closure, *documents.addenda.get(documents.certificate.node_id, ())]
-    statuses = {
-        entry["node_id"]: entry["status"]
-        for one in filter(None, later)
-        for entry in one.predicate["recipients"]
-    }
-    if expelled := [*statuses.values()].count(RecipientStatus.EXPELLED):
+    if expelled := count_lost_nodes(documents):
         summary.left.append(
             f"{counted(expelled, 'node')} left without answering, and may still have copies."
         )
@@ -137,15 +158,26 @@ def _files(documents: Crosscheck, summary: Summary) -> None:
         ]
         if rewrites:
             where = " of every node that reported copies" if documents.receipts else ""
+            traces = "the traces of the deleted records"
+            if _found_nothing(documents):
+                traces = "any traces of earlier deletions"
             summary.done.append(
                 f"By {max(rewrites)[:10]}, the database files{where} were rewritten, which removed "
-                "the traces of the deleted records from them."
+                f"{traces} from them."
             )
         return
-    summary.left.append(
-        f"Traces of the deleted records remain in the database files of "
-        f"{counted(len(waiting), 'node')} until these are rewritten. No search reaches them."
-    )
+    nodes = counted(len(waiting), "node")
+    finders = {chain[0].node_id for chain in documents.chains if _has_found(chain)}
+    if finders.isdisjoint(each.node_id for each in waiting):
+        summary.left.append(
+            f"The database files of {nodes} are not rewritten yet. That matters only if such data "
+            "was deleted there earlier."
+        )
+    else:
+        summary.left.append(
+            f"Traces of the deleted records remain in the database files of {nodes} until these "
+            "are rewritten. No search reaches them."
+        )
     command = f"`mnemesh erase physical {_id(documents)}`"
     where = " on each of these nodes" if len(waiting) > 1 else " on that node"
     if all(each.until for each in waiting):
@@ -156,7 +188,7 @@ def _files(documents: Crosscheck, summary: Summary) -> None:
 
 
 def _backups(documents: Crosscheck, summary: Summary) -> None:
-    stated = _latest_pending(documents)
+    stated = [chain[-1].predicate["pending"] for chain in documents.chains]
     waiting = [each for each in stated if each["backups"]["stance"] != "none"]
     if keys := [each["destroyed_keys"]["at"] for each in stated if each.get("destroyed_keys")]:
         summary.done.append(
@@ -164,17 +196,21 @@ def _backups(documents: Crosscheck, summary: Summary) -> None:
             "encrypted backups."
         )
     if not waiting:
-        summary.done.append("The operator declares that no backup has the data in readable form.")
+        origin, *peers = documents.chains
+        # A peer that had no copies states nothing about its backups.
+        reasons = Counter(map(_why_no_backups, [origin, *filter(_has_found, peers)]))
+        summary.done += [text.format(nodes=counted(n, "node")) for text, n in reasons.items()]
         return
+    data = "data that was deleted earlier" if _found_nothing(documents) else "the data"
     again = f"`mnemesh erase physical {_id(documents)}`"
     if any(each["backups"]["stance"] == "undeclared" for each in waiting):
-        summary.left.append("Backups may still have the data. Nobody has declared for how long.")
+        summary.left.append(f"Backups may still have {data}. Nobody has declared for how long.")
         summary.next.append(
             "Set `erasure.backup_window` to the time for which backups are kept, or to `0d` if "
             f"there are none. When that time has passed, run {again}."
         )
     if dates := [date for each in waiting if (date := each["backups"]["clear_after"])]:
-        summary.left.append(f"Backups may still have the data until {max(dates)[:10]}.")
+        summary.left.append(f"Backups may still have {data} until {max(dates)[:10]}.")
         summary.next.append(f"Delete those backups by then, and record that with {again}.")
     sealed = [x.get("destroyed_keys") for x in waiting if x["backups"]["stance"] == "ciphertext"]
     if sealed:
@@ -188,11 +224,32 @@ def _backups(documents: Crosscheck, summary: Summary) -> None:
             summary.next.append(f"Delete the older copies of the keyring, then run {again}.")
 
 
+def _why_no_backups(chain: list[SignedDocument]) -> str:
+    """The sentence for a node whose backups are not pending, with a place for the `nodes`.
+
+    The stance `none` has four causes, which the node's earlier documents tell apart.
+    """
+    first = chain[0].predicate
+    stances = {one.predicate["pending"]["backups"]["stance"] for one in chain}
+    if stances & {"beyond-use", "undeclared"}:
+        return (
+            "The time for keeping backups, as set on {nodes}, has passed. Whether they were "
+            "deleted was not checked."
+        )
+    if "ciphertext" in stances:
+        return (
+            "The time for keeping copies of those keys, as set on {nodes}, has passed. Whether "
+            "copies exist was not checked."
+        )
+    if OTHER_BACKUPS in first["not_covered"] and not first["pending"].get("destroyed_keys"):
+        return "{nodes} had made no backups. Whether other programs made any is not known."
+    return "The settings of {nodes} say that no backups are kept. That was not checked."
+
+
 def _evidence(documents: Crosscheck, summary: Summary) -> None:
     export = f"`mnemesh certificate {_id(documents)} -o FOLDER`"
-    waits_for_nodes = _pending(documents, PendingKind.RECIPIENT, PendingKind.RECEIPT)
     lacks_files = _pending(documents, PendingKind.DOCUMENT, PendingKind.FILE, PendingKind.CLOSURE)
-    if lacks_files and not waits_for_nodes:
+    if lacks_files and not _waits_for_nodes(documents):
         summary.left.append("Some signed documents, such as the closing statement, are missing.")
         summary.next.append(f"Export the evidence again with {export}.")
     if _pending(documents, PendingKind.WITNESS):
@@ -208,12 +265,17 @@ def _evidence(documents: Crosscheck, summary: Summary) -> None:
         )
 
 
-def _latest_pending(documents: Crosscheck) -> list[dict[str, Any]]:
-    """What each node's newest document states as pending."""
-    return [
-        (documents.addenda.get(one.node_id) or [one])[-1].predicate["pending"]
-        for one in (documents.certificate, *documents.receipts.values())
-    ]
+def _has_found(chain: list[SignedDocument]) -> bool:
+    """Whether a node found any record, at first or later."""
+    return any(one.counts_records for one in chain)
+
+
+def _found_nothing(documents: Crosscheck) -> bool:
+    return not any(map(_has_found, documents.chains))
+
+
+def _waits_for_nodes(documents: Crosscheck) -> bool:
+    return _pending(documents, PendingKind.RECIPIENT, PendingKind.RECEIPT)
 
 
 def _pending(documents: Crosscheck, *kinds: PendingKind) -> bool:

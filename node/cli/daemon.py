@@ -80,8 +80,8 @@ erasure:
   # Erased bytes leave the database files at a quiet moment within a day. A database of more than
   # 512 MiB needs a daily window in UTC instead, such as 02:00-04:00.
   physical: auto
-  # Certificates state that there are no backups until you run `mnemesh backup`. If you back up
-  # this folder in any way, say how long you keep the backups, such as 30d.
+  # Certificates state that the node has made no backups until you run `mnemesh backup`. If you
+  # back up this folder in any way, say how long you keep the backups, such as 30d.
   backup_window: auto
 """
 

@@ -16,14 +16,18 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, NoReturn
 
-from erasure.offline.report import Report, Verdict, escaped
+from erasure.offline.archive import BadArchive, is_archive, unpack
+from erasure.offline.report import Report, Verdict, escaped, most_severe, result_line
 
 DESCRIPTION = (
     "Verify the signed documents of an erasure, without a node, database or network.\n\nThe "
-    "operator gives you a folder with the documents:\n  certificate.json   what the node found and "
-    "deleted, and what is pending\n  receipts/          the same from every other node, and the "
+    "operator gives you a ZIP file or a folder with the documents:\n"
+    "  certificate.json   what the node found and deleted, and what is pending\n"
+    "  addenda/           what has changed since, such as rewritten files\n"
+    "  receipts/          what every other node deleted, and the "
     "notices sent to them\n  closure.json       every node's final response\n  proof.json, "
     "head.json   proof that the certificate is in the node's ledger\n  log.jsonl          the "
     "ledger since then: proof that no document is missing\nGet the trusted keys (trust.json) from "
@@ -38,10 +42,15 @@ EXIT_CODES = (
 )
 EXPLANATIONS = f"""\
 examples:
+  %(prog)s evidence.zip
   %(prog)s evidence --trust trust.json
   %(prog)s certificate.json --trust trust.json --receipts receipts
 
 {EXIT_CODES}"""
+ENCLOSED_KEYS = (
+    "keys: taken from the archive, which shows only that its documents agree with each other; "
+    "to check who signed them, pass your own keys with --trust"
+)
 FILES = {
     "receipts": "receipts",
     "closure": "closure.json",
@@ -68,31 +77,81 @@ def main(arguments: Sequence[str] | None = None, command: str | None = None) -> 
     """
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # for characters the terminal lacks
-    options = vars(_parser(command).parse_args(arguments))
+    parser = _parser(command)
+    options = vars(parser.parse_args(arguments))
     as_json = options.pop("json")
-    if os.path.isdir(options["cert"]):  # noqa: PTH112 (Path.is_dir raises OSError)
-        options |= _documents(options["cert"], options)
+    is_packed = is_archive(options["cert"])
+    if options["trust"] is None and not is_packed:
+        parser.error(f"--trust is required, since {options['cert']} is not a readable ZIP file")
     try:
-        from erasure.offline.verify import verify_files
+        reports = _verify_archive(options) if is_packed else [_verify(options)]
     except ModuleNotFoundError as error:
         sys.stderr.write(
             f"Error: {error.name} is not installed: pip install cryptography rfc8785\n"
         )
         sys.exit(Verdict.MALFORMED)
-    report = verify_files(**options)
+    verdict = most_severe([report.verdict for report in reports])
+    caveats = [ENCLOSED_KEYS] if options["trust"] is None else []
     if as_json:
-        print(escaped(json.dumps(report.as_json(), separators=(",", ":"))))
+        print(escaped(json.dumps(_as_json(reports, verdict, caveats), separators=(",", ":"))))
     else:
-        print("\n".join(report.lines()))
-    sys.exit(report.exit_code)
+        result, *details = _lines(reports, verdict)
+        print("\n".join([result, *caveats, *details]))
+    sys.exit(int(verdict))
 
 
 def verify_folder(folder: Path, trust: Path) -> Report:
     """The report on a folder that `mnemesh certificate` wrote."""
+    return _verify({"cert": folder, "trust": trust})
+
+
+def _verify(options: dict[str, Any]) -> Report:
+    """The report on the certificate or the folder that the options name."""
     from erasure.offline.verify import verify_files
 
-    found: dict[str, Any] = _documents(folder, {})
-    return verify_files(trust=trust, **found)
+    if os.path.isdir(options["cert"]):  # noqa: PTH112 (Path.is_dir raises OSError)
+        options = options | _documents(options["cert"], options)
+    return verify_files(**options)
+
+
+def _verify_archive(options: dict[str, Any]) -> list[Report]:
+    """A report for each erasure in the archive that the options name."""
+    with TemporaryDirectory() as target:
+        try:
+            folders = unpack(options["cert"], Path(target))
+        except BadArchive as error:
+            return [_refusal(str(error))]
+        for name in (*FILES, "opening", "user"):
+            if options[name] is not None and len(folders) > 1:
+                return [_refusal(f"has several erasures: unpack it, and use --{name} with one")]
+        return [
+            _verify(options | {"cert": folder, "trust": options["trust"] or folder / "trust.json"})
+            for folder in folders
+        ]
+
+
+def _refusal(reason: str) -> Report:
+    report = Report()
+    report.add_error(Verdict.MALFORMED, "archive", reason)
+    return report
+
+
+def _lines(reports: list[Report], verdict: Verdict) -> list[str]:
+    """The lines of one report, or those of several after their common result."""
+    if len(reports) == 1:
+        return reports[0].lines()
+    lines = [result_line(verdict, sum(report.held for report in reports))]
+    for number, report in enumerate(reports, 1):
+        lines += ["", f"Certificate {number} of {len(reports)}", *report.lines()]
+    return lines
+
+
+def _as_json(reports: list[Report], verdict: Verdict, caveats: list[str]) -> dict[str, Any]:
+    """One report, or the common result with the reports as `erasures`."""
+    each = [report.as_json() | {"notes": [*caveats, *report.notes]} for report in reports]
+    if len(each) == 1:
+        return each[0]
+    return {"erasures": each, "exit": int(verdict), "result": verdict.name.lower()}
 
 
 def _documents(folder: Path, given: Mapping[str, Any]) -> dict[str, Path]:
@@ -117,10 +176,10 @@ def _parser(command: str | None) -> argparse.ArgumentParser:
         "cert",
         type=Path,
         metavar="CERTIFICATE",
-        help="the certificate, or a folder containing all the documents",
+        help="the certificate, or a ZIP file or folder with all the documents",
     )
     for option, text in (
-        ("--trust", "trusted keys; obtain them separately from the documents"),
+        ("--trust", "trusted keys, obtained separately; optional only for a ZIP file"),
         ("--receipts", "receipts and notices: a folder, or one file"),
         ("--closure", "the closure"),
         ("--addenda", "addenda: a folder, or one file"),
@@ -129,8 +188,7 @@ def _parser(command: str | None) -> argparse.ArgumentParser:
         ("--log", "the ledger, starting at the first document's entry"),
         ("--opening", "inclusion proof of one record's leaf"),
     ):
-        required = option == "--trust"
-        parser.add_argument(option, type=Path, metavar="FILE", required=required, help=text)
+        parser.add_argument(option, type=Path, metavar="FILE", help=text)
     parser.add_argument(
         "--user",
         nargs=2,

@@ -77,7 +77,7 @@ def test_a_signature_that_does_not_hold_ends_with_1(command: list[str], tmp_path
 def test_missing_arguments_end_with_4(command: list[str]) -> None:
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 4
-    assert "the following arguments are required: CERTIFICATE, --trust" in done.stderr
+    assert "the following arguments are required: CERTIFICATE" in done.stderr
 
 
 def test_a_folder_of_documents_is_read_as_a_whole(command: list[str], tmp_path: Path) -> None:

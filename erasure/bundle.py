@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+import msgspec
 import trio
 
 from erasure import journal, log_entries
@@ -14,19 +15,22 @@ from erasure.certificates import read
 from erasure.erasure_context import ErasureContext, Role, State, reached
 from erasure.log_entries import LedgerKind
 from erasure.offline import hashes, signed_json
-from erasure.offline.crosscheck import still_held
+from erasure.offline.crosscheck import SignedDocument, still_held
 from erasure.offline.log_range import write_range
+from erasure.offline.schema import BY_TYPE
 from erasure.offline.signed_json import Envelope, keyid, public_bytes
 from erasure.offline.trust import KeyRole
 from storage.errors import Conflict, NotFound
 from storage.model import MemoryId, NodeId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasure_items, erasures, ledger
-from storage.rows.deletion.erasures import DocumentRow
+from storage.rows.deletion.erasures import DocumentRow, ErasureRow
 from storage.signers import peer_keys
 
 MEMORIES: Final = "pg.memories"
 """The only table for whose erased records inclusion proofs (openings) are served."""
+MAX_READS: Final = 3
+"""Attempts to read the files of an erasure while it gets no new document."""
 
 
 async def collect(ctx: ErasureContext, erasure_id: str) -> dict[str, Any]:
@@ -46,6 +50,16 @@ async def collect(ctx: ErasureContext, erasure_id: str) -> dict[str, Any]:
 
 async def read_files(ctx: ErasureContext, erasure_id: str) -> dict[str, bytes]:
     """The files of an evidence folder by their paths in it. Raises NotFound."""
+    for _ in range(MAX_READS):
+        before = await ctx.db.read(erasures.documents, erasure_id)
+        files = await _read_files_once(ctx, erasure_id)
+        # The verifier would miss a document that arrived in time to be listed in the log.
+        if len(await ctx.db.read(erasures.documents, erasure_id)) == len(before):
+            break
+    return files
+
+
+async def _read_files_once(ctx: ErasureContext, erasure_id: str) -> dict[str, bytes]:
     found = await collect(ctx, erasure_id)
     if found["certificate"] is None:
         raise NotFound("no certificate yet")
@@ -133,13 +147,23 @@ async def prove_inclusion(
     return opening
 
 
-async def _collect(
-    tx: Tx, node_id: NodeId, erasure_id: str, own: dict[KeyRole, bytes], former: list[bytes]
-) -> dict[str, Any]:
-    row = await erasures.get(tx, erasure_id)
-    if row is None:
-        raise NotFound("erasure not found")
-    documents = await erasures.documents(tx, erasure_id)
+def content_of(row: DocumentRow) -> SignedDocument:
+    """The content of a stored document. It was validated when it was stored, and is not again."""
+    payload = Envelope.from_bytes(row.envelope).payload
+    statement = msgspec.json.decode(payload)
+    return SignedDocument(
+        label=row.doc,
+        doc=BY_TYPE[statement["predicateType"]],
+        predicate=statement["predicate"],
+        subject=statement["subject"][0]["digest"]["sha256"],
+        sha256=row.sha256.hex(),
+    )
+
+
+def evidence_among(
+    documents: list[DocumentRow], row: ErasureRow, node_id: NodeId
+) -> dict[str, list[DocumentRow]]:
+    """The stored documents of an erasure that belong to one certificate, by their kind."""
     # Any member can send a certificate. An origin exports its own; a peer exports the certificate
     # of the node whose notice arrived first.
     certificates = [one for one in documents if one.doc == "certificate"]
@@ -154,26 +178,45 @@ async def _collect(
         for one in documents
         if one.doc == "notice" and (one.node_id == issuer or not certificates)
     ]
-    asked = {one.sha256 for one in notices}
+    asked = {one.sha256.hex() for one in notices}
     receipts = [one for one in documents if one.doc == "receipt"]
-    receipts = [one for one in receipts if read(one.envelope).digest("notice_sha256") in asked]
-    answers = {one.sha256 for one in (*certificates, *receipts)}
+    receipts = [one for one in receipts if content_of(one).predicate["notice_sha256"] in asked]
+    answers = {one.sha256.hex() for one in (*certificates, *receipts)}
+    addenda = [
+        one
+        for one in documents
+        if one.doc == "addendum"
+        and one.node_id not in other_issuers
+        and content_of(one).subject in answers
+    ]
+    return {
+        "certificate": certificates[:1],
+        "receipt": [*{one.node_id: one for one in receipts}.values()],
+        "notice": notices,
+        "closure": closures[:1],
+        "addendum": addenda,
+    }
+
+
+async def _collect(
+    tx: Tx, node_id: NodeId, erasure_id: str, own: dict[KeyRole, bytes], former: list[bytes]
+) -> dict[str, Any]:
+    row = await erasures.get(tx, erasure_id)
+    if row is None:
+        raise NotFound("erasure not found")
+    documents = await erasures.documents(tx, erasure_id)
+    evidence = evidence_among(documents, row, node_id)
+    certificates = evidence["certificate"]
     proof, head = None, None
     if certificates and certificates[0].ledger_seq is not None:
         log = keyid(own[KeyRole.LEDGER])
         proof, head = await _read_proof(tx, certificates[0].ledger_seq, bytes.fromhex(log))
     return {
         "certificate": certificates[0].envelope if certificates else None,
-        "receipts": {one.node_id.hex(): one.envelope for one in receipts},
-        "notices": [one.envelope for one in notices],
-        "closure": closures[0].envelope if closures else None,
-        "addenda": [
-            one.envelope
-            for one in documents
-            if one.doc == "addendum"
-            and one.node_id not in other_issuers
-            and read(one.envelope).subject in answers
-        ],
+        "receipts": {one.node_id.hex(): one.envelope for one in evidence["receipt"]},
+        "notices": [one.envelope for one in evidence["notice"]],
+        "closure": next((one.envelope for one in evidence["closure"]), None),
+        "addenda": [one.envelope for one in evidence["addendum"]],
         "proof": proof,
         "head": head,
         "trust": signed_json.encode(await _trust(tx, node_id, own, former, documents)),

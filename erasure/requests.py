@@ -15,7 +15,17 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import backup_keys, driver, issue, journal, selection, supplement, survey, users
+from erasure import (
+    backup_keys,
+    bundle,
+    driver,
+    issue,
+    journal,
+    selection,
+    supplement,
+    survey,
+    users,
+)
 from erasure.erasure_context import (
     ApprovalRequired,
     ErasureContext,
@@ -84,6 +94,7 @@ class EraseRequest:
     consents: tuple[Consent, ...] = ()  # permissions to erase, from the homes of remote memories
     not_searched: tuple[NodeId, ...] = ()  # nodes that may have more data about the person
     not_found: int = 0  # of `memories`: unknown here, and not listed for another node
+    group: str | None = None  # the same for all erasures that answer one person's request
     dry_run: bool = False  # only count
     assert_absent: bool = False  # for an unknown scope, sign its absence instead of NotFound
 
@@ -107,6 +118,8 @@ class ErasureStatus:
     absence: bytes | None = None  # signed statement that no data of the scope was found
     held: tuple[HeldMemory, ...] = ()  # retained under a legal hold
     plan: Mapping[str, Any] = field(default_factory=dict)  # of a dry run, see `survey.dry_run`
+    kind: str | None = None  # of the scope
+    found_nothing: bool = False  # neither here nor on a peer that has answered
     # Only in the answer to a request for a user:
     related: tuple[str, ...] = ()  # the ids of further erasures that it began, one for each agent
     other_agents: tuple[str, ...] = ()  # the names of those whose data for the user stays
@@ -189,13 +202,17 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
     if not elsewhere and not is_known:
         if request.assert_absent and not request.dry_run:
             absence = await survey.state_absence(ctx, scope, request.requester)
-            return ErasureStatus(None, "absent", absence=absence)
+            return ErasureStatus(
+                None, "absent", absence=absence, kind=scope.kind, found_nothing=True
+            )
         # A user needs no registration, and their turns may still be on the way: erase them anyway.
         if not isinstance(scope, UserScope):
             raise NotFound("scope not found")
     if request.dry_run:
         plan = await survey.dry_run(ctx, scope, request.memories)
-        return ErasureStatus(None, "planned", plan=plan | {"elsewhere": elsewhere})
+        is_empty = not (elsewhere or plan["held"] or any(plan["tiers"].values()))
+        plan |= {"elsewhere": elsewhere}
+        return ErasureStatus(None, "planned", plan=plan, kind=scope.kind, found_nothing=is_empty)
     while True:
         epoch, fenced = await ctx.db.read(_epoch_to_erase, ctx, scope)
         key = None
@@ -375,6 +392,7 @@ async def _insert_intent(
     )
     keep_ms = ctx.settings.keep_names_ms
     sealed = seal_name(leaf_key, request.name) if request.name and keep_ms else None
+    group = {"group": request.group} if request.group else {}
     await erasures.insert(
         tx,
         ErasureIntent(
@@ -386,7 +404,7 @@ async def _insert_intent(
             requested_at=min(request.requested_at or now, now),  # a date may be ahead of UTC
             due_by=(request.requested_at or now) + timedelta(milliseconds=ctx.settings.due_ms),
             started_at=now,
-            config=ctx.run_settings() | await _request_details(tx, node, request),
+            config=ctx.run_settings() | await _request_details(tx, node, request) | group,
             intent_seq=seq,
             request_digest=hashes.request_digest(leaf_key, request.request_id),
             requester=request.requester.hex() if request.requester else None,
@@ -524,6 +542,7 @@ async def _load_status(
     recipients = await erasures.recipients(tx, erasure_id) if row.role == Role.ORIGIN else []
     held = await erasure_items.held(tx, erasure_id, MEMORY_TIERS)
     signed = {one.doc: one.envelope for one in documents if one.node_id == own}
+    has_records = any(bundle.content_of(one).counts_records for one in documents)
     found = ErasureStatus(
         erasure_id=erasure_id,
         state=row.state,
@@ -536,5 +555,7 @@ async def _load_status(
         recipients=tuple((one.node_id, one.status) for one in recipients),
         due_by=row.due_by,
         held=tuple(held),
+        kind=row.kind,
+        found_nothing="certificate" in signed and not has_records,
     )
     return found, row.sealed_name

@@ -44,7 +44,9 @@ async def invoke(
 
 
 def read_result(body: bytes, media_type: str, kind: Any) -> Any:
-    """The body of a response as a value of type `kind`: text, JSON, or a list for JSON Lines."""
+    """The body of a response as a `kind`: bytes, text, JSON, or a list for JSON Lines."""
+    if kind is bytes:
+        return body
     if kind is str:
         return body.decode("utf-8")
     if media_type.startswith(NDJSON):

@@ -145,9 +145,14 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
         return self.same_for_all_users or self.need == OPEN or hasattr(self.input_type, "user_id")
 
     @property
+    def admits_recall(self) -> bool:
+        """Whether the permission `recall` is enough to call it."""
+        return Permission.RECALL in (self.need if isinstance(self.need, tuple) else (self.need,))
+
+    @property
     def runs_on_reader(self) -> bool:
         """False for what a reader must never run itself, however the request has got there."""
-        return self.need in _ON_READER or self.about_process
+        return self.need in _ON_READER or self.about_process or self.admits_recall
 
     @property
     def may_remove(self) -> bool:
@@ -162,7 +167,7 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     @property
     def placement(self) -> Placement:
         """`place`, or its default."""
-        is_plain_read = self.is_get and self.need is Permission.RECALL
+        is_plain_read = self.is_get and self.admits_recall
         return self.place or ("reader" if is_plain_read else "active")
 
     @property

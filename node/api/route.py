@@ -12,6 +12,7 @@ DSSE: Final = "application/vnd.dsse+json"
 EVENTS: Final = "text/event-stream"
 HTML: Final = "text/html; charset=utf-8"
 TEXT: Final = "text/plain; charset=utf-8"
+ZIP: Final = "application/zip"
 MAX_BODY: Final = 2 << 20  # bytes
 MAX_IMPORT: Final = 16 << 20  # bytes
 

@@ -43,6 +43,11 @@ DONE: Final[Mapping[str, str]] = {
     "gdpr-20": "The copy is enclosed.",
     "gdpr-21": "We no longer use the data.",
 }
+NOTHING_FOUND: Final = (
+    "We searched for data stored under [identifier] and found nothing to delete. Identifiers are "
+    "compared exactly, so please tell us if you have used another one or another spelling. The "
+    "enclosed certificate states what the search covered."
+)
 GROUNDS: Final[Mapping[str, str]] = {
     "gdpr-17-3-a": (
         "the data is needed to exercise the right of freedom of expression and information "
@@ -74,6 +79,11 @@ class RequestFile(msgspec.Struct, frozen=True):
     request: SubjectRequest
     erasures: Sequence[ErasureStatus]
     is_held_by_peers: bool  # a legal hold keeps records at another node
+
+    @property
+    def found_nothing(self) -> bool:
+        """Whether there were erasures, and none has found a record."""
+        return bool(self.erasures) and all(each.found_nothing for each in self.erasures)
 
     @property
     def is_erased(self) -> bool:
@@ -111,7 +121,7 @@ def _paragraphs(found: RequestFile) -> Iterator[str]:
         yield from _pending(request)
         return
     if request.decision != "refused":
-        yield DONE.get(article, "[what was done]")
+        yield NOTHING_FOUND if found.found_nothing else DONE.get(article, "[what was done]")
         yield from _erasures(found)
     if request.refusal_ground is not None:
         part = "" if request.decision == "refused" else " in full"

@@ -1,6 +1,7 @@
 """Renders a certificate of erasure as one HTML page in plain language, to print or to send.
 
-The page is derived only from the signed documents; it contains no memory texts and no names.
+Except for the names of nodes, the page is derived only from the signed documents. It contains no
+memory texts, and does not name whose data was erased.
 """
 
 from __future__ import annotations
@@ -56,32 +57,44 @@ table { border-collapse: collapse; width: 100% }
 th, td { text-align: left; vertical-align: top; padding: .25em .6em .25em 0;
   border-bottom: 1px solid #ccc }
 td.n, th.n { text-align: right } code { font-size: .9em }
+.n + :not(.n) { padding-left: 1em; border-left: 1px solid #ccc }
 .facts, li, code, td:first-child { overflow-wrap: anywhere } .facts th { min-width: 9em }
 @media (max-width: 30em) { table { font-size: .8em } }
 @media print { body { margin: 0; max-width: none } tr, li { break-inside: avoid } }
 """
 
 
-def verified_page(files: Mapping[str, bytes]) -> bytes:
-    """The page for the exported files of an erasure, with the verifier's result. Blocks."""
+def verify_exported(files: Mapping[str, bytes]) -> Report:
+    """The verifier's report on the exported files of an erasure, with their own keys. Blocks."""
     with TemporaryDirectory() as path:
         folder = Path(path)
         for name, data in files.items():
             (folder / name).parent.mkdir(exist_ok=True)
             (folder / name).write_bytes(data)
-        report = verify_folder(folder, folder / "trust.json")
+        return verify_folder(folder, folder / "trust.json")
+
+
+def verified_page(files: Mapping[str, bytes], names: Mapping[str, str] | None = None) -> bytes:
+    """The page for the exported files of an erasure, with the verifier's result. Blocks."""
+    report = verify_exported(files)
     receipts = [data for name, data in files.items() if name.startswith("receipts/")]
     closure = files.get("closure.json")
-    return certificate_page(files["certificate.json"], receipts, closure, report).encode()
+    return certificate_page(files["certificate.json"], receipts, closure, report, names).encode()
 
 
 def certificate_page(
-    certificate: bytes, receipts: Iterable[bytes], closure: bytes | None, report: Report
+    certificate: bytes,
+    receipts: Iterable[bytes],
+    closure: bytes | None,
+    report: Report,
+    names: Mapping[str, str] | None = None,
 ) -> str:
     """The page for a certificate; `report` is the verifier's result for all documents.
 
     A receipt is a peer's signed confirmation, `closure` the signed final status of all peers.
+    `names` has the names of nodes by their ids.
     """
+    names = names or {}
     stated = _predicate(certificate)
     closed = _predicate(closure)["recipients"] if closure else ()
     answers = {one["node_id"]: ANSWERS[one["status"]] for one in closed}
@@ -89,25 +102,21 @@ def certificate_page(
         if one["predicateType"] == Doc.RECEIPT.predicate_type:
             answers[one["predicate"]["node_id"]] = _receipt_text(one["predicate"])
     summary = report.summary
-    kept = [one for one in stated["retained"] if report.held or one["until"] != "release"]
     sections = (
         *((head, _list(lines, _marked)) for head, lines in (summary.sections if summary else ())),
         ("Contradictions", _list(f"{one.document}: {one.message}" for one in report.causes)),
-        ("Request", _facts(_request_facts(stated))),
+        ("Request", _facts(_request_facts(stated, names))),
         ("What was found and deleted", _tiers(stated["tiers"], report.levels)),
-        ("Other nodes", _nodes(answers, stated["recipients"]["n"])),
+        ("Other nodes", _nodes(answers, stated["recipients"]["n"], names)),
         ("Encrypted backups", _list(report.destroyed_keys)),
-        ("Kept on purpose", _list(map(retained_text, kept))),
-        ("Not covered by this certificate", _list(PLACES.get(x, x) for x in report.not_covered)),
+        ("Kept on purpose", _list(kept_texts(stated, report))),
+        ("Not covered by this certificate", _list(uncovered_places(report))),
+        ("Digests and signature", _facts(_seals(certificate, stated))),
         ("How to verify", _verification_help(stated, report)),
     )
     state = summary.headline if summary else CONTRADICTORY
-    shown = len(summary.sections) if summary else 0
-    parts = [f"<h2>{_html(head)}</h2>{part}" if part else "" for head, part in sections]
-    body = (
-        f'<section id="summary"><p><strong>{_html(state)}</strong></p>{"".join(parts[:shown])}'
-        f"</section>{''.join(parts[shown:])}"
-    )
+    parts = "".join(f"<h2>{_html(head)}</h2>{part}" for head, part in sections if part)
+    body = f"<p><strong>{_html(state)}</strong></p>{parts}"
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width">'
@@ -115,6 +124,29 @@ def certificate_page(
         f"<h1>Certificate of erasure</h1>{body}"
         "</body></html>\n"
     )
+
+
+def kept_texts(stated: Mapping[str, Any], report: Report) -> list[str]:
+    """What a certificate lists as retained, without the holds that were released since."""
+    kept = [one for one in stated["retained"] if report.held or one["until"] != "release"]
+    return [*map(retained_text, kept)]
+
+
+def uncovered_places(report: Report) -> list[str]:
+    """What the documents list as not covered, in plain words."""
+    return [PLACES.get(place, place) for place in report.not_covered]
+
+
+def _seals(certificate: bytes, stated: Mapping[str, Any]) -> Iterable[tuple[str, object]]:
+    yield "Digest of the found records", stated["plan_root"]
+    yield "Digest of the deleted records", stated["removal_root"]
+    for signature in json.loads(certificate)["signatures"]:
+        yield "Signing key", signature["keyid"]
+        yield "Signature (Ed25519)", signature["sig"]
+
+
+def _node(node_id: str, names: Mapping[str, str]) -> str:
+    return f"{names[node_id]} ({node_id})" if node_id in names else node_id
 
 
 def _statement(envelope: bytes) -> Any:
@@ -143,17 +175,19 @@ def _marked(text: str) -> str:
     return "".join(f"<code>{part}</code>" if number % 2 else part for number, part in parts)
 
 
-def _request_facts(stated: Mapping[str, Any]) -> Iterable[tuple[str, object]]:
+def _request_facts(
+    stated: Mapping[str, Any], names: Mapping[str, str]
+) -> Iterable[tuple[str, object]]:
     request, scope = stated["request"], stated["scope"]
     yield "Concerns", SCOPES[scope["kind"]]
     yield "Requested", f"{request['requested_at'][:10]}, due by {request['due_by'][:10]}"
     yield "By", request.get("by", "not stated")
     basis = BASES.get(request["basis"], request["basis"])
     yield "Legal basis", re.sub(r"^gdpr-17-1-(.)$", r"Article 17(1)(\1) GDPR", basis)
-    yield "Deleted", f"{stated['completed_at'][:16].replace('T', ' ')} UTC"
+    yield "Carried out", f"{stated['completed_at'][:16].replace('T', ' ')} UTC"
     yield "Number of the erasure", stated["erasure_id"]
     yield "Code for whose data it was", scope["handle"]
-    yield "Node", f"{stated['node_id']} in the installation {stated['mesh_id']}"
+    yield "Node", f"{_node(stated['node_id'], names)} in the installation {stated['mesh_id']}"
 
 
 def _facts(pairs: Iterable[tuple[str, object]]) -> str:
@@ -169,6 +203,8 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]], levels: Mapping[str, str]) ->
     `levels` say how thoroughly later documents state that the records are removed.
     """
     found = {name: tier for name, tier in tiers.items() if tier["found"]}
+    if not found:
+        return f"<p>{len(tiers)} locations were searched and contained no matching data.</p>"
     head = "".join(
         f"<th{' class=n' if number else ''}>{name}</th>"
         for name, number in (
@@ -201,9 +237,11 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]], levels: Mapping[str, str]) ->
     return f"<table><tr>{head}</tr>{rows}</table>{searched}"
 
 
-def _nodes(answers: Mapping[str, str], expected: int) -> str:
+def _nodes(answers: Mapping[str, str], expected: int, names: Mapping[str, str]) -> str:
     missing = max(expected - len(answers), 0)
-    rows = [(f"Node {node_id}", answer) for node_id, answer in sorted(answers.items())]
+    rows = [
+        (f"Node {_node(node_id, names)}", answer) for node_id, answer in sorted(answers.items())
+    ]
     if missing:
         rows.append((f"{missing} more", "no response yet"))
     return _facts(rows) or "<p>No other node needed to be notified.</p>"
@@ -216,8 +254,8 @@ def _list(lines: Iterable[str], as_html: Callable[[str], str] = _html) -> str:
 
 def _verification_help(stated: Mapping[str, Any], report: Report) -> str:
     commands: Sequence[str] = (
-        f"mnemesh certificate {stated['erasure_id']} -o evidence",
-        "mnemesh verify evidence --trust trust.json",
+        f"mnemesh certificate {stated['erasure_id']} -o evidence.zip",
+        "mnemesh verify evidence.zip --trust trust.json",
     )
     return (
         "<p>This page is a summary; the signed documents are the evidence. The operator exports "

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from node.api.route import ZIP
 from ops.clients.schemas import Schema, Types, optional, paragraphs, python_name
 from ops.clients.source import docstring
 
@@ -161,7 +162,8 @@ def _result(operation: dict[str, Any], types: Types) -> str:
         kind = types.annotation(schema, is_input=False, prefix="types.")
         if media == NDJSON:
             kind = f"list[{kind}]"
-        options.append(kind if media.endswith("json") else "str")
+        unparsed = "bytes" if media == ZIP else "str"
+        options.append(kind if media.endswith("json") else unparsed)
     return " | ".join(dict.fromkeys(options))
 
 

@@ -21,6 +21,7 @@ from mnemesh.client.repeatable import (
     TRANSIENT,
     is_repeatable,
 )
+from node.api.route import ZIP
 from node.http.openapi import ALL_ROUTES, schema
 from ops.clients.operations import NDJSON, STREAMS, Parameter, parameters_of
 from ops.clients.schemas import Schema, paragraphs
@@ -150,7 +151,8 @@ def _method(name: str, route: str, operation: dict[str, Any], types: Declaration
     for media, content in _answers(operation):
         kind = types.type_of(content.get("schema"), is_input=False)
         kind = f"Array<{kind}>" if media == NDJSON else kind
-        results.append(kind if media.endswith("json") else "string")
+        unparsed = "Uint8Array" if media == ZIP else "string"
+        results.append(kind if media.endswith("json") else unparsed)
     mark = "" if any(each.is_required for each in parameters) else "?"
     about = f"{operation['summary']}.\n\nHTTP: `{route}`. Access: {operation['x-need']}."
     return (

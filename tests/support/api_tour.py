@@ -289,6 +289,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("POST /api/memory/remember", content="I like pears", user_id="u-2", agent_id="ann")
     await ask("GET /api/users", agent_id="ann", limit=1)
     await ask("GET /api/totals", **user)
+    await ask("POST /api/users/find", contains="u-")
     for verb in ("restrict", "unrestrict", "export", "records"):
         await ask(f"POST /api/users/{verb}", **user)
     async with trio.open_nursery() as nursery:
@@ -315,7 +316,8 @@ async def _erasures(ask: Tour) -> None:
     await ask("GET /api/erasures")
     await ask("GET /api/erasures/{id}", id=erasure)
     await ask("GET /api/agents/{name}/report", name="eve")
-    for name in ("certificate", "closure", "proof", "head", "trust", "page", "log"):
+    await ask("GET /api/erasures/{id}/review", id=erasure)
+    for name in ("certificate", "closure", "proof", "head", "trust", "page", "log", "evidence"):
         await ask(f"GET /api/erasures/{{id}}/{name}", id=erasure)
     await ask("POST /api/erasures/{id}/opening", id=erasure, memory_id=gone["id"])
     await ask("DELETE /api/holds/{id}", id=hold["hold"])

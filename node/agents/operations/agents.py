@@ -168,7 +168,7 @@ def agent_info(call: Call, agent: AgentProfile) -> AgentInfo:
     )
 
 
-@operation(Permission.RECALL, Route("GET", "/api/agents"), reach="within")
+@operation((Permission.RECALL, Permission.ERASE), Route("GET", "/api/agents"), reach="within")
 async def list_agents(call: Call, given: Nothing) -> AgentList:
     """List the agents of this node that the caller may access."""
     bound = call.credential.bound

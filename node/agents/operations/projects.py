@@ -171,7 +171,7 @@ def _project_info(project: ProjectAccess) -> ProjectInfo:
     )
 
 
-@operation(Permission.RECALL, Route("GET", "/api/projects"), reach="within")
+@operation((Permission.RECALL, Permission.ERASE), Route("GET", "/api/projects"), reach="within")
 async def list_projects(call: Call, given: Nothing) -> ProjectList:
     """List the projects of this node that the caller may access.
 

@@ -20,6 +20,7 @@ from erasure import bundle, physical, requests
 from erasure.erasure_context import ApprovalRequired, State, reached
 from erasure.offline.schema import BASES
 from erasure.offline.signed_json import Envelope
+from erasure.progress import read_progress
 from erasure.requests import EraseRequest, ErasureStatus, InvalidScope, parse_scope
 from gossip import service
 from node.access.authority import AccessTarget, authorize
@@ -40,9 +41,10 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import CursorPage, Result, Time
+from node.api.results import CursorPage, Omittable, Result, Time
 from node.api.route import DSSE, HTML, Reply, Route
 from node.privacy.certificate_page import verified_page
+from node.privacy.operations.names import node_names, owner_names
 from node.privacy.operations.results import (
     LedgerProof,
     SignedDocument,
@@ -56,6 +58,7 @@ from storage.errors import Conflict, NotFound, ScopeErased
 from storage.model import (
     OWNERS,
     Handle,
+    NodeId,
     Scope,
     ScopeKind,
     find_id,
@@ -64,6 +67,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures, scopes
+from storage.rows.deletion.erasures import ErasureRow
 from storage.rows.privacy import restrictions, subject_requests
 from storage.rows.privacy.subject_requests import SubjectRequest
 
@@ -157,7 +161,10 @@ class OpeningInput(ErasureId):
 
 
 class ErasureSummary(Result):
-    """An erasure in a list; `role` says whether it began on this node."""
+    """An erasure in a list; `role` says whether it began on this node.
+
+    `outcome` and `left` say in plain words how far it has come, without regard to the witness.
+    """
 
     erasure_id: str
     epoch: int
@@ -167,6 +174,11 @@ class ErasureSummary(Result):
     due_by: Time
     kind: str
     name: str | None
+    # Nodes of earlier releases do not send the following fields.
+    ticket: Omittable[str | None] = UNSET  # the reference of its registered request, else `by`
+    within: Omittable[str | None] = UNSET  # whose user or memories it erases: "agent support"
+    outcome: Omittable[str] = UNSET
+    left: Omittable[list[str]] = UNSET
 
 
 class ErasurePage(CursorPage):
@@ -312,6 +324,7 @@ async def read_request(call: Call, given: RequestInput, scope: Scope) -> EraseRe
         basis=asked.basis if given.basis == "other" and asked.basis in BASES else given.basis,
         by=given.by or f"request {asked.number}",
         requested_at=given.request_date or asked.received_at,
+        group=f"request {asked.number} of {iso_time(asked.received_at)}",
     )
 
 
@@ -348,9 +361,41 @@ async def list_erasures(call: Call, given: ErasureListInput) -> ErasurePage:
         limit=given.limit,
     )
     full = len(rows) == given.limit
-    times = ("requested_at", "due_by")
-    shown = [ErasureSummary(**row | {name: iso_time(row[name]) for name in times}) for row in rows]
+    shown = await summaries(call, {row["erasure_id"]: row["name"] for row in rows})
     return ErasurePage(shown, given.limit, next_cursor=_write_cursor(rows[-1]) if full else UNSET)
+
+
+async def summaries(call: Call, scope_names: dict[str, str | None]) -> list[ErasureSummary]:
+    """The list entries of erasures, which are given by id with the name of what they erase."""
+    services = call.services
+    nodes = node_names(services)
+    owners = owner_names(services)
+    references: dict[str, str] = {}
+    if call.credential.bound is None:  # others may not read the register
+        references = await services.db.read(subject_requests.references_of, [*scope_names])
+
+    def name_of(node_id: NodeId) -> str:
+        return nodes.get(node_id.hex(), f"node {node_id.hex()[:8]}")
+
+    async def summary(erasure_id: str) -> ErasureSummary:
+        row = await check_access(call, erasure_id)
+        progress = await read_progress(services.erasure, row, name_of)
+        return ErasureSummary(
+            erasure_id=erasure_id,
+            epoch=row.epoch,
+            role=row.role,
+            state=row.state,
+            requested_at=iso_time(row.requested_at),
+            due_by=iso_time(row.due_by),
+            kind=row.kind,
+            name=scope_names[erasure_id],
+            ticket=references.get(erasure_id, progress.requested_by),
+            within=owners.get(row.config.get("within", "")),
+            outcome=progress.outcome,
+            left=progress.left,
+        )
+
+    return [await summary(erasure_id) for erasure_id in scope_names]
 
 
 @operation(READERS, Route("GET", "/api/erasures/{id}"), view=erasure_view, reach="exact")
@@ -437,7 +482,7 @@ async def erasure_page(call: Call, given: ErasureId) -> Reply[bytes]:
     """The certificate as one page in plain words, to print or to send."""
     await check_access(call, given.id)
     files = await bundle.read_files(call.services.erasure, given.id)
-    page = await trio.to_thread.run_sync(verified_page, files)
+    page = await trio.to_thread.run_sync(verified_page, files, node_names(call.services))
     return Reply(raw=page, headers={"Content-Security-Policy": PAGE_POLICY}, media_type=HTML)
 
 
@@ -473,8 +518,8 @@ async def reopen(call: Call, given: ReopenInput) -> Reopened:
     return Reopened(ScopeInfo(scope.kind.value, id_text(scope.id)), epoch)
 
 
-async def check_access(call: Call, erasure_id: str) -> None:
-    """Raise NotFound unless the erasure exists and the caller may access its scope.
+async def check_access(call: Call, erasure_id: str) -> ErasureRow:
+    """The erasure. Raises NotFound unless it exists and the caller may access its scope.
 
     An erasure stores only a keyed hash (handle) of its scope, so handles are compared. An erasure
     of selected memories has the handle of the scope in which they were selected.
@@ -486,6 +531,7 @@ async def check_access(call: Call, erasure_id: str) -> None:
         row = row if handle == row.handle or handle.hex() == row.config.get("within") else None
     if row is None:
         raise NotFound("erasure not found")
+    return row
 
 
 async def find_scope(call: Call, given: ScopeInput) -> Scope | str:

@@ -9,14 +9,15 @@ from datetime import datetime
 from typing import Final
 
 import msgspec
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from erasure.erasure_context import State
+from erasure.progress import read_outcome
 from erasure.tier_registry import MEMORY_TIERS, check_catalog, has_rows, scope_counts
 from gossip import views
 from node.agents.operations.agents import AgentName
 from node.api.operation import Call, operation, project_label
-from node.api.results import Result, Time
+from node.api.results import Omittable, Result, Time
 from node.api.route import Route
 from node.privacy.operations.erasures import READERS, ScopeInput, find_scope
 from node.privacy.viewers import find_viewers
@@ -131,6 +132,7 @@ class PastErasure(Result):
     pending: bool
     requested_at: Time
     due_by: Time
+    outcome: Omittable[str] = UNSET  # in plain words, as in the list of erasures
 
 
 class AgentReport(Holdings):
@@ -155,12 +157,12 @@ async def report_agent(call: Call, given: AgentName) -> AgentReport:
     now = call.services.local.wall()
     if isinstance(scope, str):  # the agent is erased, and this is the id of its erasure
         found = await call.services.db.read(_read_erased, scope, now)
-        return _report(call, given.name, None, found, now)
+        return await _report(call, given.name, None, found, now)
     found = await call.services.db.read(_read, call, scope, now)
-    return _report(call, given.name, scope.id, found, now)
+    return await _report(call, given.name, scope.id, found, now)
 
 
-def _report(
+async def _report(
     call: Call, name: str, agent_id: AgentId | None, found: HeldRecords, now: datetime
 ) -> AgentReport:
     services, groups = call.services, found.memories.groups
@@ -181,11 +183,11 @@ def _report(
         at=iso_time(now),
         since=iso_time(since),
         records=dict(found.records),
-        erasures=past_erasures(found.erasures),
+        erasures=await past_erasures(call, found.erasures),
     )
 
 
-def past_erasures(found: Sequence[AgentErasure]) -> list[PastErasure]:
+async def past_erasures(call: Call, found: Sequence[AgentErasure]) -> list[PastErasure]:
     return [
         PastErasure(
             erasure_id=each.erasure_id,
@@ -193,6 +195,7 @@ def past_erasures(found: Sequence[AgentErasure]) -> list[PastErasure]:
             pending=each.is_pending,
             requested_at=iso_time(each.requested_at),
             due_by=iso_time(each.due_by),
+            outcome=await read_outcome(call.services.erasure, each.erasure_id),
         )
         for each in found
     ]

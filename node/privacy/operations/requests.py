@@ -16,6 +16,7 @@ from pydantic import Field
 
 from erasure import bundle, requests
 from erasure.offline.schema import BASES
+from erasure.progress import read_outcome
 from node.access.tokens import Permission
 from node.api.inputs import (
     Day,
@@ -28,7 +29,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import CursorPage, Result, Time
+from node.api.results import CursorPage, Omittable, Result, Time
 from node.api.route import TEXT, Reply, Route
 from node.privacy.answer_letter import RequestFile, letter
 from node.privacy.operations.erasures import READERS, find_request
@@ -130,6 +131,7 @@ class ErasureState(Result):
 
     erasure_id: str | None
     state: str
+    outcome: Omittable[str] = UNSET  # in plain words, as in the list of erasures
 
 
 class RequestDetails(RequestFields):
@@ -187,7 +189,10 @@ async def list_requests(call: Call, given: RequestListInput) -> RequestPage:
 async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
     """A request, and the state of the erasures for it."""
     found = await _read_file(call, given)
-    states = [ErasureState(each.erasure_id, each.state) for each in found.erasures]
+    states = [
+        ErasureState(erasure_id, each.state, await read_outcome(call.services.erasure, erasure_id))
+        for erasure_id, each in zip(found.request.erasures, found.erasures, strict=True)
+    ]
     return RequestDetails(**structs.asdict(_request_info(found.request)) | {"erasures": states})
 
 

@@ -5,13 +5,16 @@ from __future__ import annotations
 import msgspec
 
 from erasure.erasure_context import State, reached
+from erasure.offline.glossary import EXACT_IDS
 from erasure.offline.signed_json import Envelope
 from erasure.requests import ErasureStatus
 from node.api.inputs import Input
 from node.api.operation import Call
 from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
 from node.api.route import Reply
-from storage.model import id_text, iso_time
+from node.privacy.operations.names import node_names
+from node.services import Services
+from storage.model import ScopeKind, id_text, iso_time
 
 
 class Signature(Result):
@@ -41,6 +44,13 @@ class Recipient(Result):
 
     node_id: str
     status: str
+
+
+class NamedNode(Result):
+    """The name that a node has now; the signed documents have only its id."""
+
+    node_id: str
+    name: str
 
 
 class HeldRecord(Result):
@@ -81,6 +91,8 @@ class ErasureInfo(Result):
     absence: SignedDocument | None  # the statement that nothing was found
     held: list[HeldRecord]
     plan: ErasurePlan | None
+    nodes: Omittable[list[NamedNode]] = msgspec.UNSET  # this node and the recipients
+    notice: Omittable[str] = msgspec.UNSET  # only if nothing was found
     related: Omittable[list[str]] = msgspec.UNSET
     other_agents: Omittable[list[str]] = msgspec.UNSET
 
@@ -121,7 +133,16 @@ def _if_signed(data: bytes | None) -> SignedDocument | None:
     return None if data is None else signed_document(data)
 
 
-def erasure_info(erasure: ErasureStatus) -> ErasureInfo:
+def _nothing_found(erasure: ErasureStatus) -> str:
+    """The sentences for a request that has matched no record."""
+    is_everywhere = erasure.erasure_id and erasure.receipts_have == erasure.receipts_of
+    text = "Nothing was found to erase." if is_everywhere else "Nothing was found on this node."
+    return f"{text} {EXACT_IDS}" if erasure.kind == ScopeKind.USER else text
+
+
+def erasure_info(services: Services, erasure: ErasureStatus) -> ErasureInfo:
+    names = node_names(services)
+    involved = [services.local.node_id.hex(), *(one.hex() for one, _ in erasure.recipients)]
     return ErasureInfo(
         erasure_id=erasure.erasure_id,
         name=erasure.name,
@@ -137,18 +158,20 @@ def erasure_info(erasure: ErasureStatus) -> ErasureInfo:
         absence=_if_signed(erasure.absence),
         held=[HeldRecord(id_text(one.id), one.hold_id, one.ground) for one in erasure.held],
         plan=msgspec.convert(erasure.plan, ErasurePlan) if erasure.plan else None,
+        nodes=[NamedNode(one, names[one]) for one in involved if one in names],
+        notice=_nothing_found(erasure) if erasure.found_nothing else msgspec.UNSET,
         related=[*erasure.related] or msgspec.UNSET,
         other_agents=[*erasure.other_agents] or msgspec.UNSET,
     )
 
 
 def erasure_view(call: Call, given: Input, erasure: ErasureStatus) -> ErasureInfo:
-    return erasure_info(erasure)
+    return erasure_info(call.services, erasure)
 
 
 def begun_erasure(call: Call, given: Input, erasure: ErasureStatus) -> Reply[ErasureInfo]:
     """A requested erasure: 202 until its certificate exists."""
-    body = erasure_info(erasure)
+    body = erasure_info(call.services, erasure)
     if erasure.erasure_id is None:
         return Reply(body)
     done = reached(erasure.state, State.CERTIFIED)

@@ -119,7 +119,8 @@ class EraseSelectionInput(RequestInput):
 
     `filters` select the memories of the agent `agent_id` instead, deleted ones included: those of
     `user_id`, else the general ones. More than 2,000 are refused, unless `partial` is set: then
-    repeat the request until it answers 404.
+    repeat the request until it answers 404. With `memories`, `agent_id` and `user_id` say whose
+    they must be.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = {
@@ -257,10 +258,10 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
     """Erase memories and logged questions at all nodes, or return the erasure of the same ones."""
     if given.filters is not None:
         given = replace(given, memories=await _matching(call, given, given.filters))
-    elif given.agent_id is not None or given.partial:
-        raise InvalidInput("agent_id and partial require filters")
-    elif given.user_id is not None:
-        raise InvalidInput("user_id requires filters")
+    elif given.partial:
+        raise InvalidInput("partial requires filters")
+    elif given.agent_id is not None or given.user_id is not None:
+        await _check_owner(call, given)
     given = await _without_needless_homes(call, given)
     elsewhere = [one for each in given.elsewhere for one in each.memories]
     ids = tuple(sorted({*given.memories, *elsewhere}))
@@ -278,6 +279,18 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
         not_found=await call.services.db.read(_count_unknown, sorted({*ids} - foreign)),
     )
     return await start_erasure(call, request, given)
+
+
+async def _check_owner(call: Call, given: EraseSelectionInput) -> None:
+    """Raise NotFound if a listed memory is of another agent or user than the input names."""
+    if given.elsewhere:
+        raise InvalidInput("agent_id and user_id cannot be combined with elsewhere")
+    agent_id = None if given.agent_id is None else call.agent(given.agent_id).id
+    if questions := await call.services.db.read(logged_recalls.owners, given.memories):
+        raise NotFound(f"memory {id_text(min(questions))} not found")
+    for row in await call.services.db.read(memories.by_ids, given.memories):
+        if agent_id not in (None, row.agent_id) or given.user_id not in (None, row.user_id):
+            raise NotFound(f"memory {id_text(row.id)} not found")
 
 
 async def _matching(call: Call, given: EraseSelectionInput, wanted: OwnFilters) -> list[MemoryId]:

@@ -5,6 +5,7 @@ The id is always in the request's body, never in its path, which proxies log.
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, replace
 from typing import Annotated, Final
@@ -78,6 +79,13 @@ class UserInput(Input):
 
 
 @dataclass(slots=True, kw_only=True)
+class ExportUserInput(UserInput):
+    """A user of one agent, of all agents in a `project`, or of `all_agents` with data here."""
+
+    all_agents: bool = False
+
+
+@dataclass(slots=True, kw_only=True)
 class EraseUserInput(RequestInput):
     """The user to erase, for one agent, for all agents in a `project`, or for `all_agents`.
 
@@ -140,6 +148,10 @@ async def _user(call: Call, given: UserInput | EraseUserInput) -> UserScope:
         owner = await find_scope(call, ScopeInput(kind=ScopeKind.PROJECT, id=given.project))
     elif given.agent_id is not None:
         owner = await find_scope(call, ScopeInput(kind=ScopeKind.AGENT, id=given.agent_id))
+    elif isinstance(given, EraseUserInput) and given.all_agents:
+        # No agent knows the user, so the node's own agent gets the certificate that says so.
+        own = call.agent(call.services.reloader.current.agent.name)
+        owner = Scope(ScopeKind.AGENT, own.id)
     else:
         owner = Scope(ScopeKind.AGENT, call.agent(None).id)
     if isinstance(owner, str):
@@ -176,12 +188,15 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     else:
         covered = [await _user(call, given)]
         begun = [await _erase(call, given, covered[0])]
-    found, ids = begun[0], [each.erasure_id for each in begun if each.erasure_id is not None]
+    found = begun[0]
+    ids = [each.erasure_id for each in begun if each.erasure_id is not None]
     if ids:
         deadline = trio.current_time() + (CERTIFICATE_WAIT_S if given.wait else WAIT_S)
+        begun = []
         for erasure_id in reversed(ids):
             seconds = max(deadline - trio.current_time(), 0)
             found = await requests.await_certificate(call.services.erasure, erasure_id, seconds)
+            begun.append(found)
             if given.wait and not reached(found.state, State.CERTIFIED):
                 raise ErasureUnfinished(
                     f"the erasure has no certificate yet, and goes on; see `mnemesh erasure "
@@ -194,17 +209,27 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
         held = sum(one.plan["held"] for one in begun)
         found = replace(found, plan={**found.plan, "tiers": tiers, "held": held})
     others = await _other_agents(call, given.user_id, covered)
-    return replace(found, related=tuple(ids[1:]), other_agents=tuple(others))
+    return replace(
+        found,
+        related=tuple(ids[1:]),
+        other_agents=tuple(others),
+        found_nothing=all(each.found_nothing for each in begun),
+    )
 
 
-async def _users_of_agents(call: Call, given: EraseUserInput) -> list[UserScope]:
-    """The user's scope for each agent of this node that has data for them, else had some."""
+def _check_all_agents(call: Call, given: EraseUserInput | ExportUserInput) -> None:
+    """Raises InvalidInput or AccessDenied unless the call may cover all agents."""
     if given.agent_id is not None or given.project is not None:
         raise InvalidInput("all_agents cannot be combined with agent_id or project")
     if call.credential.bound is not None or Permission.ERASE not in call.credential.permissions:
         raise AccessDenied("all_agents requires the permission 'erase' and the scope 'all'")
+
+
+async def _users_of_agents(call: Call, given: EraseUserInput) -> list[UserScope]:
+    """The user's scope for each agent of this node that has data for them, else had some."""
+    _check_all_agents(call, given)
     node, db = call.services.local, call.services.db
-    await _store_waiting(call)
+    await store_waiting(call)
     own = await trio.to_thread.run_sync(node.keys.agent_ids)
     every = [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in own]
     found = [
@@ -225,10 +250,11 @@ async def _erase_each(
 ) -> list[ErasureStatus]:
     """Begin the erasures. A legal hold for one agent does not keep the others from erasing."""
     begun, held = [], []
+    group = secrets.token_hex(16)
     for user in scopes:
         request_id = given.request_id and f"{given.request_id[:160]}/{user.owner.id.hex()}"
         try:
-            begun.append(await _erase(call, replace(given, request_id=request_id), user))
+            begun.append(await _erase(call, replace(given, request_id=request_id), user, group))
         except HoldInForce:
             held.append(call.services.agents.label(user.owner.id))
     if held:
@@ -252,14 +278,16 @@ async def _other_agents(call: Call, user_id: str, covered: list[UserScope]) -> l
     return sorted(services.agents.display_name(one) or id_text(one) for one in left)
 
 
-async def _store_waiting(call: Call) -> None:
+async def store_waiting(call: Call) -> None:
     """Store what waits in this node's buffers, so that a search of the tables finds it."""
     await call.services.spool.catch_up()
     await call.services.recall_log.store()
     await call.services.sessions.store_contexts()
 
 
-async def _erase(call: Call, given: EraseUserInput, user: UserScope) -> ErasureStatus:
+async def _erase(
+    call: Call, given: EraseUserInput, user: UserScope, group: str | None = None
+) -> ErasureStatus:
     db = call.services.db
     if Permission.ERASE not in call.credential.permissions:
         if given.project is not None or given.subject_request is not None:
@@ -268,7 +296,8 @@ async def _erase(call: Call, given: EraseUserInput, user: UserScope) -> ErasureS
         restricted = await db.read(restrictions.among, ids)
         if restricted or await _is_restricted(call, user):
             raise Conflict("only an admin or officer can erase this user now")
-    request = replace(await read_request(call, given, user), assert_absent=given.assert_absent)
+    request = await read_request(call, given, user)
+    request = replace(request, assert_absent=given.assert_absent, group=request.group or group)
     return await start_erasure(call, request, given)
 
 
@@ -299,10 +328,22 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
         since=iso_time(min((each.oldest for each in found.groups), default=None)),
         restricted=await _is_restricted(call, user),
         records=await db.read(_count_rows, user),
-        erasures=past_erasures(await db.read(read_erasures, node.handle(user))),
+        erasures=await past_erasures(call, await db.read(read_erasures, node.handle(user))),
         proof=user.proof(node.scopes.handle_key).hex(),
         other_agents=await _other_agents(call, given.user_id, [user]),
     )
+
+
+async def _exported_scopes(call: Call, given: ExportUserInput) -> list[UserScope]:
+    """The scopes of an export, once the node has stored what waits in its buffers."""
+    if not given.all_agents:
+        user = await _user(call, given)
+        await store_waiting(call)
+        return [user]
+    _check_all_agents(call, given)
+    await store_waiting(call)
+    agents = {agent_id for agent_id, _ in await call.services.db.read(users.owners, given.user_id)}
+    return [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in sorted(agents)]
 
 
 async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
@@ -320,14 +361,14 @@ async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
     rate="admin",
     reach="exact",
 )
-async def export_user(call: Call, given: UserInput) -> Reply[ExportLine]:
+async def export_user(call: Call, given: ExportUserInput) -> Reply[ExportLine]:
     """Export the memories that this node holds for a user, private and restricted ones too.
 
     For an access request, add the result of `export_user_records`.
     """
-    user, db = await _user(call, given), call.services.db
-    await _store_waiting(call)
-    ids = await db.read(_memory_ids, user)
+    db = call.services.db
+    scopes = await _exported_scopes(call, given)
+    ids = [one for user in scopes for one in await db.read(_memory_ids, user)]
 
     async def lines() -> AsyncGenerator[bytes, None]:
         call.set_database_caller()  # another task streams the response
@@ -353,14 +394,14 @@ async def _records(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> li
     rate="admin",
     reach="exact",
 )
-async def export_user_records(call: Call, given: UserInput) -> Reply[UserRecord]:
+async def export_user_records(call: Call, given: ExportUserInput) -> Reply[UserRecord]:
     """Export the rows that an erasure of the user would delete here and `export_user` omits.
 
     They are deleted memories, earlier texts, logged queries, sessions, proposals and so on.
     """
-    user, db = await _user(call, given), call.services.db
-    await _store_waiting(call)
-    pages = await db.read(user_records.planned, user)
+    db = call.services.db
+    scopes = await _exported_scopes(call, given)
+    pages = [page for user in scopes for page in await db.read(user_records.planned, user)]
 
     async def lines() -> AsyncGenerator[bytes, None]:
         call.set_database_caller()  # another task streams the response

@@ -111,7 +111,7 @@ export class Transport {
     if (token) headers.Authorization = `Bearer ${token}`;
     if (route.body) headers[TIME_HEADER] = seen;
     if (route.body) headers["Content-Type"] = route.body;
-    const { status, text } = await within(signal, async (call) => {
+    const { status, text, bytes } = await within(signal, async (call) => {
       this.#watch(url, hasOthers ? WATCH.several : WATCH.alone, call.signal).catch((error) => call.abort(error));
       try {
         return await this.#exchange(url + path, { method: route.method, headers, body, signal: call.signal });
@@ -132,6 +132,7 @@ export class Transport {
       if (GATEWAY.includes(status)) throw new AnswerLost(`the proxy at ${url} answered ${status}`);
       throw new ProtocolError(`the server at ${url} answered ${status}, and not as a mnemesh node does`);
     }
+    if (route.answer === "application/zip") return bytes;
     try {
       if (route.answer === NDJSON) return text.split("\n").filter(Boolean).map((line) => JSON.parse(line));
       return route.answer.endsWith("json") ? JSON.parse(text) : text;
@@ -173,11 +174,12 @@ export class Transport {
     });
   }
 
-  async #exchange(url: string, options: RequestInit): Promise<{ status: number; text: string }> {
+  async #exchange(url: string, options: RequestInit): Promise<{ status: number; text: string; bytes: Uint8Array }> {
     // A redirect would send memories to an address that the caller did not choose.
     const response = await this.#fetch(url, { ...options, redirect: "manual" });
     this.#nodeTime = response.headers.get(TIME_HEADER) ?? this.#nodeTime;
-    return { status: response.status, text: await response.text() };
+    const bytes = new Uint8Array(await response.arrayBuffer());
+    return { status: response.status, text: new TextDecoder().decode(bytes), bytes };
   }
 }
 

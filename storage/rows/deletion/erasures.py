@@ -181,6 +181,11 @@ async def lock(tx: Tx, erasure_id: str) -> ErasureRow | None:
     return await get(tx, erasure_id)
 
 
+async def of_group(tx: Tx, group: str) -> list[str]:
+    """The ids of the erasures that answer one person's request, oldest first."""
+    return [row["erasure_id"] for row in await tx.fetch(SQL.of_group, group=group)]
+
+
 async def page(
     tx: Tx,
     *,

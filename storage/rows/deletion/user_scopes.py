@@ -21,6 +21,7 @@ from storage.user_scope import UserScope, scopes_of_user, user_digest
 
 SQL = load("user_scopes")
 PAGE = 5_000  # users
+_OF_OWNER = "user_id IS NOT NULL AND (:owner::bytea IS NULL OR :owner IN (agent_id, project_id))"
 
 
 class UserRestricted(Conflict):
@@ -37,6 +38,15 @@ class UserMemory(NamedTuple):
     first_hlc: Hlc
     hlc: Hlc
     is_shared: bool  # now or earlier
+
+
+class UserRows(NamedTuple):
+    """How many rows of one table an agent has for a user."""
+
+    user_id: str
+    agent_id: AgentId
+    project_id: ProjectId | None
+    n: int
 
 
 class LostIntent(NamedTuple):
@@ -144,6 +154,25 @@ async def owners(tx: Tx, table: str, user_id: str) -> list[tuple[AgentId, Projec
     """The agents and projects that have rows of a user in a table of the catalog."""
     rows = await tx.fetch(_owners(table), user=user_digest(user_id))
     return [(row["agent_id"], row["project_id"]) for row in rows]
+
+
+async def ids_containing(
+    tx: Tx, table: str, text: str, owner_id: bytes | None, limit: int
+) -> list[str]:
+    """The shortest user ids in a table that contain a text, in any letter case and Unicode form.
+
+    `owner_id` limits them to one agent or project. Reads the whole table.
+    """
+    rows = await tx.fetch(_containing(table), text=text, owner=owner_id, limit=limit)
+    return [row["user_id"] for row in rows]
+
+
+async def rows_by_agent(
+    tx: Tx, table: str, user_ids: Sequence[str], owner_id: bytes | None
+) -> list[UserRows]:
+    """Count the rows of these users in a table; with `owner_id`, those of one agent or project."""
+    rows = await tx.fetch(_by_agent(table), users=[*map(user_digest, user_ids)], owner=owner_id)
+    return [UserRows(*row) for row in rows]
 
 
 async def memories(tx: Tx, user: UserScope) -> list[UserMemory]:
@@ -260,3 +289,26 @@ def _owners(table: str) -> Query:
 def _distinct(table: str) -> Query:
     text = f"SELECT DISTINCT agent_id, project_id, user_id FROM {_quoted(table)}"  # noqa: S608
     return compile_query(f"users_of_{table}", f"{text} WHERE user_id IS NOT NULL")
+
+
+@cache
+def _containing(table: str) -> Query:
+    folded = "lower(upper(normalize({}, NFKC) COLLATE unicode_case))".format
+    # MATERIALIZED folds each id once, instead of once for each of its rows.
+    text = (
+        f"WITH ids AS MATERIALIZED (SELECT DISTINCT user_id FROM {_quoted(table)} "  # noqa: S608
+        f"WHERE {_OF_OWNER}) SELECT user_id FROM ids "
+        f"WHERE strpos({folded('user_id')}, {folded(':text::text')}) > 0 "
+        'ORDER BY length(user_id), user_id COLLATE "C" LIMIT :limit'
+    )
+    return compile_query(f"similar_users_in_{table}", text)
+
+
+@cache
+def _by_agent(table: str) -> Query:
+    text = (
+        f"SELECT user_id, agent_id, project_id, count(*) FROM {_quoted(table)} "  # noqa: S608
+        f"WHERE {_OF_OWNER} AND user_digest(user_id) = ANY (:users::bytea[]) "
+        "GROUP BY user_id, agent_id, project_id"
+    )
+    return compile_query(f"rows_of_users_in_{table}", text)

@@ -132,3 +132,9 @@ async def waiting(tx: Tx, now: datetime, limit: int) -> list[WaitingRequest]:
 async def _log(tx: Tx, number: int) -> None:
     if (request := await get(tx, number)) is not None:
         tx.log_deletion("request", request)
+
+
+async def references_of(tx: Tx, erasure_ids: list[str]) -> dict[str, str]:
+    """The reference of the newest request that each of these erasures fulfils, if there is one."""
+    rows = await tx.fetch(SQL.references_of, erasure_ids=erasure_ids)
+    return {row["erasure_id"]: row["reference"] for row in rows}

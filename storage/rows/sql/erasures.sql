@@ -34,6 +34,10 @@ WHERE (:handle::bytea IS NULL OR s.handle = :handle OR (:within AND e.config ->>
   AND (:before_at::timestamptz IS NULL OR (e.requested_at, e.erasure_id) < (:before_at, :before_id::text))
 ORDER BY e.requested_at DESC, e.erasure_id DESC LIMIT :limit;
 
+-- name: of_group
+-- The erasures that answer one person's request, oldest first.
+SELECT erasure_id FROM erasures WHERE config ->> 'group' = :group::text ORDER BY intent_seq;
+
 -- name: open_ids
 -- Erasures that still run, and certified ones of this node that wait for receipts.
 SELECT erasure_id, role, state FROM erasures

@@ -64,6 +64,11 @@ WHERE number = :number;
 UPDATE subject_requests SET erasures = erasures || :erasure_id::text
 WHERE number = :number AND NOT :erasure_id::text = ANY (erasures);
 
+-- name: references_of
+-- The references of the requests that these erasures fulfil, oldest request first.
+SELECT erasure_id, reference FROM subject_requests, unnest(erasures) AS erasure_id
+WHERE erasure_id = ANY (:erasure_ids::text[]) ORDER BY number;
+
 -- name: waiting
 -- Unanswered requests by due date; `due_soon` once four fifths of their time have passed, `overdue`
 -- once the due day has ended in UTC.

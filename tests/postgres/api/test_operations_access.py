@@ -150,13 +150,13 @@ latency               yes   403     yes      403      403   403     403    401  
 recent_errors         yes   403     yes      403      403   403     403    401     401     401
 recall_log            yes   403     yes      403      403   403     403    401     401     401
 connect               yes   yes     yes      yes      yes   yes     yes    401     401     401
-list_agents           yes   403     yes      yes      yes   yes     403    401     401     401
+list_agents           yes   yes     yes      yes      yes   yes     yes    401     401     401
 get_agent             yes   403     yes      yes      yes   yes     403    401     401     401
 put_agent             yes   403     403      403      403   403     403    401     401     401
 remove_agent          yes   403     403      403      403   403     403    401     401     401
 move_agent            yes   403     403      403      403   403     403    401     401     401
 adopt_agent           yes   403     403      403      403   403     403    401     401     401
-list_projects         yes   403     yes      yes      yes   yes     403    401     401     401
+list_projects         yes   yes     yes      yes      yes   yes     yes    401     401     401
 create_project        yes   403     403      403      403   403     403    401     401     401
 join_project          yes   403     403      403      403   403     403    401     401     401
 admit_node            yes   403     403      403      403   403     403    401     401     401
@@ -175,6 +175,7 @@ set_address           yes   403     403      403      403   403     403    401  
 erase                 yes   yes     403      403      403   403     yes    401     401     401
 erase_self            yes   403     yes      403      yes   yes     403    401     401     401
 erase_user            yes   yes     yes      403      yes   yes     yes    401     401     401
+find_users            yes   yes     403      403      403   403     yes    401     401     401
 report_user           yes   yes     403      403      403   403     yes    401     401     401
 export_user           yes   yes     403      403      403   403     yes    401     401     401
 export_user_records   yes   yes     403      403      403   403     yes    401     401     401
@@ -187,6 +188,8 @@ reopen                yes   yes     403      403      403   403     yes    401  
 list_erasures         yes   yes     403      403      403   403     yes    401     401     401
 get_erasure           yes   yes     403      403      403   403     yes    401     401     401
 open_memory           yes   yes     403      403      403   403     403    401     401     401
+review_erasure        yes   yes     403      403      403   403     yes    401     401     401
+erasure_evidence      yes   yes     403      403      403   403     yes    401     401     401
 erasure_page          yes   yes     403      403      403   403     yes    401     401     401
 erasure_certificate   yes   yes     403      403      403   403     yes    401     401     401
 erasure_closure       yes   yes     403      403      403   403     yes    401     401     401
@@ -468,6 +471,6 @@ def test_a_need_that_is_no_permission_is_denied() -> None:
 
 
 def test_reads_of_memories_count_against_a_rate_limit() -> None:
-    reads = [route.operation for route in ALL_ROUTES if route.operation.need == "recall"]
+    reads = [route.operation for route in ALL_ROUTES if route.operation.admits_recall]
     unlimited = {each.name for each in reads if each.rate is None}
     assert {"list_agents", "get_agent", "agent_identity", "list_projects"} == unlimited

@@ -257,6 +257,7 @@ TELLING_NOTHING: Final = {
     "GET /api/agents", "POST /api/agents", "GET /api/agents/{name}", "DELETE /api/agents/{name}",
     "GET /api/agents/{name}/report", "GET /api/memory/{id}/copies", "GET /api/erasures/{id}/page",
     "GET /api/projects",
+    "GET /api/erasures/{id}/review", "GET /api/erasures/{id}/evidence", "POST /api/users/find",
     "POST /api/projects", "POST /api/projects/join", "POST /api/projects/{name}/admit",
     "POST /api/projects/{name}/revoke", "POST /api/projects/{name}/address",
     "POST /api/projects/{name}/tickets", "GET /api/tickets", "DELETE /api/tickets/{id}",

@@ -118,8 +118,8 @@ def check_client_types(responses: dict[str, list[httpx.Response]]) -> None:
         for answer in (each for each in answers if each.is_success):
             media = answer.headers["content-type"]
             result = read_result(answer.content, media, kind)
-            if kind is str:
-                assert result == answer.text
+            if kind in (str, bytes):
+                assert result == (answer.text if kind is str else answer.content)
                 continue
             lines = answer.content.splitlines()
             sent = [*map(json.loads, lines)] if media.startswith(NDJSON) else answer.json()

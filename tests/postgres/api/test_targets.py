@@ -162,10 +162,14 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
 """Fields that an operation needs beside the target; a watch behind an unknown delivery ends."""
 WITHOUT_TARGET: Final = {
     *("list_agents", "list_projects", "list_erasures", "describe"),
+    "find_users",  # see `test_officer_requests.py`
     *("search_subject", "report_subject"),  # see `test_data_subjects.py`
     "erase_self",  # see `test_http_erasures.py`
 }
-OF_AN_ERASURE: Final = {"get_erasure", "erasure_certificate", "erasure_log", "erasure_page"}
+OF_AN_ERASURE: Final = {
+    *("get_erasure", "erasure_certificate", "erasure_log", "erasure_page"),
+    *("review_erasure", "erasure_evidence"),
+}
 """Judged by the scope of the erasure; see `test_http_erasures.py`."""
 OF_LINES: Final = {"import_memories", "check_import"}
 """The fields are those of a line."""

@@ -86,7 +86,9 @@ async def test_an_erasure_for_a_request_takes_its_basis_and_is_listed(edge: Edge
         f"the request was answered on {edge.services.local.wall():%Y-%m-%d}",
     )
     shown = (await edge.get("/api/requests/1")).json()
-    assert shown["erasures"] == [{"erasure_id": started, "state": "closed"}]
+    assert shown["erasures"] == [
+        {"erasure_id": started, "state": "closed", "outcome": "not finished"}
+    ]
     assert "We have deleted the data." in (await edge.get("/api/requests/1/letter")).text
 
 

@@ -19,6 +19,6 @@ def test_every_paragraph_ends_its_sentence(decision: str | None) -> None:
         1, "t", "gdpr-17-1-b", NOW, NOW, None, None, decision, None, NOW, [], NOW
     )
     held = [SimpleNamespace(id=b"1", ground="gdpr-17-3-e")]
-    erasure = SimpleNamespace(held=held, state="certified", recipients=[])
+    erasure = SimpleNamespace(held=held, state="certified", recipients=[], found_nothing=False)
     paragraphs = [*_paragraphs(RequestFile(request, [erasure], is_held_by_peers=True))]
     assert {each[-1] for each in paragraphs} == {"."}

@@ -70,7 +70,10 @@ test("lines, lists, objects and texts travel in the form of their route", async 
   assert.deepEqual(memories.map((each) => each.content), ["One\ntwo"]);
   assert.equal((await archive.api.exportMemories()).length, 2);
   assert.match(await memory.api.metrics(), /^# HELP/);
-  assert.equal((await archive.eraseUser("nobody", { all_agents: true })).state, "closed");
+  const erasure = await archive.eraseUser("nobody", { all_agents: true });
+  assert.equal(erasure.state, "closed");
+  const evidence = await archive.api.erasureEvidence({ id: erasure.erasure_id! });
+  assert.deepEqual([...evidence.slice(0, 4)], [0x50, 0x4b, 3, 4]); // the start of a ZIP file
 });
 
 test("a value that would be changed on its way is refused", async () => {

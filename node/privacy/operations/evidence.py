@@ -1,0 +1,204 @@
+"""The evidence of a request as a whole: verified and explained, or packed into one file.
+
+A request can lead to several erasures, such as one for each agent that knows a user. The id of any
+of them stands for all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import trio
+
+from erasure import bundle, requests
+from erasure.certificates import read
+from erasure.offline import archive
+from erasure.offline.glossary import TIERS
+from erasure.offline.report import Report, Summary, Verdict, most_severe
+from node.api.operation import Call, operation
+from node.api.results import Result, Time
+from node.api.route import ZIP, Reply, Route
+from node.privacy.certificate_page import (
+    CONTRADICTORY,
+    STATES,
+    kept_texts,
+    uncovered_places,
+    verified_page,
+    verify_exported,
+)
+from node.privacy.operations.erasures import (
+    READERS,
+    ErasureId,
+    ErasureSummary,
+    check_access,
+    summaries,
+)
+from node.privacy.operations.names import node_names
+from node.privacy.operations.results import NamedNode, Recipient, Signature, signed_document
+from storage.errors import NotFound
+from storage.rows.deletion import erasures
+
+
+class TierCounts(Result):
+    """What a certificate counts of one kind of record. `level` includes later rewrites."""
+
+    tier: str
+    what: str
+    found: int
+    deleted: int  # or recomputed without the erased data
+    held: int
+    level: str
+    level_text: str
+    digest: str
+
+
+class PendingStep(Result):
+    """An item that `mnemesh verify` lists as pending."""
+
+    kind: str
+    node_id: str | None
+    until: str | None
+
+
+class ExplainedCertificate(Result):
+    """What a certificate states, and what the verifier makes of it and the later documents."""
+
+    headline: str
+    done: list[str]
+    left: list[str]
+    errors: list[str]
+    pending: list[PendingStep]
+    held: int  # records that legal holds still keep, on all nodes
+    node_id: str
+    basis: str
+    completed_at: Time
+    handle: str  # the keyed hash of whose data it was
+    tiers: list[TierCounts]  # those in which records were found
+    tiers_searched: int
+    plan_root: str
+    removal_root: str
+    sha256: str
+    signatures: list[Signature]
+    ledger_entry: int
+    addenda: int
+    kept: list[str]
+    not_covered: list[str]
+
+
+class ReviewedErasure(Result):
+    """One erasure of a request; `certificate` is null until it is signed."""
+
+    erasure: ErasureSummary
+    recipients: list[Recipient]
+    certificate: ExplainedCertificate | None
+
+
+class EvidenceReview(Result):
+    """The erasures of a request. `result` is that of `mnemesh verify --json` for all of them."""
+
+    result: str
+    erasures: list[ReviewedErasure]
+    node_id: str
+    nodes: list[NamedNode]
+
+
+@operation(READERS, Route("GET", "/api/erasures/{id}/review"), rate="erase", reach="exact")
+async def review_erasure(call: Call, given: ErasureId) -> EvidenceReview:
+    """Verify and explain the evidence of an erasure, and of the others of the same request."""
+    context = call.services.erasure
+    statuses = {one: await requests.status(context, one) for one in await _of_request(call, given)}
+    own = context.node.node_id.hex()
+    involved = {own}
+    verdicts = []
+    reviewed = []
+    for summary in await summaries(call, {one: status.name for one, status in statuses.items()}):
+        verdict, certificate = await _verify(call, summary.erasure_id)
+        answers = statuses[summary.erasure_id].recipients
+        recipients = [Recipient(node_id.hex(), status) for node_id, status in answers]
+        verdicts.append(verdict)
+        reviewed.append(ReviewedErasure(summary, recipients, certificate))
+        involved.update(each.node_id for each in recipients)
+        if certificate is not None:
+            involved.add(certificate.node_id)
+    names = node_names(call.services)
+    nodes = [NamedNode(node_id, name) for node_id, name in names.items() if node_id in involved]
+    return EvidenceReview(most_severe(verdicts).name.lower(), reviewed, own, nodes)
+
+
+@operation(
+    READERS,
+    Route("GET", "/api/erasures/{id}/evidence", answers=(ZIP,)),
+    rate="erase",
+    reach="exact",
+)
+async def erasure_evidence(call: Call, given: ErasureId) -> Reply[bytes]:
+    """One ZIP file for `mnemesh verify`, with all documents of the erasures of a request."""
+    names = node_names(call.services)
+    folders = {}
+    for erasure_id in await _of_request(call, given):
+        files = await bundle.read_files(call.services.erasure, erasure_id)
+        page = await trio.to_thread.run_sync(verified_page, files, names)
+        folders[erasure_id] = files | {"certificate.html": page}
+    return Reply(raw=await trio.to_thread.run_sync(archive.pack, folders), media_type=ZIP)
+
+
+async def _of_request(call: Call, given: ErasureId) -> list[str]:
+    """The erasures of the same request; only the given one for a bound credential."""
+    row = await check_access(call, given.id)
+    if "group" not in row.config or call.credential.bound is not None:
+        return [given.id]
+    return await call.services.db.read(erasures.of_group, row.config["group"])
+
+
+async def _verify(call: Call, erasure_id: str) -> tuple[Verdict, ExplainedCertificate | None]:
+    try:
+        files = await bundle.read_files(call.services.erasure, erasure_id)
+    except NotFound:  # there is no certificate yet
+        return Verdict.PENDING, None
+    report = await trio.to_thread.run_sync(verify_exported, files)
+    return report.verdict, await trio.to_thread.run_sync(_explain, files, report)
+
+
+def _explain(files: Mapping[str, bytes], report: Report) -> ExplainedCertificate:
+    certificate = read(files["certificate.json"])
+    stated = certificate.predicate
+    summary = report.summary or Summary(headline=CONTRADICTORY)
+    tiers = stated["tiers"]
+    found = [name for name in {**TIERS, **tiers} if name in tiers and tiers[name]["found"]]
+    return ExplainedCertificate(
+        headline=summary.headline,
+        done=summary.done,
+        left=summary.left,
+        errors=[f"{one.document}: {one.message}" for one in report.causes],
+        pending=[PendingStep(one.kind.value, one.node_id, one.until) for one in report.pending],
+        held=report.held,
+        node_id=stated["node_id"],
+        basis=stated["request"]["basis"],
+        completed_at=stated["completed_at"],
+        handle=stated["scope"]["handle"],
+        tiers=[_tier_counts(name, tiers[name], report) for name in found],
+        tiers_searched=len(tiers),
+        plan_root=stated["plan_root"],
+        removal_root=stated["removal_root"],
+        sha256=certificate.sha256.hex(),
+        signatures=signed_document(files["certificate.json"]).signatures,
+        ledger_entry=stated["ledger"]["entry"],
+        addenda=sum(name.startswith("addenda/") for name in files),
+        kept=kept_texts(stated, report),
+        not_covered=uncovered_places(report),
+    )
+
+
+def _tier_counts(name: str, tier: Mapping[str, Any], report: Report) -> TierCounts:
+    level = report.levels.get(name, tier["level"])
+    return TierCounts(
+        tier=name,
+        what=TIERS.get(name, name),
+        found=tier["found"],
+        deleted=tier["n"],
+        held=tier["retained"],
+        level=level,
+        level_text=STATES[level],
+        digest=tier["root"],
+    )

@@ -1,0 +1,32 @@
+"""Names for the ids and keyed hashes in the evidence. No signed document contains them."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from gossip.drivers.roster_exchange import own_name
+from node.services import Services
+from storage.model import Scope, ScopeKind
+
+
+def node_names(services: Services) -> dict[str, str]:
+    """The names of this node and its members, by id in hex. Equal names get the start of the id."""
+    roster = services.mesh.links.roster
+    names = {each.hex(): roster.name_of(each) for each in services.access.current.nodes()}
+    names[services.local.node_id.hex()] = own_name(services.mesh.replica)
+    uses = Counter(names.values())
+    return {
+        node_id: name if uses[name] == 1 else f"{name} {node_id[:8]}"
+        for node_id, name in names.items()
+        if name
+    }
+
+
+def owner_names(services: Services) -> dict[str, str]:
+    """This node's agents and projects, as in "agent support", by their handles in hex."""
+    owners = {Scope(ScopeKind.AGENT, each.id): each.name for each in services.agents.all()}
+    for project in services.access.current.projects.values():
+        owners[Scope(ScopeKind.PROJECT, project.project_id)] = project.name
+    return {
+        services.local.handle(owner).hex(): f"{owner.kind} {name}" for owner, name in owners.items()
+    }

@@ -112,20 +112,18 @@ def _erase(
     if (others.pop("like"), others.pop("reason")) != (None, None):
         raise click.UsageError("--evidence cannot be combined with --like or --reason")
     filters = given_filters(others)
-    if bool(ids) == bool(filters) or (ids and (agent is not None or user_fields())):
-        raise click.UsageError(
-            "--evidence requires either ids, or filters with an optional --agent"
-        )
-    request: dict[str, Any] = {"dry_run": dry_run, **user_fields()}
+    if bool(ids) == bool(filters):
+        raise click.UsageError("--evidence requires either ids or filters")
+    request: dict[str, Any] = {"dry_run": dry_run, "agent_id": agent, **user_fields()}
     if ids:
         code, _ = _certify(node, request | {"memories": list(ids)}, as_json)
     elif dry_run:
-        code, _ = _certify(node, request | {"filters": filters, "agent_id": agent}, as_json)
+        code, _ = _certify(node, request | {"filters": filters}, as_json)
     else:
         if not yes:
             require_terminal()
             confirm("Erase all memories that match, permanently?")
-        request |= {"filters": filters, "agent_id": agent, "partial": True}
+        request |= {"filters": filters, "partial": True}
         code = _certify_parts(node, request, as_json)
     click.get_current_context().exit(code)
 

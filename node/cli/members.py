@@ -60,12 +60,12 @@ def label(member: Mapping[str, Any]) -> str:
     return f"{name} ({node_id[:ID_PREFIX]})" if name else node_id
 
 
-def labels(node: Node) -> Callable[[str], str]:
+def labels(node: Node, named: Sequence[Mapping[str, Any]] = ()) -> Callable[[str], str]:
     """A function that replaces the ids of this node and its members in a text by their `label`.
 
-    Ids stay if the credential may not list the members.
+    Ids stay if the credential may not list the members, except those of the `named` nodes.
     """
-    known: list[Mapping[str, Any]] = []
+    known = [*named]
     if (response := node.send(Api.members)).is_success:
         known += read_json(response)["members"]
     if (response := node.send(Api.node_identity)).is_success:

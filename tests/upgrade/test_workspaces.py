@@ -159,7 +159,10 @@ def test_evidence_verifies_as_written_then_and_as_written_now(
     say(node, "certificate", upgraded.ids["erasure"], "-o", str(tmp_path))
     # Without a keyring, backups are still pending.
     expected = 0 if upgraded.commit in since(FOURTH) else 2
-    for folder in (then, tmp_path):
+    archive = tmp_path / "evidence.zip"
+    say(node, "certificate", upgraded.ids["erasure"], "-o", str(archive))
+    assert "disagree" not in say(node, "erasure", "list")
+    for folder in (then, tmp_path, archive):
         checked = node.command("verify", str(folder), "--trust", str(then / "trust.json"))
         assert checked.returncode == expected, checked.stdout
 

@@ -140,10 +140,14 @@ def print_erasure(node: Node, answer: dict[str, Any], as_json: bool) -> int:
     if as_json:
         print_json(answer)
     else:
-        _print_facts(answer, pending, labels(node))
+        _print_facts(answer, pending, labels(node, answer.get("nodes", ())))
         _print_summary(summary)
+        if summary is None and "notice" in answer:
+            click.echo(safe(answer["notice"]))
         if answer.get("certificate"):
-            click.echo(f"evidence: mnemesh certificate {answer['erasure_id']} -o FOLDER", err=True)
+            click.echo(
+                f"evidence: mnemesh certificate {answer['erasure_id']} -o FILE.zip", err=True
+            )
     return PENDING if pending else 0
 
 
@@ -237,7 +241,9 @@ def erasure_status(node: Node, erasure_id: str, as_json: bool) -> None:
 
 @erasure.command("list")
 @click.option(
-    "--state", metavar="STATE", help="Only erasures in this state, such as certified or closed."
+    "--state",
+    metavar="STATE",
+    help="Only erasures at this step: certified (waiting for other nodes) or closed.",
 )
 @cursor_option
 @json_option
@@ -248,7 +254,7 @@ def erasure_list(
     cursor: str | None,
     as_json: bool,
 ) -> None:
-    """List this node's erasures.
+    """List this node's erasures, each with its ticket, its state and what is left.
 
     \b
     Example:
@@ -259,10 +265,12 @@ def erasure_list(
         print_json(answer)
         return
     table(
-        ("erasure_id", "kind", "name", "state", "requested", "due by"),
+        ("erasure_id", "ticket", "kind", "name", "state", "left", "requested", "due by"),
         [
             (
-                *(one[name] for name in ("erasure_id", "kind", "name", "state")),
+                *(one.get(name) for name in ("erasure_id", "ticket", "kind", "name")),
+                one.get("outcome", one["state"]),
+                "; ".join(one.get("left", ())) or None,
                 *(one[name][:10] for name in ("requested_at", "due_by")),
             )
             for one in answer["erasures"]
@@ -313,7 +321,9 @@ def erasure_reopen(node: Node, kind: str, scope: str) -> None:
 
 @click.command(cls=Command)
 @click.argument("erasure_id", metavar="ID_OR_NAME")
-@output_option("A folder for all files, or a .json file for the certificate alone.", "PLACE")
+@output_option(
+    "A .zip file or a folder for all files, or a .json file for the certificate alone.", "PLACE"
+)
 @click.option(
     "--html",
     is_flag=True,
@@ -337,10 +347,12 @@ def certificate(
 ) -> None:
     """Export an erasure's certificate and supporting documents.
 
-    Identify the erasure by its id or by the name of the erased agent or project.
+    Identify the erasure by its id or by the name of the erased agent or project. A .zip file also
+    has the printable page, and the other erasures of the same request.
 
     \b
     Examples:
+      mnemesh certificate bob -o evidence.zip
       mnemesh certificate bob -o evidence
       mnemesh verify evidence --trust evidence/trust.json
       mnemesh certificate bob --html -o bob.html
@@ -360,8 +372,12 @@ def certificate(
         )
     erasure_id = find_erasure(node, erasure_id)
     envelope = checked(node.send(Api.erasure_certificate, erasure_id)).content
-    if wanted and (html or output.suffix == ".json"):
+    is_archive = output.suffix.lower() == ".zip" and not html and not output.is_dir()
+    if wanted and (html or is_archive or output.suffix == ".json"):
         raise Failure("--with requires PLACE to be a folder", ERASURE_USAGE)
+    if is_archive:
+        _write_archive(node, erasure_id, output, force=force)
+        return
     folder = None if html or output.suffix == ".json" else output_folder(output)
     documents = {"certificate.json": envelope}
     if html or folder:
@@ -370,7 +386,7 @@ def certificate(
     if folder:
         files = {folder / name: data for name, data in documents.items()}
     else:
-        files = {output: _page(documents) if html else envelope}
+        files = {output: _page(node, erasure_id, documents) if html else envelope}
     for file, data in files.items():
         if file != output:
             output_folder(file.parent)
@@ -385,11 +401,19 @@ def certificate(
         _print_section(RECORDS, tier_lines(stated_tiers(json.loads(envelope))))
 
 
-def _page(documents: dict[str, bytes]) -> bytes:
+def _write_archive(node: Node, erasure_id: str, output: Path, *, force: bool) -> None:
+    packed = checked(node.send(Api.erasure_evidence, erasure_id)).content
+    with new_file(output, force=force) as opened:
+        opened.write(packed)
+    click.echo(f"wrote  {output}")
+
+
+def _page(node: Node, erasure_id: str, documents: dict[str, bytes]) -> bytes:
     """The documents and their verification result as one HTML page."""
     from node.privacy.certificate_page import verified_page
 
-    return verified_page(documents)
+    nodes = erasure_call(node, Api.get_erasure, erasure_id).get("nodes", ())
+    return verified_page(documents, {one["node_id"]: one["name"] for one in nodes})
 
 
 def _consistent_documents(node: Node, erasure_id: str, kinds: Sequence[str]) -> dict[str, bytes]:

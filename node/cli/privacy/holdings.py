@@ -6,12 +6,13 @@ import textwrap
 from collections.abc import Iterator
 from typing import Any, Final
 
-from erasure.offline.glossary import count_lines
+from erasure.offline.glossary import EXACT_IDS, count_lines
 
 WIDTH: Final = 80
 """Maximum line width in columns."""
 MAX_NAMES: Final = 20
 """Maximum number of entries shown per list."""
+NO_USER_DATA: Final = f"Nothing was found for this id.\n{EXACT_IDS}"
 STATES: Final = {
     "active": "It belongs to this node{project}.",
     "elsewhere": "It belongs to another node; the memories here are copies.",
@@ -56,6 +57,8 @@ def user_lines(report: dict[str, Any]) -> Iterator[str]:
     yield f"Held by node {report['node_id']}"
     yield f"on {_day(report['at'])}. Counts and names only, no memory text."
     yield ""
+    if not report["records"]:
+        yield NO_USER_DATA
     if report["restricted"]:
         yield "The user is restricted: new memories are refused."
     yield from _held(report, by_agent=True)
@@ -67,7 +70,7 @@ def user_lines(report: dict[str, Any]) -> Iterator[str]:
 
 def _erasures_and_rows(report: dict[str, Any]) -> Iterator[str]:
     erasures = [
-        f"{each['erasure_id']}, {each['state']}, due by {_day(each['due_by'])}"
+        f"{each['erasure_id']}, {each.get('outcome', each['state'])}, due by {_day(each['due_by'])}"
         for each in report["erasures"]
     ]
     yield from _list("Erasures", erasures)
@@ -89,8 +92,12 @@ def subject_lines(report: dict[str, Any]) -> Iterator[str]:
 
 def _retention(report: dict[str, Any]) -> Iterator[str]:
     yield "\nRetention periods and their keys in agent.yaml:"
-    for each in report["retention"]:
-        yield f"  {each['category']:<24}{each['kept']:<18}{each['rule']}".rstrip()
+    rows = report["retention"]
+    category_width = max((len(each["category"]) for each in rows), default=0)
+    kept_width = max((len(each["kept"]) for each in rows if each["rule"]), default=0)
+    for each in rows:
+        period = f"  {each['category']:<{category_width}}  {each['kept']:<{kept_width}}"
+        yield from _wrapped(f"{period}  {each['rule']}", category_width + 4)
 
 
 def _held(report: dict[str, Any], *, by_agent: bool = False) -> Iterator[str]:

@@ -211,7 +211,9 @@ def _print_request(answer: Answer) -> None:
 
 
 def _erasure(each: str | dict[str, str]) -> str:
-    return each if isinstance(each, str) else f"{each['erasure_id']} {each['state']}"
+    if isinstance(each, str):
+        return each
+    return f"{each['erasure_id']} {each.get('outcome', each['state'])}"
 
 
 COMMANDS = (request,)

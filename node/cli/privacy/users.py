@@ -12,14 +12,14 @@ from node.cli.calls import AGENT, CURSOR, Answer, argument, calls, option
 from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.output_file import new_file
-from node.cli.privacy.holdings import user_lines
+from node.cli.privacy.holdings import NO_USER_DATA, user_lines
 from node.cli.privacy.user_options import user_options
 from node.cli.terminal import age, json_text, next_page, print_json, print_lines, safe, table
 
 
 @click.group(cls=CommandGroup)
 def user() -> None:
-    """List end users, and report, export or restrict their data.
+    """List or find end users, and report, export or restrict their data.
 
     These commands cover this node. To delete the data on all nodes, use `mnemesh erase user`.
 
@@ -64,6 +64,29 @@ def user_list(page: Answer) -> None:
     next_page(page)
 
 
+@user.command("find")
+@calls(Api.find_users, contains=argument("text"))
+def user_find(found: Answer) -> None:
+    """Find the users whose id contains TEXT, in any letter case, among all agents.
+
+    This also finds restricted users, and those who have only deleted memories or logged queries.
+    It requires the admin or officer role.
+
+    \b
+    Example:
+      mnemesh user find ann@example.org
+    """
+    fields = ("name", "project", "memories", "sessions", "other_records")
+    rows = [
+        (one["user_id"], *(agent[field] for field in fields))
+        for one in found["users"]
+        for agent in one["agents"]
+    ]
+    table(("user", "agent", "project", "memories", "sessions", "other records"), rows)
+    if found["more"]:
+        click.echo("More users match; give a longer part of the id.", err=True)
+
+
 @user.command()
 @user_options
 @json_option
@@ -89,6 +112,7 @@ def report(node: Node, as_json: bool, **whose: Any) -> None:
 
 @user.command()
 @user_options
+@click.option("--all-agents", is_flag=True, help="Every agent with data for the user on this node.")
 @click.option(
     "-o",
     "--output",
@@ -97,7 +121,7 @@ def report(node: Node, as_json: bool, **whose: Any) -> None:
 )
 @click.option("--force", is_flag=True, help="Overwrite the file if it exists.")
 @with_node
-def export(node: Node, output: Path | None, force: bool, **whose: Any) -> None:
+def export(node: Node, output: Path | None, force: bool, all_agents: bool, **whose: Any) -> None:
     """Write everything that is stored for the user ID as JSON lines, for an access request.
 
     The memories come first, private and restricted ones too; `mnemesh import` reads them. Then
@@ -111,7 +135,7 @@ def export(node: Node, output: Path | None, force: bool, **whose: Any) -> None:
 
     def copy(method: Method[...], write: Callable[[str], object]) -> int:
         count = 0
-        with node.stream(method, **whose) as lines:
+        with node.stream(method, all_agents=all_agents or None, **whose) as lines:
             for line in lines:
                 write(line)
                 count += 1
@@ -119,12 +143,13 @@ def export(node: Node, output: Path | None, force: bool, **whose: Any) -> None:
 
     methods = (Api.export_user, Api.export_user_records)
     if output is None:
-        for method in methods:
-            copy(method, lambda line: click.echo(json_text(line)))
-        return
-    with new_file(output, force=force) as file:
-        counts = [copy(method, lambda line: file.write(f"{line}\n".encode())) for method in methods]
-    click.echo(f"{counts[0]} memories and {counts[1]} other records in {output}", err=True)
+        counts = [copy(method, lambda line: click.echo(json_text(line))) for method in methods]
+    else:
+        with new_file(output, force=force) as file:
+            counts = [copy(each, lambda line: file.write(f"{line}\n".encode())) for each in methods]
+        click.echo(f"{counts[0]} memories and {counts[1]} other records in {output}", err=True)
+    if not any(counts):
+        click.echo(NO_USER_DATA, err=True)
 
 
 @user.command()

@@ -50,7 +50,6 @@ async function ask(method, path, { query = {}, body, as = "json" } = {}) {
 }
 
 export const get = (path, query) => ask("GET", path, { query });
-export const getText = (path) => ask("GET", path, { as: "text" });
 export const getMetrics = (...names) => ask("GET", "/metrics", { query: { name: names.join() }, as: "text" });
 export const remove = (path, query) => ask("DELETE", path, { query });
 export const post = (path, body) => ask("POST", path, { body });

@@ -25,9 +25,15 @@ export function useAnswer(load, inputs, seconds = 0) {
   }, inputs);
   useEffect(() => {
     change({ loading: true });
-    reload();
+    let isLoading = false; // a new call would discard the answer of a slow one, again and again
+    const refresh = async () => {
+      isLoading = true;
+      await reload();
+      isLoading = false;
+    };
+    refresh();
     if (!seconds) return () => latest.current++;
-    const timer = setInterval(() => document.hidden || reload(), seconds * 1000);
+    const timer = setInterval(() => document.hidden || isLoading || refresh(), seconds * 1000);
     return () => {
       clearInterval(timer);
       latest.current++;
@@ -35,6 +41,20 @@ export function useAnswer(load, inputs, seconds = 0) {
   }, [reload]);
   return { ...state, reload };
 }
+
+/** A button that runs `act`. It shows the fault, or the text that `act` returns. */
+export function Action({ act, kind, disabled, children }) {
+  const [state, change] = useState({});
+  const run = () => {
+    change({ busy: true });
+    act().then((said) => change({ said }), (fault) => change({ fault }));
+  };
+  return html`<button class=${kind} disabled=${disabled || state.busy} onClick=${run}>${children}</button>
+    ${state.said && html`<span class="said" role="status">${state.said}</span>`}
+    ${state.fault && html`<span class="said fault" role="alert"><${Marked} text=${state.fault.message} /></span>`}`;
+}
+
+export const Bullets = ({ of }) => html`<ul>${of.map((each) => html`<li>${each}</li>`)}</ul>`;
 
 /** A text in which commands stand between backticks. */
 export const Marked = ({ text }) =>

@@ -1,7 +1,8 @@
 /** One end user: their profile, sessions and memories, and the ways to export and erase them. */
 import { html, useState } from "../vendor/preact.js";
-import { get, postForFile, save } from "../api.js";
-import { EraseUser, Erased } from "../erase_user.js";
+import { get } from "../api.js";
+import { EraseUser, Erased, ownerChoices } from "../erase_user.js";
+import { ExportUser } from "../export_user.js";
 import { Fault, When, failed, may, useAnswer } from "../parts.js";
 import { Profile } from "../profile.js";
 import { dropUser, mayListUsers } from "../scope.js";
@@ -14,31 +15,25 @@ import Users from "./users.js";
 const U = T.users;
 const TABS = { profile: Profile, sessions: SessionList, memories: MemoryList, context: TryPrompt };
 
-/** Saves the same file as `mnemesh user export`. */
-async function exportUser(owner) {
-  const parts = [await postForFile("/api/users/export", owner), await postForFile("/api/users/records", owner)];
-  save(new Blob(parts), "user.jsonl");
-}
-
 function User({ query, scope, me }) {
   const tab = Object.hasOwn(TABS, query.get("tab")) ? query.get("tab") : "profile";
   const totals = useAnswer(() => get("/api/totals", scope.listed), []);
-  const [fault, fail] = useState(null);
   const [asking, ask] = useState(false);
   const [erasure, erased] = useState(null);
   if (erasure) return html`<div><h1>${U.erased}</h1><${Erased} erasure=${erasure} me=${me} /></div>`;
   const { data } = totals;
+  const choices = ownerChoices(me, [scope.agent], scope.project ? [scope.project] : []);
   return html`<div>
     <div class="title">
       <div><h1><bdi>${scope.user}</bdi></h1>
         <p class="quiet">${data && (data.active_at ? html`${U.counts(data)} <${When} at=${data.active_at} />` : U.unknown)}</p></div>
       <p class="row">
-        ${may(me, "erase") && html`<button class="plain" onClick=${() => exportUser(scope.owner).then(() => fail(null), fail)}>${U.export}</button>`}
+        ${may(me, "erase") && html`<${ExportUser} whose=${scope.owner} />`}
         ${(may(me, "erase") || may(me, "forget")) && html`<button class="danger" onClick=${() => ask(true)}>${T.eraseUser.open}</button>`}
       </p>
     </div>
-    ${(fault || totals.fault) && html`<${Fault} fault=${fault || totals.fault} />`}
-    ${asking && html`<${EraseUser} scope=${scope} me=${me} cancel=${() => ask(false)} erased=${(begun) => {
+    ${totals.fault && html`<${Fault} fault=${totals.fault} />`}
+    ${asking && html`<${EraseUser} user=${scope.user} choices=${choices} me=${me} cancel=${() => ask(false)} erased=${(begun) => {
       dropUser();
       erased(begun);
     }} />`}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+import zipfile
 from collections.abc import Iterator
 
 import pytest
@@ -31,7 +32,7 @@ SHOWN = {
     "graph": "module ",
     "map": "40 of 40 memories",
     "mesh": "Queries sent",
-    "erasures": "closed",
+    "erasures": "agent guest",
 }
 """A text of each view."""
 LIGHT_LABELS = """() => {
@@ -138,8 +139,9 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
         path = page.get_by_role("figure", name="Path of the erasure")
         expect(path.locator(".edge.done")).to_have_count(2)
         with page.expect_download() as saved:
-            page.get_by_role("button", name="Save printable page").click()
-        certificate = saved.value.path().read_text("utf-8")
+            page.get_by_role("button", name="Download the evidence").click()
+        with zipfile.ZipFile(saved.value.path()) as archive:
+            certificate = archive.read("certificate.html").decode()
         assert "Certificate of erasure" in certificate
         assert "contradict" not in certificate
         assert certificate.count("<th>Node ") == 2

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
@@ -258,11 +257,8 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
 
         view("Erasures")
         page.get_by_role("button", name="Details").click()
-        expect(page.get_by_text("No other node had copies.")).to_be_visible()
+        expect(page.get_by_text("No other node had to be asked.")).to_be_visible()
         assert faults(page) == []
-        with page.expect_download() as saved:
-            page.get_by_role("button", name="certificate").click()
-        assert "signatures" in json.loads(saved.value.path().read_text("utf-8"))
 
     nursery.start_soon(served.services.workers.maps.run)
     await harbour(served)

@@ -105,7 +105,7 @@ async def test_a_user_is_found_read_exported_and_erased(served: Edge) -> None:
         assert faults(page) == []
         erase.click()
         page.get_by_role("link", name="Show the evidence").click()
-        expect(page.locator(".state")).to_have_text("closed")
+        expect(page.get_by_role("region", name="Certificate")).to_contain_text("memory history")
         kept = page.evaluate(
             "[...navigation.entries().map((e) => e.url), ...Object.values(sessionStorage)]"
         )

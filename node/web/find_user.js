@@ -1,0 +1,69 @@
+/**
+ * Finds a user among all agents, to export or erase them. It needs `erase` and not `recall`.
+ * The id travels in request bodies only, so no address or storage of the browser keeps it.
+ */
+import { html, useState } from "./vendor/preact.js";
+import { get, post } from "./api.js";
+import { EraseUser, ownerChoices } from "./erase_user.js";
+import { ExportUser } from "./export_user.js";
+import { Answer, Table, number, useAnswer } from "./parts.js";
+import { T } from "./texts.js";
+
+const F = T.findUser;
+const UNSEEN = /^\s|\s$|\s\s|[^\S ]|\p{Cf}/u;
+
+async function search(contains) {
+  const [found, { agents }, { projects }] = await Promise.all([post("/api/users/find", { contains }), get("/api/agents"), get("/api/projects")]);
+  return { ...found, contains, agents: agents.map((each) => each.name), projects: projects.map((each) => each.name) };
+}
+
+/** One user with the agents that have their data; a user without any can still be erased. */
+function FoundUser({ user: { user_id: id, agents: holders }, found, me, erased }) {
+  const [asking, ask] = useState(false);
+  const agents = found.agents.filter((name) => !holders.length || holders.some((each) => each.name === name));
+  const widestFirst = ownerChoices(me, agents, found.projects).reverse();
+  const covered = (choice) => holders.filter(choice.covers).length;
+  const choices = widestFirst.toSorted((a, b) => covered(b) - covered(a));
+  return html`<article class="card" aria-label=${id}>
+    <div class="title">
+      <div><h3><bdi class="text">${id}</bdi></h3></div>
+      ${choices.length > 0 && html`<p class="row">
+        ${holders.length > 0 && html`<${ExportUser} whose=${{ user_id: id, ...widestFirst[0].fields }} />`}
+        <button class=${holders.length ? "danger" : "plain"} onClick=${() => ask(true)}>${holders.length ? T.eraseUser.open : F.anyway}</button>
+      </p>`}
+    </div>
+    ${UNSEEN.test(id) && html`<p class="quiet">${F.unseen}</p>`}
+    <${Table} name=${F.holders(id)} rows=${holders} none=${F.nothing} columns=${[
+      [T.agent, (row) => html`<bdi>${row.node ? F.elsewhere(row) : row.name}</bdi>`, "lead"],
+      [T.memory.project, (row) => row.project || "–"],
+      [T.views.memories, (row) => number(row.memories), "number"],
+      [T.views.sessions, (row) => number(row.sessions), "number"],
+      [F.otherRecords, (row) => number(row.other_records), "number"],
+    ]} />
+    ${asking && !holders.length && html`<p class="quiet">${F.erasedBefore}</p>`}
+    ${asking && html`<${EraseUser} user=${id} choices=${choices} holders=${holders} me=${me} erased=${erased} cancel=${() => ask(false)} />`}
+  </article>`;
+}
+
+function Matches({ found, ...given }) {
+  const isExact = found.users.some((each) => each.user_id === found.contains);
+  const users = isExact ? found.users : [...found.users, { user_id: found.contains, agents: [] }];
+  return html`<p role="status">${found.more ? F.more(found.users.length) : F.matches(found.users.length)}</p>
+    ${users.map((user) => html`<${FoundUser} key=${user.user_id} user=${user} found=${found} ...${given} />`)}`;
+}
+
+export function FindUser({ me, erased }) {
+  const [asked, ask] = useState(null);
+  const found = useAnswer(async () => asked && search(asked.text), [asked]);
+  const submit = (event) => {
+    event.preventDefault();
+    ask({ text: new FormData(event.target).get("user") });
+  };
+  return html`<section aria-label=${F.title}>
+    <form class="ask" onSubmit=${submit}>
+      <label class="grow">${F.label}<input name="user" type="search" required pattern=".*\\S.*" autocomplete="off" maxlength="256" /></label>
+      <button>${F.submit}</button>
+    </form>
+    ${asked && html`<${Answer} of=${found}>${(data) => html`<${Matches} found=${data} me=${me} erased=${erased} />`}<//>`}
+  </section>`;
+}

@@ -1,0 +1,103 @@
+"""An officer goes from a request to verified evidence in Chromium, with a peer down."""
+
+from __future__ import annotations
+
+import json
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import expect
+
+from ops.mesh.mesh_run import PROJECT, wait_until
+from ops.mesh.nodes import Node
+from tests.e2e.gossip.test_two_nodes import ARRIVAL_S, join
+from tests.e2e.programs import add_agents, programs, say
+from tests.postgres.web.test_browser_page import faults, needs_browser, opened
+from tests.postgres.web.test_officer_search import confirm, find, save
+
+pytestmark = [pytest.mark.e2e, needs_browser]
+
+ANN = "ann@example.org"
+RETURN_MS = 120_000
+
+
+@pytest.fixture
+def mesh() -> Iterator[list[Node]]:
+    """Two named nodes. Two agents of the first know Ann, and it rewrites files only on demand."""
+    with programs("berlin", "lisbon") as nodes:
+        home, peer = nodes
+        for node in nodes:
+            text = (node.workspace / "agent.yaml").read_text("utf-8")
+            if node is home:
+                text = text.replace("physical: auto", "physical: manual")
+            node.write_raw(f"{text}  name: {node.name}\n")
+        home.start()
+        say(home, "project", "create", PROJECT)
+        join(home, peer, PROJECT)
+        wait_until(lambda: home.api.get("/api/members")["members"][0]["name"], ARRIVAL_S, "a name")
+        add_agents(home, PROJECT, "bicycles", "support", "sales")
+        for agent in ("support", "sales"):
+            memory = {"agent_id": agent, "user_id": ANN, "content": f"Ann wrote to {agent}"}
+            home.api.post("/api/memory/remember", memory | {"visibility": "global"})
+        yield nodes
+
+
+def test_a_request_ends_in_one_verified_download(mesh: list[Node], tmp_path: Path) -> None:
+    home, peer = mesh
+    token = say(home, "token", "create", "--role", "officer", "--all").strip()
+    peer.stop()
+    expect.set_options(timeout=RETURN_MS)
+    with opened(home.api.url, token) as page:
+        ann = find(page, "ANN@", ANN)
+        expect(ann.locator("td.lead")).to_have_text(["sales", "support"])
+        exported = save(ann, "Export", tmp_path).read_text("utf-8").splitlines()
+        texts = {json.loads(line).get("content") for line in exported}
+        assert texts == {"Ann wrote to sales", "Ann wrote to support", None}
+        ann.get_by_role("button", name="Erase this user").click()
+        ann.get_by_label("Legal basis").select_option("gdpr-17-1-b")
+        ann.get_by_label("Received on").fill("2020-11-30")
+        assert faults(page) == []
+        confirm(ann, ANN, "ticket 4711")
+
+        main = page.get_by_role("main")
+        states = page.locator(".state")
+        expect(states).to_have_text(["not finished"] * 2)
+        expect(page.get_by_role("row", name="lisbon has not responded")).to_be_visible()
+        assert peer.node_id[:8] not in main.inner_text()
+        assert faults(page) == []
+        early = save(main, "Download the evidence", tmp_path)
+        assert home.command("verify", str(early)).returncode == 2
+
+        page.get_by_role("link", name="All erasures").click()
+        expect(page.get_by_text("Data retention")).to_be_visible()
+        expect(page.get_by_role("region", name="Data retention")).to_be_hidden()
+        row = page.get_by_role("row", name="ticket 4711 a user of agent sales")
+        expect(row).to_contain_text("confirmation from lisbon")
+        expect(row).to_contain_text("rewrite of files on berlin")
+        row.get_by_role("button", name="Details").click()
+        page.get_by_role("button", name="Rewrite this node's files now").click()
+        expect(main).not_to_contain_text("rewrite of files on berlin")
+        peer.start()
+        expect(states).to_have_text(["erased"] * 2)
+        expect(main).to_contain_text("the evidence is valid and complete")
+        expect(main).to_contain_text("1 node had made no backups. Whether other programs")
+        expect(main).not_to_contain_text("declare")
+        certificate = page.get_by_role("region", name="Certificate").inner_text()
+        evidence = save(main, "Download the evidence", tmp_path)
+        page.set_viewport_size({"width": 390, "height": 900})
+        assert page.evaluate("document.documentElement.scrollWidth") == 390
+
+    def is_done_on_peer() -> bool:
+        listed = peer.api.get("/api/erasures")["erasures"]
+        return [each["outcome"] for each in listed] == ["done on this node"] * 2
+
+    wait_until(is_done_on_peer, ARRIVAL_S, "the certificates on the peer")
+    home.stop()
+    reports = json.loads(say(home, "verify", str(evidence), "--json"))["erasures"]
+    assert sum(each["certificate"]["certificate sha256"] in certificate for each in reports) == 1
+    for text in ("berlin", "consent withdrawn", "2020-11-30", "pg.memories", "Signature"):
+        assert text in certificate
+    with zipfile.ZipFile(evidence) as archive:
+        assert sum("/addenda/" in name for name in archive.namelist()) == 2

@@ -1,0 +1,91 @@
+"""What an officer finds and erases in Chromium: odd ids, misspelt ones, and within a scope."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Locator, Page, expect
+
+from erasure.settings import ErasureSettings
+from tests.postgres.privacy.test_erased_users import ANN, ok, remember, texts
+from tests.postgres.web.test_browser_page import SCRIPT, browse, needs_browser
+from tests.support.services import Edge, edge, served
+
+__all__ = ["edge", "served"]
+
+pytestmark = [pytest.mark.slow, needs_browser]
+
+
+def find(page: Page, text: str, user: str) -> Locator:
+    """Search for a text; returns the part of the page about one user."""
+    page.get_by_role("searchbox").fill(text)
+    page.keyboard.press("Enter")
+    return page.get_by_role("article", name=user, exact=True)
+
+
+def confirm(form: Locator, user: str, ticket: str) -> None:
+    form.get_by_label("Ticket").fill(ticket)
+    form.get_by_label("Type the user's ID").fill(user)
+    form.get_by_role("button", name="Erase", exact=True).click()
+
+
+def save(part: Locator, button: str, folder: Path) -> Path:
+    """Click a button; returns the file that it downloads."""
+    with part.page.expect_download() as saved:
+        part.get_by_role("button", name=button).click()
+    file = folder / saved.value.suggested_filename
+    saved.value.save_as(file)
+    return file
+
+
+@pytest.mark.parametrize("scope", ["all", {"agent": "support"}, {"project": "team"}], ids=str)
+async def test_an_odd_id_stays_text_and_is_erased_in_any_scope(
+    served: Edge, scope: str | dict[str, str], tmp_path: Path
+) -> None:
+    odd = f"{SCRIPT} `%_/#?&' "
+    await ok(served, "/api/projects", {"name": "team"})
+    await ok(served, "/api/agents", {"name": "support", "project": "team"})
+    await remember(served, odd, "Likes tea")
+
+    def walk(page: Page) -> None:
+        user = find(page, "%_", odd)
+        expect(user).to_contain_text("extra spaces")
+        assert "Likes tea" in save(user, "Export", tmp_path).read_text("utf-8")
+        user.get_by_role("button", name="Erase this user").click()
+        confirm(user, odd.strip(), "<i>`1`</i>")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Erasure: <i>`1`</i>")
+        expect(page.get_by_role("region", name="Counts by tier")).to_contain_text("pg.memories")
+        assert save(page.get_by_role("main"), "Download", tmp_path).suffix == ".zip"
+        kept = "navigation.entries().map((e) => e.url) + Object.values(sessionStorage)"
+        assert "harbour" not in page.evaluate(kept)
+
+    await browse(served, walk, served.token("officer", scope))
+    assert await texts(served, odd) == []
+
+
+async def test_a_misspelt_id_shows_the_similar_one_and_finds_nothing(served: Edge) -> None:
+    served.services.erasure.settings = ErasureSettings(backup_window_ms=0)
+    await served.services.registry.put("support")
+    await remember(served, ANN, "Likes tea")
+    await ok(served, "/api/requests", {"reference": "case 7", "basis": "gdpr-17-1-c"})
+
+    def walk(page: Page) -> None:
+        user = find(page, ANN.title(), ANN.title())
+        expect(user).to_contain_text("IDs are compared exactly")
+        expect(page.get_by_role("article", name=ANN, exact=True)).to_be_visible()
+        user.get_by_role("button", name="anyway").click()
+        user.get_by_label("Ticket").fill("case 7")
+        user.get_by_label("I have checked").check()
+        confirm(user, ANN.title(), "case 7")
+        expect(page.locator(".state")).to_have_text("nothing found")
+        main = page.get_by_role("main")
+        expect(main).to_contain_text("Nothing was found to erase. Ids are compared exactly")
+        expect(main).to_contain_text("objection")
+        expect(main).not_to_contain_text("Traces")
+        page.get_by_role("button", name="Rewrite").click()
+        expect(main).to_contain_text("It lacks only the countersignature")
+
+    await browse(served, walk, served.token("officer"))
+    assert await texts(served, ANN) == ["Likes tea"]
+    assert len((await served.get("/api/requests/1")).json()["erasures"]) == 1

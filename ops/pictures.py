@@ -87,6 +87,24 @@ def _take_user(page: Page) -> None:
     _save(page, "user")
 
 
+def _take_erasure(page: Page, home: Node) -> None:
+    """Take an officer's request to erase a user, its evidence and its certificate."""
+    token = home.api.post("/api/auth/token", {"role": "officer", "scope": "all"})["token"]
+    page.goto(f"{home.api.url}/ui/#key={token}")
+    page.get_by_role("searchbox", name="Find a user").fill(USER)
+    page.keyboard.press("Enter")
+    page.get_by_role("button", name="Erase this user").click()
+    page.get_by_label("Ticket").fill("ticket 4711")
+    page.get_by_label("Legal basis").select_option("gdpr-17-1-b")
+    page.get_by_label("Type the user's ID").fill(USER)
+    _save(page, "erasures")
+    page.keyboard.press("Enter")
+    certificate = page.get_by_role("region", name="Certificate")
+    certificate.wait_for()
+    _save(page, "evidence")
+    certificate.screenshot(path=FOLDER / "certificate.jpg", type="jpeg", quality=70)
+
+
 def take(home: Node) -> None:
     """Take a screenshot of each view, 1,280 by 800 pixels."""
     key = home.token
@@ -95,6 +113,8 @@ def take(home: Node) -> None:
         page.goto(f"{home.api.url}/ui/#key={key}")
         page.wait_for_selector("h1")
         for name, place in VIEWS.items():
+            if name == "erasures":  # taken last, as an officer sees it
+                continue
             page.evaluate("place => { location.hash = place }", place)
             if name in ("graph", "map"):
                 page.get_by_role("heading", level=1, name=name).wait_for()
@@ -105,6 +125,7 @@ def take(home: Node) -> None:
                 time.sleep(0.2)
             _save(page, name)
         _take_user(page)
+        _take_erasure(page, home)
 
 
 def main() -> int:

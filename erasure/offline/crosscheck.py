@@ -55,10 +55,16 @@ class SignedDocument:
 
     @property
     def counts_records(self) -> bool:
-        """Whether it states that its node found any record."""
+        """Whether it states that its node found any record of the scope.
+
+        Snapshots do not show that: one is also deleted if it has anyone's forgotten memories.
+        """
+        tiers = []
         if self.doc in (Doc.CERTIFICATE, Doc.RECEIPT):
-            return any(tier["found"] for tier in self.predicate["tiers"].values())
-        return self.doc is Doc.ADDENDUM and bool(self.predicate["removed"])
+            tiers = [name for name, tier in self.predicate["tiers"].items() if tier["found"]]
+        elif self.doc is Doc.ADDENDUM:
+            tiers = [*self.predicate["removed"]]
+        return any(name != "file.snapshot" for name in tiers)
 
 
 def still_held(receipt: dict[str, Any], addenda: Iterable[dict[str, Any]]) -> int:

@@ -104,7 +104,12 @@ def _deletion(documents: Crosscheck, summary: Summary) -> None:
         f"On {stated['completed_at'][:10]}, the node (server) that took the request searched for "
         f"{SCOPES[stated['scope']['kind']]}"
     )
-    if gone:
+    if gone and not documents.certificate.counts_records:
+        summary.done.append(
+            f"{searched}. It found nothing, and deleted {counted(gone, 'snapshot')} of its search "
+            "index as a precaution."
+        )
+    elif gone:
         summary.done.append(
             f"{searched}. It deleted {counted(gone, 'record')}, such as texts and their index "
             "entries. No search or assistant can reach them."

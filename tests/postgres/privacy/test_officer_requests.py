@@ -145,6 +145,17 @@ async def test_the_evidence_says_only_what_is_known_of_backups(
     assert (CARE_OF_BACKUPS in certificate["not_covered"]) == (window == "1d")
 
 
+async def test_a_snapshot_that_is_deleted_as_a_precaution_is_no_match(shop: Edge) -> None:
+    other = await remember(shop, None, "The shop opens at nine")
+    await shop.services.workers.snapshots.write()
+    await ok(shop, "/api/memory/forget", {"agent_id": "support", "id": other})
+    erasure = await erase(shop, user_id=ANN.title())
+    certificate = await explained(shop, erasure["erasure_id"])
+    assert [each["tier"] for each in certificate["tiers"]] == ["file.snapshot"]
+    assert certificate["headline"] == erasure["notice"]
+    assert "as a precaution" in certificate["done"][0]
+
+
 async def test_held_records_are_neither_erased_nor_missing(shop: Edge) -> None:
     held = await remember(shop, BOB, "Bob owes money")
     await ok(shop, "/api/holds", {"memories": [held], "ground": "gdpr-17-3-e"})

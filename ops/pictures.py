@@ -138,7 +138,9 @@ def main() -> int:
     root.chmod(0o755)
     nodes = create_nodes(root, "ABC", 10_000)
     try:
-        for node in nodes:
+        for node, name in zip(nodes, ("berlin", "lisbon", "oslo"), strict=True):
+            node.config["gossip"]["name"] = name
+            node.write_config()
             node.start()
         create_project(nodes, PROJECT)
         wait_until(lambda: nodes[0].api.get("/api/status")["mesh"]["linked"] == 2, 60, "the links")

@@ -1208,7 +1208,8 @@ class BlockingApi:
 
         `filters` select the memories of the agent `agent_id` instead, deleted ones included: those
         of `user_id`, else the general ones. More than 2,000 are refused, unless `partial` is set:
-        then repeat the request until it answers 404.
+        then repeat the request until it answers 404. With `memories`, `agent_id` and `user_id` say
+        whose they must be.
 
         Defaults: `basis='other'`.
         HTTP: `POST /api/erasures/selection`. Access: erase.
@@ -1325,6 +1326,13 @@ class BlockingApi:
         return self._invoke(
             "erasure_closure", mnemesh.types.SignedDocument, {"id": id}, is_read=True
         )
+
+    def erasure_evidence(self, id: str) -> bytes:
+        """One ZIP file for `mnemesh verify`, with all documents of the erasures of a request.
+
+        HTTP: `GET /api/erasures/{id}/evidence`. Access: erase or audit.
+        """
+        return self._invoke("erasure_evidence", bytes, {"id": id}, is_read=True)
 
     def erasure_head(self, id: str) -> types.SignedDocument:
         """The signed tree head of the ledger that the proof refers to.
@@ -1495,34 +1503,54 @@ class BlockingApi:
         )
 
     def export_user(
-        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+        self,
+        user_id: str,
+        *,
+        agent_id: str | None = None,
+        project: str | None = None,
+        all_agents: bool | None = None,
     ) -> Sequence[types.ExportLine]:
         """Export the memories that this node holds for a user, private and restricted ones too.
 
-        A user of one agent, or of all agents in a `project`.
+        A user of one agent, of all agents in a `project`, or of `all_agents` with data here.
 
         HTTP: `POST /api/users/export`. Access: erase.
         """
         return self._invoke(
             "export_user",
             list[mnemesh.types.ExportLine],
-            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            {
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "all_agents": all_agents,
+            },
             is_read=False,
         )
 
     def export_user_records(
-        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+        self,
+        user_id: str,
+        *,
+        agent_id: str | None = None,
+        project: str | None = None,
+        all_agents: bool | None = None,
     ) -> Sequence[types.UserRecord]:
         """Export the rows that an erasure of the user would delete here and `export_user` omits.
 
-        A user of one agent, or of all agents in a `project`.
+        A user of one agent, of all agents in a `project`, or of `all_agents` with data here.
 
         HTTP: `POST /api/users/records`. Access: erase.
         """
         return self._invoke(
             "export_user_records",
             list[mnemesh.types.UserRecord],
-            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            {
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "all_agents": all_agents,
+            },
             is_read=False,
         )
 
@@ -1557,6 +1585,23 @@ class BlockingApi:
                 "use_model": use_model,
                 "limit": limit,
             },
+            is_read=False,
+        )
+
+    def find_users(
+        self, *, contains: str | None = None, limit: int | None = None
+    ) -> types.FoundUsers:
+        """Find users by a part of their id, among all agents that the caller may erase.
+
+        `contains` is a part of the ids, in any letter case; spaces around it are ignored.
+
+        Defaults: `limit=20`.
+        HTTP: `POST /api/users/find`. Access: erase.
+        """
+        return self._invoke(
+            "find_users",
+            mnemesh.types.FoundUsers,
+            {"contains": contains, "limit": limit},
             is_read=False,
         )
 
@@ -2141,7 +2186,7 @@ class BlockingApi:
     def list_agents(self) -> types.AgentList:
         """List the agents of this node that the caller may access.
 
-        HTTP: `GET /api/agents`. Access: recall.
+        HTTP: `GET /api/agents`. Access: recall or erase.
         """
         return self._invoke("list_agents", mnemesh.types.AgentList, {}, is_read=True)
 
@@ -2556,7 +2601,7 @@ class BlockingApi:
     def list_projects(self) -> types.ProjectList:
         """List the projects of this node that the caller may access.
 
-        HTTP: `GET /api/projects`. Access: recall.
+        HTTP: `GET /api/projects`. Access: recall or erase.
         """
         return self._invoke("list_projects", mnemesh.types.ProjectList, {}, is_read=True)
 
@@ -3584,6 +3629,15 @@ class BlockingApi:
         HTTP: `POST /api/pipeline/retry`. Access: admin.
         """
         return self._invoke("retry_jobs", mnemesh.types.Retried, {}, is_read=False)
+
+    def review_erasure(self, id: str) -> types.EvidenceReview:
+        """Verify and explain the evidence of an erasure, and of the others of the same request.
+
+        HTTP: `GET /api/erasures/{id}/review`. Access: erase or audit.
+        """
+        return self._invoke(
+            "review_erasure", mnemesh.types.EvidenceReview, {"id": id}, is_read=True
+        )
 
     def revoke_node(
         self,

@@ -9,6 +9,7 @@ READS: Final = {
     "context": "/api/context",
     "expand_entity": "/api/knowledge/expand",
     "expand_sessions": "/api/knowledge/expand/session",
+    "find_users": "/api/users/find",
     "get_items": "/api/items/get",
     "get_many": "/api/memory/get",
     "list_namespaces": "/api/items/namespaces",

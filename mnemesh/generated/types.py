@@ -66,6 +66,18 @@ class AgentList(Record, frozen=True, kw_only=True):
     agents: list[AgentInfo]
 
 
+class AgentOfUser(Record, frozen=True, kw_only=True):
+    """What this node stores of one agent for a user. `memories` includes deleted ones."""
+
+    agent_id: str
+    name: str
+    project: str | None
+    node: str | None
+    memories: int
+    sessions: int
+    other_records: int
+
+
 class AgentRemoved(Record, frozen=True, kw_only=True):
     """The removed agent, and how many of its memories were archived or forgotten."""
 
@@ -807,6 +819,8 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     absence: SignedDocument | None
     held: list[HeldRecord]
     plan: ErasurePlan | None
+    nodes: list[NamedNode] | None = None
+    notice: str | None = None
     related: list[str] | None = None
     other_agents: list[str] | None = None
 
@@ -833,10 +847,14 @@ class ErasureState(Record, frozen=True, kw_only=True):
 
     erasure_id: str | None
     state: str
+    outcome: str | None = None
 
 
 class ErasureSummary(Record, frozen=True, kw_only=True):
-    """An erasure in a list; `role` says whether it began on this node."""
+    """An erasure in a list; `role` says whether it began on this node.
+
+    `outcome` and `left` say in plain words how far it has come, without regard to the witness.
+    """
 
     erasure_id: str
     epoch: int
@@ -846,6 +864,10 @@ class ErasureSummary(Record, frozen=True, kw_only=True):
     due_by: datetime
     kind: str
     name: str | None
+    ticket: str | None = None
+    within: str | None = None
+    outcome: str | None = None
+    left: list[str] | None = None
 
 
 class ErrorBody(Record, frozen=True, kw_only=True):
@@ -869,6 +891,15 @@ class EvidencePage(Record, frozen=True, kw_only=True):
     aspect: AspectInfo
     items: list[ValueEvidence]
     count: int
+
+
+class EvidenceReview(Record, frozen=True, kw_only=True):
+    """The erasures of a request. `result` is that of `mnemesh verify --json` for all of them."""
+
+    result: str
+    erasures: list[ReviewedErasure]
+    node_id: str
+    nodes: list[NamedNode]
 
 
 class ExpandedClaim(Record, frozen=True, kw_only=True):
@@ -897,6 +928,31 @@ class ExpandedEntity(Record, frozen=True, kw_only=True):
     summary: str | None
     sessions: list[SessionDigest]
     memories: list[RelatedMemory]
+
+
+class ExplainedCertificate(Record, frozen=True, kw_only=True):
+    """What a certificate states, and what the verifier makes of it and the later documents."""
+
+    headline: str
+    done: list[str]
+    left: list[str]
+    errors: list[str]
+    pending: list[PendingStep]
+    held: int
+    node_id: str
+    basis: str
+    completed_at: datetime
+    handle: str
+    tiers: list[TierCounts]
+    tiers_searched: int
+    plan_root: str
+    removal_root: str
+    sha256: str
+    signatures: list[Signature]
+    ledger_entry: int
+    addenda: int
+    kept: list[str]
+    not_covered: list[str]
 
 
 class ExportLine(Record, frozen=True, kw_only=True):
@@ -1066,6 +1122,21 @@ class ForksSettled(Record, frozen=True, kw_only=True):
     """The number of settled forks."""
 
     settled: int
+
+
+class FoundUser(Record, frozen=True, kw_only=True):
+    """A user, and the agents that have data for exactly this id."""
+
+    user_id: str
+    agents: list[AgentOfUser]
+
+
+class FoundUsers(Record, frozen=True, kw_only=True):
+    """The users with the shortest matching ids; `more` says whether others match too."""
+
+    users: list[FoundUser]
+    more: bool
+    limit: int
 
 
 class GossipIdentity(Record, frozen=True, kw_only=True):
@@ -1914,6 +1985,13 @@ class MessageInput(TypedDict, total=False):
     created_at: datetime | str
 
 
+class NamedNode(Record, frozen=True, kw_only=True):
+    """The name that a node has now; the signed documents have only its id."""
+
+    node_id: str
+    name: str
+
+
 class NamespaceList(Record, frozen=True, kw_only=True):
     """Namespaces as lists of labels."""
 
@@ -2071,6 +2149,15 @@ class PastErasure(Record, frozen=True, kw_only=True):
     pending: bool
     requested_at: datetime
     due_by: datetime
+    outcome: str | None = None
+
+
+class PendingStep(Record, frozen=True, kw_only=True):
+    """An item that `mnemesh verify` lists as pending."""
+
+    kind: str
+    node_id: str | None
+    until: str | None
 
 
 class PipelineState(Record, frozen=True, kw_only=True):
@@ -2490,6 +2577,14 @@ class Retried(Record, frozen=True, kw_only=True):
     retried: int
 
 
+class ReviewedErasure(Record, frozen=True, kw_only=True):
+    """One erasure of a request; `certificate` is null until it is signed."""
+
+    erasure: ErasureSummary
+    recipients: list[Recipient]
+    certificate: ExplainedCertificate | None
+
+
 class Revoked(Record, frozen=True, kw_only=True):
     """The id of the revoked token or node."""
 
@@ -2899,6 +2994,19 @@ class TicketList(Record, frozen=True, kw_only=True):
     """Issued tickets, until 30 days after they expire."""
 
     tickets: list[TicketInfo]
+
+
+class TierCounts(Record, frozen=True, kw_only=True):
+    """What a certificate counts of one kind of record. `level` includes later rewrites."""
+
+    tier: str
+    what: str
+    found: int
+    deleted: int
+    held: int
+    level: str
+    level_text: str
+    digest: str
 
 
 class TokenClaims(Record, frozen=True, kw_only=True):

@@ -264,7 +264,9 @@ async def restore_claim_version(
     claim = await find_claim(change, given.attribute)
     if await claims.is_hidden(change.tx, claim):
         raise Conflict("the entity or aspect of the claim is archived")
-    others = Labels.of(claim).among(await change.rows.values(claim.slot))
+    labels = Labels.of(claim)
+    versions = await change.rows.values(claim.slot)
+    others = [*labels.among(versions), *labels.yielding_to(versions)]
     active = [each for each in others if each.is_active and each.id != claim.id]
     if not claim.is_active:
         await change.restore(claim)
@@ -341,31 +343,41 @@ async def _place(
     """Place a value by when it became true, which may be before values that were stored earlier.
 
     It supersedes the `named` values in any case. `ends` tells whether a later text supersedes an
-    earlier one. `default` is its time if the payload has none.
+    earlier one. `default` is its time if the payload has none. Between a user and the assistant,
+    the user's value is the current one, whichever is later.
     """
     value, source = given.statement or "", change.source
     at = given.created_at or default
     if given.created_at is not None and at > change.now + MAX_AHEAD:
         raise InvalidInput("payload.created_at is more than 24 hours in the future")
     is_dated = given.created_at is not None or (source is not None and source.dated)
+    users_values = [x for x in filled.labels.yielding_to(filled.versions) if x not in named]
+    if repeated := next((each for each in users_values if _is_equal(each, value)), None):
+        return _Placement(at, repeated, [], None)
+    outranked = [each for each in filled.active if filled.labels.outranks(each)]
+    named = [*named, *(x for x in outranked if x not in named and ends(value, x.content or ""))]
     named_ids = {each.id for each in named}
     then, later = filled.active, []
     if at != change.now and any(each.created_at >= at for each in filled.versions):
         every = filled.labels.among(await change.rows.history(filled.slot))
         history = [each for each in every if each.id not in named_ids]
-        later = [each for each in history if each.created_at > at]
+        later = [
+            each for each in history if each.created_at > at and not filled.labels.outranks(each)
+        ]
         then = [
             each
             for each in reversed(history)
             if each.created_at <= at and (each.superseded_at is None or each.superseded_at > at)
         ]
     equal = [each for each in (then if is_dated else filled.active) if _is_equal(each, value)]
+    equal = [each for each in equal if each not in outranked]  # the user makes it their own
     same = next((each for each in equal if not is_dated or each.created_at == at), None)
     ended = [each for each in then if each.id not in named_ids and ends(value, each.content or "")]
     if same is not None:
         others = [each for each in (*named, *ended) if each.id != same.id and same.is_active]
         return _Placement(at, same, [each for each in others if each.is_active], None)
-    successor = next((each.id for each in later if ends(each.content or "", value)), None)
+    prevailing = [*later, *users_values]
+    successor = next((each.id for each in prevailing if ends(each.content or "", value)), None)
     if successor is None and source is not None:
         successor = source.superseded_by
     return _Placement(at, None, [*named, *ended], successor)

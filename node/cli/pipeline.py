@@ -44,8 +44,7 @@ def status(answer: Answer) -> None:
         ]
     )
     if model := answer.get("language_model"):
-        spent = f"{model['tokensToday']} of {model['dailyTokens']} tokens used today"
-        print_pairs([("language model", f"{model['model']}: {model['waiting']} waiting, {spent}")])
+        _print_model(model)
     for one in answer["dead"]:
         click.echo(f"failed: memory {one['id']}, {one['error']}", err=True)
     if not (answer["enabled"] or model):
@@ -122,6 +121,15 @@ def retry(answer: Answer) -> None:
       mnemesh pipeline retry
     """
     click.echo(f"retried  {answer['retried']}")
+
+
+def _print_model(model: dict[str, Any]) -> None:
+    spent = f"{model['tokensToday']} of {model['dailyTokens']} tokens used today"
+    pairs = [("language model", f"{model['model']}: {model['waiting']} waiting, {spent}")]
+    if "factsDropped" in model:  # a node of an earlier release does not count them
+        kept = f"{model['factsAccepted']} accepted, {model['factsQuoted']} kept as quotations"
+        pairs.append(("its facts", f"{kept}, {model['factsDropped']} dropped"))
+    print_pairs(pairs)
 
 
 def _print_settled(decision: Answer) -> None:

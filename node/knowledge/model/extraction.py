@@ -1,39 +1,27 @@
-"""Asks the language model for the facts in some texts, and keeps those that the texts support.
-
-The model is not trusted. A fact needs a quote that is really in a text, which becomes its source,
-and its names and most of its words must be in the texts. If it takes a word from a second text, as
-when "she" is resolved, it is derived from that one too and forgotten with either.
-"""
+"""Asks the language model for the facts in some texts, and keeps those that the texts support."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
-from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple, get_args
+from collections.abc import Sequence
+from typing import Final, get_args
 
 import trio
 
 from mnemesh.scrub import scrub
 from node.config.sections import LanguageModelSection
 from node.knowledge.assertion_changes import Predicate
-from node.knowledge.fact_rules import FoundFact, start_in
-from node.knowledge.labels import shared_labels
+from node.knowledge.model.answer_facts import supported_facts
 from node.knowledge.model.gateway import LanguageModel
-from node.knowledge.model.prompt import Answer, Task, find_quote
-from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
-from storage.model import Memory, Resident, iso_time, to_ms
+from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS, known_claims, shown_line
+from node.knowledge.model.passages import Passage, in_batches
+from node.knowledge.model.prompt import Task
+from node.knowledge.sourced_facts import SourcedFact
+from storage.model import Memory, Resident
+from storage.rows.maintenance import model_jobs
 from storage.rows.memory import memory_lists
-from storage.text.dates import find_periods
-from storage.text.entity_names import LINK_TYPES, MAX_NAME, UNKNOWN, canonical, refusal_of_name
 from storage.text.quotes import closing_question, is_short
 from storage.text.standing import is_own_words
-from storage.text.terms import query_words, text_terms
 
-MAX_CHARACTERS: Final = 4_000
-"""Of the texts in one request."""
-CONFIDENCE: Final = 0.6
 TYPES: Final = ("person", "organization", "place", "project", "system", "tool", "event", "concept")
 LINKS: Final = (
     *("works_at", "works_on", "reports_to", "manages", "member_of", "founded", "studied_at"),
@@ -46,35 +34,28 @@ entities: named people, organizations, places and things.
 claims: one fact about an entity, as a short sentence with its name (value). aspect is its topic, \
 such as work, and key names the fact, such as employer. date is when it became true, as \
 YYYY-MM-DD, or empty if the text does not say. values is one if a new value of this key ends the \
-old one, as with an address, and many if several can be true, as with allergies.
+old one, as with an address, and many if several can be true, as with allergies. replaces is \
+the label of the known claim that it makes untrue, such as K2, or empty.
 links: a relation between two named entities.
 assertions: a speaker's opinion, decision or doubt about an entity.
-Copy each quote word for word from one text. Use names instead of pronouns; "I" is the speaker. \
+Copy each quote word for word from one text, with its typos, and long enough to stand alone. \
+Write each value and content in the language of its quote, and in the quote's own words: it is \
+rejected unless the texts have its names, its numbers and at least half of its words. Do not \
+translate, interpret or expand abbreviations. Use names instead of pronouns; "I" is the speaker, \
+and the entity "The user" has that name in every language. Prefer what the user says or confirms \
+to what the assistant says.
+Lines labelled K1, K2 and so on are known claims, as entity | aspect | key | value. Reuse their \
+entity for the same person or thing, and their aspect and key for the same fact. Never quote or \
+repeat them.
 Skip small talk, questions, guesses and general knowledge. Lists may be empty.""",
     {
         "entities": {"quote": (), "name": (), "type": TYPES},
         "claims": dict.fromkeys(("quote", "entity", "aspect", "key", "value", "date"), ())
-        | {"values": ("one", "many")},
+        | {"values": ("one", "many"), "replaces": ()},
         "links": {"quote": (), "source": (), "type": LINKS, "target": ()},
         "assertions": {"quote": (), "entity": (), "predicate": get_args(Predicate), "content": ()},
     },
 )
-
-USER_SLOTS: Final = {
-    ("contact", "address"): r"(?:home_|postal_|street_)?address",
-    ("contact", "phone"): r"(?:mobile_|cell_|tele)?phone(?:_number)?",
-    ("contact", "email"): r"e_?mail(?:_address)?",
-    ("home", "city"): r"(?:home_)?(?:city|town)|(?:place_of_|city_of_)?residence|location|lives_in",
-    ("work", "employer"): r"employer|company|works_at|workplace",
-    ("work", "job"): r"job(?:_title)?|occupation|profession",
-}
-"""The user's claims that models name in many ways. A new value must meet the old in one slot."""
-_ONE_VALUE: Final = re.compile(
-    rf"{'|'.join(USER_SLOTS.values())}|\w*(?:address|size)|name|age|birthday|time_?zone|budget"
-)
-"""Keys that have one value at a time, for a model that does not say."""
-_MANY_VALUES: Final = re.compile(r"allerg|intoleran|medication|condition|hobb|like|child|pet\b")
-"""Keys that keep all their values whatever the model says, since losing one could do harm."""
 
 
 def extraction_task(settings: LanguageModelSection) -> Task:
@@ -86,44 +67,23 @@ def extraction_task(settings: LanguageModelSection) -> Task:
     )
 
 
-class Passage(NamedTuple):
-    """A memory's text, or as much of it as fits a request."""
+async def extract_passages(
+    model: LanguageModel, passages: Sequence[Passage], known_room: int = MAX_KNOWN_CHARACTERS
+) -> list[SourcedFact]:
+    """The supported facts in passages of one agent, user and scope. Raises as `model.ask`.
 
-    memory: Memory
-    text: str
-    end: int | None
-    """Where the next passage of the memory begins; None for the last."""
-
-    @property
-    def line(self) -> str:
-        speaker = speaker_of(self.memory) or self.memory.who
-        return f"{self.memory.created_at:%Y-%m-%d}{f' {speaker}' if speaker else ''}: {self.text}"
-
-
-def passage_of(memory: Memory, start: int = 0, size: int = MAX_CHARACTERS) -> Passage:
-    """Up to `size` characters from `start`, ending with a sentence if possible.
-
-    The text is scrubbed whole, since a cut could separate a `<private>` tag from what it hides.
+    The model also sees up to `known_room` characters of current claims.
     """
-    return _cut(memory, scrub(memory.content), start, size)
-
-
-def _cut(memory: Memory, text: str, start: int, size: int) -> Passage:
-    if len(text) <= start + size:
-        return Passage(memory, text[start:], None)
-    part = text[start : start + size]
-    cuts = (part.rfind(mark, size // 2) for mark in ("\n", ". ", " "))
-    length = next((cut + 1 for cut in cuts if cut > 0), size)
-    return Passage(memory, part[:length], start + length)
-
-
-async def extract_passages(model: LanguageModel, passages: Sequence[Passage]) -> list[SourcedFact]:
-    """The supported facts in passages of one agent, user and scope. Raises as `model.ask`."""
     passages = await _with_questions(model, passages)
-    lines, sources = [each.line for each in passages], [each.memory for each in passages]
+    known = await known_claims(model, passages, known_room)
+    lines = [each.line for each in passages]
+    sources = [each.memory for each in passages] + [each.memory for each in known]
     task = extraction_task(model.settings())
-    answer = await model.ask(task, lines, sources)
-    return supported_facts(answer, passages, task.lists["entities"]["type"])
+    answer = await model.ask(task, lines, sources, [*map(shown_line, known)])
+    types = task.lists["entities"]["type"]
+    facts, counts = await trio.to_thread.run_sync(supported_facts, answer, passages, known, types)
+    await model.context.db.transact(model_jobs.count_facts, counts)
+    return facts
 
 
 async def _with_questions(model: LanguageModel, passages: Sequence[Passage]) -> list[Passage]:
@@ -156,150 +116,7 @@ async def extract_texts(
 ) -> list[SourcedFact]:
     """The facts in whole memories, until there are `limit`. Raises as `model.ask`."""
     found: list[SourcedFact] = []
-    for batch in await trio.to_thread.run_sync(_batches, texts):
+    for batch in await trio.to_thread.run_sync(in_batches, texts):
         if len(found) < limit:
             found += await extract_passages(model, batch)
     return found
-
-
-def _batches(texts: Sequence[Memory]) -> list[list[Passage]]:
-    batches: list[list[Passage]] = []
-    room = 0
-    for memory in texts:
-        text, start = scrub(memory.content), 0
-        while start < len(text):
-            passage = _cut(memory, text, start, MAX_CHARACTERS)
-            start, room = start + len(passage.text), room - len(passage.text)
-            if room < 0 or shared_labels(batches[-1][0].memory) != shared_labels(memory):
-                batches.append([])
-                room = MAX_CHARACTERS - len(passage.text)
-            batches[-1].append(passage)
-    return batches
-
-
-def supported_facts(
-    answer: Answer, passages: Sequence[Passage], types: Sequence[str] = TYPES
-) -> list[SourcedFact]:
-    """The distinct items of an answer that pass the checks, as operations."""
-    found: dict[str, SourcedFact] = {}
-    for kind, items in answer.items():
-        for item in items:
-            if kind == "entities":
-                item["type"] = item["type"].lower() if item["type"].lower() in types else UNKNOWN
-            for fact in _facts(kind, item, passages):
-                name = fact.fact.payload.get("name")
-                found.setdefault(canonical(name) if name else repr(fact.fact.payload), fact)
-    return sorted(found.values(), key=lambda each: each.fact.operation != "create_entity")
-
-
-def _facts(
-    kind: str, item: Mapping[str, str], passages: Sequence[Passage]
-) -> Iterator[SourcedFact]:
-    if item.get("entity", "").lower() == "user":  # as small models shorten it
-        item = {**item, "entity": THE_USER}
-    quotes = ((each, find_quote(item["quote"], each.text)) for each in passages)
-    source, quote = next(
-        ((one, quote) for one, quote in quotes if quote and quote in one.memory.content),
-        (None, None),
-    )
-    if source is None or quote is None:
-        return
-    names = [item[field] for field in ("name", "entity", "source", "target") if field in item]
-    words = " ".join(item.get(field, "") for field in ("value", "content"))
-    labels = " ".join(item.get(field, "") for field in ("aspect", "key"))
-    others = _other_sources(source, passages, names, words, labels)
-    if others is not None:
-        for operation, payload in _operations(kind, item, quote, source.memory):
-            risk = "low" if operation == "create_entity" else "medium"
-            fact = FoundFact(operation, payload, CONFIDENCE, risk, quote)
-            yield SourcedFact(fact, source.memory, others)
-
-
-def _other_sources(
-    source: Passage, passages: Sequence[Passage], names: Sequence[str], words: str, labels: str
-) -> tuple[Memory, ...] | None:
-    """The other texts that a fact takes words from; None if the texts do not support it."""
-    at = passages.index(source)
-    nearest = [*passages[at::-1], *passages[at + 1 :]]
-    used = []
-    for name in names:
-        if not name or len(name) > MAX_NAME or refusal_of_name(name, "person"):
-            return None
-        whole = re.compile(rf"(?<![A-Za-z0-9]){re.escape(name)}(?![A-Za-z0-9])", re.IGNORECASE)
-        used.append(next((each for each in nearest if whole.search(each.line)), None))
-    if None in used:
-        return None
-    terms = [(each, text_terms(each.line).weights) for each in nearest]
-
-    def origins(text: str) -> list[Passage | None]:
-        return [
-            next((each for each, known in terms if any(form in known for form in forms)), None)
-            for forms in query_words(text)
-        ]
-
-    for name in names:
-        words = re.sub(re.escape(name), " ", words, flags=re.IGNORECASE)
-    said = origins(words)
-    if 2 * said.count(None) > len(said):
-        return None
-    used += [*said, *origins(labels.replace("_", " "))]
-    return tuple(
-        {x.memory.id: x.memory for x in used if x and x.memory is not source.memory}.values()
-    )
-
-
-def _operations(
-    kind: str, item: Mapping[str, str], quote: str, source: Memory
-) -> Iterator[tuple[str, dict[str, Any]]]:
-    if kind == "entities":
-        yield "create_entity", {"name": item["name"], "entity_type": item["type"]}
-    elif kind == "claims" and item["value"] and item["key"]:
-        claim = {"entity": item["entity"], **_slot(item), "value": item["value"]}
-        if start := _start(item["date"], quote, source.created_at):
-            claim["created_at"] = iso_time(start)
-        yield "set_claim_value" if _has_one_value(item) else "add_claim_value", claim
-    elif kind == "links" and canonical(item["source"]) != canonical(item["target"]):
-        link = {"source_entity": item["source"], "target_entity": item["target"]}
-        if item["type"] in LINK_TYPES and item["type"] != "related_to":
-            yield "create_link", link | {"link_type": item["type"]}
-        else:
-            yield "create_link", link | {"link_type": "related_to", "reason": quote}
-    elif kind == "assertions" and item["content"] and item["predicate"] in get_args(Predicate):
-        yield "create_entity", {"name": item["entity"], "entity_type": UNKNOWN}
-        said = {name: item[name] for name in ("entity", "predicate", "content")}
-        yield "create_assertion", said | {"asserted_at": iso_time(source.created_at)}
-
-
-def _key(item: Mapping[str, str]) -> str:
-    return re.sub(r"\W+", "_", item["key"].lower()).removeprefix("current_").removeprefix("new_")
-
-
-def _slot(item: Mapping[str, str]) -> dict[str, str]:
-    """The aspect and key of a claim."""
-    aspect, key = item["aspect"] or "general", item["key"]
-    is_at_work = "work" in aspect.lower()  # where "address" and "phone" are those of the office
-    if canonical(item["entity"]) == canonical(THE_USER) and _has_one_value(item):
-        for slot, pattern in USER_SLOTS.items():
-            if re.fullmatch(pattern, _key(item)) and (slot[0] == "work" or not is_at_work):
-                aspect, key = slot
-    return {"aspect": aspect, "claim_key": key}
-
-
-def _has_one_value(item: Mapping[str, str]) -> bool:
-    """Whether a new value of a claim ends the old one."""
-    if _MANY_VALUES.search(_key(item)):
-        return False
-    said = item.get("values", "").lower()
-    return said == "one" or (said != "many" and bool(_ONE_VALUE.fullmatch(_key(item))))
-
-
-def _start(date: str, quote: str, said_at: datetime) -> datetime | None:
-    """The model's date if the quote names a period that contains it, else the quote's own."""
-    if not date:
-        return None
-    with suppress(ValueError):
-        day = datetime.strptime(date[:10], "%Y-%m-%d").replace(tzinfo=UTC)
-        periods = (each.period for each in find_periods(quote, said_at))
-        if day <= said_at and any(0 <= first <= to_ms(day) < end for first, end in periods):
-            return day
-    return start_in(quote, said_at)

@@ -18,7 +18,7 @@ from mnemesh.scrub import scrub
 from node.config.secret_store import with_secret
 from node.config.sections import LanguageModelSection
 from node.knowledge.model.errors import BadAnswer, BudgetSpent, ModelGaveUp, ModelUnavailable
-from node.knowledge.model.prompt import Answer, Task
+from node.knowledge.model.prompt import Answer, Task, known_label
 from node.memory.context import WriteContext
 from storage.errors import Conflict, InvalidInput
 from storage.model import Memory, MemoryId, Visibility
@@ -82,14 +82,19 @@ class LanguageModel:
         """Tokens used since midnight UTC."""
         return await self.context.db.read(providers.tokens_spent, self.context.now().date())
 
-    async def ask(self, task: Task, lines: Sequence[str], sources: Sequence[Memory]) -> Answer:
-        """The answer to numbered `lines`, which have no stored text but that of `sources`.
+    async def ask(
+        self, task: Task, lines: Sequence[str], sources: Sequence[Memory], known: Sequence[str] = ()
+    ) -> Answer:
+        """The answer to numbered `lines`, which follow the lines of `known` claims.
 
-        Raises SourceChanged, BudgetSpent, ModelUnavailable and BadAnswer.
+        Neither may have stored text but that of `sources`. Raises SourceChanged, BudgetSpent,
+        ModelUnavailable and BadAnswer.
         """
         from node.knowledge.model.client import Dialect, complete  # imports an HTTP client
 
-        text = "\n".join(f"[{number}] {scrub(line)}" for number, line in enumerate(lines, 1))
+        labelled = [(known_label(number), line) for number, line in enumerate(known, 1)]
+        labelled += [(str(number), line) for number, line in enumerate(lines, 1)]
+        text = "\n".join(f"[{label}] {scrub(line)}" for label, line in labelled)
         size = len((task.system_message() + text).encode()) // BYTES_PER_TOKEN
         db = self.context.db
         while True:

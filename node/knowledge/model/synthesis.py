@@ -12,9 +12,10 @@ from typing import Any, Final, NamedTuple
 from mnemesh.scrub import scrub
 from node.knowledge.fact_rules import FoundFact
 from node.knowledge.labels import Labels, shared_labels
+from node.knowledge.model.answer_facts import CONFIDENCE
 from node.knowledge.model.errors import BadAnswer
-from node.knowledge.model.extraction import CONFIDENCE, passage_of
 from node.knowledge.model.gateway import ACTOR, LanguageModel
+from node.knowledge.model.passages import passage_of
 from node.knowledge.model.prompt import Task, find_quote
 from node.knowledge.sourced_facts import SourcedFact, apply_fact
 from storage.model import AgentProfile, Memory, id_text

@@ -28,8 +28,10 @@ from node.knowledge.model.errors import (
     ModelUnavailable,
     UnclearFault,
 )
-from node.knowledge.model.extraction import MAX_CHARACTERS, Passage, extract_passages, passage_of
+from node.knowledge.model.extraction import extract_passages
 from node.knowledge.model.gateway import ACTOR, LanguageModel, SourceChanged
+from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS
+from node.knowledge.model.passages import MAX_CHARACTERS, Passage, passage_of
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, apply_each, by_rules, propose_facts
 from node.process.periodic import every
 from storage.activity import REST_S
@@ -200,7 +202,8 @@ class ModelWorker:
 
     async def _extract(self, agent: AgentProfile, batch: Sequence[tuple[Job, Passage]]) -> None:
         passages = [passage for _, passage in batch if passage.text.strip()]
-        facts = await extract_passages(self.model, passages) if passages else []
+        known_room = _known_room(batch[0][0])
+        facts = await extract_passages(self.model, passages, known_room) if passages else []
 
         async def finish(tx: Tx) -> None:
             done = [job for job, passage in batch if passage.end is None]
@@ -296,6 +299,12 @@ class ModelWorker:
         except BadAnswer as error:
             log.warning("a summary is left to the next pass: %s", error)
         return True
+
+
+def _known_room(job: Job) -> int:
+    """Characters for known claims. The last attempt has none, in case the server refuses one."""
+    failures = job.attempts + job.timeouts
+    return MAX_KNOWN_CHARACTERS >> failures if failures < ATTEMPTS - 1 else 0
 
 
 def _batch(jobs: Sequence[Job], rows: dict[bytes, Memory]) -> list[tuple[Job, Passage]]:

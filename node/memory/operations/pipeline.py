@@ -92,12 +92,18 @@ class DecisionPage(Result):
 
 
 class ModelState(CamelResult):
-    """The language model: its waiting jobs, which `jobs` includes, and today's tokens."""
+    """The language model: its waiting jobs, which `jobs` includes, and today's tokens.
+
+    The facts of all its answers so far were accepted, replaced by their quotation, or dropped.
+    """
 
     model: str | None
     waiting: int
     tokens_today: int
     daily_tokens: int
+    facts_accepted: int
+    facts_quoted: int
+    facts_dropped: int
 
 
 class PipelineState(Result):
@@ -122,7 +128,16 @@ async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
     model, state = call.services.workers.model_worker.model, None
     if (chosen := model.settings()).is_on:
         waiting = await db.read(model_jobs.waiting)
-        state = ModelState(chosen.model, waiting, await model.spent_today(), chosen.daily_tokens)
+        facts = await db.read(model_jobs.fact_counts)
+        state = ModelState(
+            model=chosen.model,
+            waiting=waiting,
+            tokens_today=await model.spent_today(),
+            daily_tokens=chosen.daily_tokens,
+            facts_accepted=facts.accepted,
+            facts_quoted=facts.quoted,
+            facts_dropped=facts.dropped,
+        )
     return PipelineState(settings.enabled, settings.destructive, jobs, dead, state)
 
 

@@ -15,6 +15,9 @@ from storage.rows.memory.memories import from_row
 
 SQL = load("model_inputs")
 MAX_CLAIMS: Final = 100
+KNOWN_ENTITIES: Final = 200
+KNOWN_CLAIMS: Final = 1_000
+"""The most entities and claims that `known_claims` reads."""
 
 
 class Sendable(msgspec.Struct, frozen=True):
@@ -44,6 +47,16 @@ class Statement(msgspec.Struct, frozen=True):
     claim_key: str | None
 
 
+class KnownClaim(msgspec.Struct, frozen=True):
+    """A current claim with the names of its slot."""
+
+    memory: Memory
+    entity: str
+    aspect: str
+    group_key: str
+    claim_key: str
+
+
 class DueGraph(msgspec.Struct, frozen=True):
     """A graph that has changed since its last dreaming pass."""
 
@@ -66,6 +79,41 @@ async def claims(tx: Tx, rule: Sendable, graph: int, entity: bytes | None) -> li
         SQL.claims, graph=graph, entity=entity, limit=MAX_CLAIMS, **rule.arguments()
     )
     return [*map(_statement, rows)]
+
+
+async def known_claims(
+    tx: Tx,
+    rule: Sendable,
+    graphs: Sequence[int],
+    *,
+    like: Memory,
+    metadata: str | None,
+    text: str,
+    user_entity: str,
+) -> list[KnownClaim]:
+    """The current claims with the owner and scope of `like`, and this metadata besides a role.
+
+    Those about `user_entity` and about entities that the lower-case `text` names come first, and
+    otherwise the newest.
+    """
+    rows = await tx.fetch(
+        SQL.known_claims,
+        graphs=list(graphs),
+        agent_id=like.agent_id,
+        project_id=like.project_id,
+        user_id=like.user_id,
+        scope_label=like.scope_label,
+        metadata=metadata or "{}",
+        text=text,
+        user_entity=user_entity,
+        entities=KNOWN_ENTITIES,
+        limit=KNOWN_CLAIMS,
+        **rule.arguments(),
+    )
+    return [
+        KnownClaim(from_row(row), row["entity"], row["aspect"], row["group_key"], row["claim_key"])
+        for row in rows
+    ]
 
 
 async def recent_statements(tx: Tx, rule: Sendable, graph: int, entities: int) -> list[Statement]:

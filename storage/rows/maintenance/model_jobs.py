@@ -21,6 +21,7 @@ from storage.rows.memory.sessions import Session
 SQL = load("model_jobs")
 EXTRACT: Final = "extract"
 _POSITION: Final = "extraction_position"
+_FACT_COUNT: Final = "extracted_facts:"
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -34,6 +35,15 @@ class Job(msgspec.Struct, frozen=True):
     timeouts: int
     start: int
     """Characters of its text that are done."""
+
+
+class FactCounts(msgspec.Struct, frozen=True):
+    """What the check of evidence did with the facts in a model's answers."""
+
+    accepted: int
+    quoted: int
+    """Facts whose quote was kept in place of the model's wording."""
+    dropped: int
 
 
 async def position(tx: Tx) -> datetime | None:
@@ -86,3 +96,16 @@ async def fail(tx: Tx, jobs: Sequence[Job], attempts: int, error: str, now: date
 async def waiting(tx: Tx) -> int:
     """The number of pending jobs."""
     return int(await tx.fetchval(SQL.waiting))
+
+
+async def count_facts(tx: Tx, counts: FactCounts) -> None:
+    """Add to the totals of `fact_counts`."""
+    for name, count in msgspec.structs.asdict(counts).items():
+        if count:
+            await tx.execute(SQL.add_to_count, key=_FACT_COUNT + name, count=count)
+
+
+async def fact_counts(tx: Tx) -> FactCounts:
+    """The totals of all answers so far."""
+    stored = [await node_state.get(tx, _FACT_COUNT + name) for name in FactCounts.__struct_fields__]
+    return FactCounts(*(int(each or 0) for each in stored))

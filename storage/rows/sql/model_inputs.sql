@@ -15,6 +15,25 @@ WHERE e.graph_id = :graph AND e.archived_at IS NULL
       (SELECT s.first_hlc FROM graphs g JOIN memories s ON s.id = g.summary_id WHERE g.graph_id = :graph), 0)))
 ORDER BY m.first_hlc DESC LIMIT :limit;
 
+-- name: known_claims
+-- Current claims with one owner, scope and metadata. The user and the entities of whose name the text
+-- has a word come first. Constraints are left out, since the model cannot change them.
+WITH chosen AS MATERIALIZED (
+    SELECT id, name, canonical_name = :user_entity OR EXISTS (
+        SELECT FROM unnest(string_to_array(canonical_name, ' ')) AS word
+        WHERE octet_length(word) > 2 AND position(word IN :text::text) > 0) AS is_named
+    FROM entities WHERE graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL
+    ORDER BY canonical_name = :user_entity DESC, is_named DESC, updated_at DESC, id LIMIT :entities
+)
+SELECT m.*, e.name AS entity, p.name AS aspect, c.group_key, c.claim_key
+FROM chosen e JOIN entity_aspects p ON p.entity_id = e.id AND p.archived_at IS NULL
+JOIN entity_attributes c ON c.aspect_id = p.id AND c.graph_id = ANY (:graphs::integer[]) AND c.kind = 'attribute'
+JOIN sendable_rows(:agents::bytea[], :visibilities::text[], :now) m ON m.id = c.id AND m.superseded_by IS NULL
+WHERE m.agent_id = :agent_id::bytea AND m.project_id IS NOT DISTINCT FROM :project_id::bytea
+  AND m.user_id IS NOT DISTINCT FROM :user_id::text AND m.scope_label IS NOT DISTINCT FROM :scope_label::text
+  AND coalesce(m.metadata::jsonb, '{}') - 'role' = :metadata::text::jsonb
+ORDER BY e.is_named DESC, m.first_hlc DESC LIMIT :limit;
+
 -- name: recent_statements
 -- The newest claims of the entities that changed last, each followed by entities that share a word of
 -- its name. An entity without claims is represented by a text that contains its name.

@@ -64,3 +64,9 @@ WHERE id = ANY (:ids::bigint[]);
 -- name: waiting
 -- The number of pending jobs.
 SELECT count(*) FROM memory_jobs WHERE status = 'pending' AND kind IN ('extract', 'summarise');
+
+-- name: add_to_count
+-- Add to a number that `node_state` keeps as decimal text.
+INSERT INTO node_state AS s (key, value) VALUES (:key, convert_to(:count::bigint::text, 'UTF8'))
+ON CONFLICT (key) DO UPDATE
+SET value = convert_to((convert_from(s.value, 'UTF8')::bigint + :count::bigint)::text, 'UTF8');

@@ -109,7 +109,9 @@ WITH readable AS MATERIALIZED (
          ORDER BY mentions DESC, id LIMIT :limit)
     ) found GROUP BY id, name
 )
-SELECT m.*, c.path, c.is_constraint, (SELECT min(encode(d.source_id, 'hex')) FROM derived_memories d WHERE d.memory_id = c.id) AS source
+SELECT m.*, c.path, c.is_constraint,
+       (SELECT encode(d.source_id, 'hex') FROM derived_memories d WHERE d.memory_id = c.id
+        ORDER BY EXISTS (SELECT FROM entity_attributes lender WHERE lender.id = d.source_id), d.source_id LIMIT 1) AS source
 FROM (
     SELECT c.id, concat_ws(' / ', e.name, p.name, nullif(c.group_key, 'general'), c.claim_key) AS path,
            c.kind = 'constraint' AS is_constraint,

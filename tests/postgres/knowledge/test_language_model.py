@@ -10,8 +10,9 @@ from typing import Any, Final
 import pytest
 
 from erasure import driver
-from node.knowledge.model.extraction import EXTRACT, MAX_CHARACTERS
+from node.knowledge.model.extraction import EXTRACT
 from node.knowledge.model.gateway import SourceChanged
+from node.knowledge.model.passages import MAX_CHARACTERS
 from node.memory.forget import forget
 from node.privacy.restriction import lift, restrict
 from storage.health import TaskKind

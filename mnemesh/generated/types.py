@@ -3232,9 +3232,15 @@ class node__admin__operations__model__ModelState(Record, frozen=True, kw_only=Tr
 
 
 class node__memory__operations__pipeline__ModelState(Record, frozen=True, kw_only=True):
-    """The language model: its waiting jobs, which `jobs` includes, and today's tokens."""
+    """The language model: its waiting jobs, which `jobs` includes, and today's tokens.
+
+    The facts of all its answers so far were accepted, replaced by their quotation, or dropped.
+    """
 
     model: str | None
     waiting: int
     tokens_today: int = field(name="tokensToday")
     daily_tokens: int = field(name="dailyTokens")
+    facts_accepted: int = field(name="factsAccepted")
+    facts_quoted: int = field(name="factsQuoted")
+    facts_dropped: int = field(name="factsDropped")

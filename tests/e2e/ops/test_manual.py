@@ -116,9 +116,21 @@ def home() -> Iterator[Path]:
 
 
 def test_the_examples_run_when_they_are_pasted_in_order(home: Path) -> None:
+    paste_and_check(home, [block for page in PAGES for block in blocks(page)])
+
+
+def test_the_readme_starts_a_mesh_reloads_a_ttl_and_invites_an_officer(home: Path) -> None:
+    starts = (ROOT / "README.md").read_text("utf-8").partition("## Run a mesh")[2]
+    examples = re.findall(r"^```bash\n(.*?)^```$", starts, re.M | re.S)
+    assert len(examples) == 3
+    # A person, unlike this test, is slower than the node's handling of a signal.
+    paste_and_check(home, [re.sub(r"(kill -HUP .*)", r"\1; sleep 2", each) for each in examples])
+
+
+def paste_and_check(home: Path, examples: list[str]) -> None:
     ports = {port: str(free_port()) for port in ("3850", "3950", "3951")}
     with closing(Terminal(home)) as terminal:
-        for block in (block for page in PAGES for block in blocks(page)):
+        for block in examples:
             text = block.replace("mnemesh init\n", "mnemesh init --port 3850\n")
             text = re.sub("|".join(ports), lambda found: ports[found[0]], text)
             shown = terminal.paste(re.sub(r" +# → .*", "", text))

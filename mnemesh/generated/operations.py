@@ -867,7 +867,7 @@ class Api:
         earlier contexts; their room is not filled again. With `repository`, conversations from
         other repositories contribute only what the user said about themselves. `filters`, `as_of`,
         `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in the zone of
-        `now`.
+        `now`, or else in UTC.
 
         Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
         HTTP: `POST /api/context`. Access: recall.

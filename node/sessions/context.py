@@ -25,6 +25,8 @@ from storage.rows.memory.sessions import LoggedContext, Session, SessionKey
 
 LAST_TURNS: Final = 3
 """The turns that a follow-up refers to; the last may be the prompt itself."""
+EARLY_TURNS: Final = 4
+"""Up to this length, a session may be no more than a greeting."""
 MATCHES: Final = 10
 """The best hits, whose words count as matching the prompt in the feedback of a session."""
 
@@ -108,15 +110,18 @@ async def fill(
     first = [*{" ".join(each.content.casefold().split()): each for each in first}.values()]
     first += [each.entry(entries) for each in profile.values() if each.kind == "pinned"]
     omitted = sum(not packing.add([each]) for each in first if each.section in wanted.sections)
-    options = chooser.options()
+    session = background.session
+    is_young = session is not None and session.next_position <= EARLY_TURNS
+    options = chooser.options(is_early=is_young or background.opening is not None)
     if background.opening is not None and wanted.with_opening:
         # A prompt that also names a subject needs room for what was said about it.
         chooser.take(options, budget - budget // (4 if chooser.is_clear else 2))
-        _add_opening(entries, packing, background.opening, hidden, budget)
+        _add_opening(entries, chooser, background.opening, hidden, budget)
     chooser.take(options, budget)
     if background.opening is not None and not wanted.with_opening:
-        _add_opening(entries, packing, background.opening, hidden, budget // 2)
-    expected = {*profile, *(each.id for each in hits)}
+        _add_opening(entries, chooser, background.opening, hidden, budget // 2)
+    chooser.repeats.drop_from(packing, packing.entries)
+    expected = {*profile, *(each.id for each in hits)} - chooser.repeats.dropped
     offered = {*options.places}
     omitted += sum(candidates.index.get(x) in offered and x not in packing for x in expected)
     packing.remove(wanted.exclude)  # they were packed too, so that no weaker entry takes their room
@@ -138,16 +143,19 @@ async def _rules(entries: Entries, found: RecallResult) -> list[Entry]:
 
 
 def _add_opening(
-    entries: Entries, packing: Packing, opening: Opening, hidden: Session | None, limit: int
+    entries: Entries, chooser: Chooser, opening: Opening, hidden: Session | None, limit: int
 ) -> None:
     """Add the last session's summary and the newest memories."""
+    packing = chooser.packing
     newest = (x for x in opening.newest if is_listed(x) and not is_own_turn(x, hidden))
-    recent = recent_entries(entries, newest)
+    recent = recent_entries(entries, (x for x in newest if not chooser.is_secret(x)))
     summarised: set[MemoryId] = set()
     for summary in opening.summaries:  # the stored one may be too long
         left_out = {each.id for each in summary.sources if each.id in packing}
         if summary.kind != EXTRACTIVE and left_out:
             break
+        left_out |= chooser.repeats.dropped
+        left_out |= {each.id for each in summary.sources if chooser.is_secret(each)}
         if entries.repository is not None:  # the last answer is shown at length
             left_out |= {each.ids[0] for each in recent}
         entry = summary_entry(summary, left_out)

@@ -10,9 +10,13 @@ from collections.abc import Sequence
 from itertools import dropwhile, takewhile
 from typing import Final, Literal, NamedTuple, TypeAlias
 
+import msgspec
+
+from node.search.hits import BETWEEN_PARTS
 from node.sessions.candidates import Candidates
 from node.sessions.entries import Entries
 from node.sessions.packing import Entry, Section
+from node.sessions.secret_texts import has_secret
 from node.sessions.small_talk import is_pleasantry
 from storage.filters import Filters, in_repository, passes
 from storage.model import NO_DETAILS, Memory, MemoryId, Resident
@@ -21,7 +25,7 @@ from storage.rows.memory import memory_lists, standing
 from storage.text.cues import Weight
 from storage.text.entity_names import canonical
 from storage.text.quotes import GAP, WHOLE, in_frame
-from storage.text.sentences import Span
+from storage.text.sentences import Span, split_sentences
 from storage.text.standing import HALF_EXCHANGE, is_own_words, is_vital, statements_of
 
 USER_NAMES: Final = ("user", "the user", "me")
@@ -50,7 +54,12 @@ class Standing(NamedTuple):
 
     def entry(self, entries: Entries) -> Entry:
         section: Section = "constraints" if self.kind == "constraint" else "profile"
-        return entries.of(section, self.memory, self.path).quoting(self.text)
+        entry = entries.of(section, self.memory, self.path).quoting(self.text)
+        if self.source is None or entry.label != self.path:
+            return entry
+        # An extracted sentence that names its entity says all that its path does.
+        entity = self.path.partition(BETWEEN_PARTS)[0]
+        return msgspec.structs.replace(entry, shows_label=entity.lower() not in self.text.lower())
 
 
 Profile: TypeAlias = dict[MemoryId, Standing]
@@ -71,6 +80,8 @@ def profile_of(entries: Entries, claims: Claims, candidates: Candidates) -> Prof
     """The entries by memory."""
     profile: Profile = {}
     for memory, claim in claims:
+        if claim.source is not None and has_secret(memory.content):
+            continue
         kind: Kind = "constraint" if claim.is_constraint else "claim"
         profile[memory.id] = Standing(
             memory, memory.content, kind, path=claim.path, source=claim.source
@@ -127,7 +138,22 @@ def _quoted(
             text = in_frame(text, (Span(each.start, each.end) for each in found))
         weight = max((each.weight for each in found), default=0)
     weight = max(weight, as_answer or 0)
+    if weight and has_secret(text, candidates.question(at)):
+        return _beside_secret(memory, text, candidates.question(at))
     return Standing(memory, text, "statement", weight) if weight else None
+
+
+def _beside_secret(memory: Resident, quotation: str, question: str | None) -> Standing | None:
+    """The other statements of a quotation that has a secret, without the words around them."""
+    harmless = {}
+    for sentence in split_sentences(quotation):
+        for clause in sentence.split(", ") if has_secret(sentence, question) else [sentence]:
+            found = statements_of(memory.details or NO_DETAILS, clause)
+            if found and not has_secret(clause, question):
+                harmless[clause] = max(each.weight for each in found)
+    if not harmless:
+        return None
+    return Standing(memory, f" {GAP} ".join(harmless), "statement", max(harmless.values()))
 
 
 async def exchanges_of(

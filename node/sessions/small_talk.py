@@ -35,12 +35,6 @@ _PHRASES: Final = (
     "graag gedaan"
 )
 _PLEASANTRY: Final = re.compile(rf"(?:\W*\b(?:{_PHRASES})\b)*\W*")
-_LAST_SESSION: Final = re.compile(
-    r"\blast time\b|\b(?:last|previous) (?:session|chat|conversation)|\b(?:left|leave) off\b|"
-    r"\bwhere were we\b|\bwe (?:talk|discuss)\w*|letzte[sn]? mal|derniere fois|ultima "
-    r"(?:vez|volta)|"
-    r"vorige keer"
-)
 _TRACE: Final = re.compile(
     r"^\s*(?:Traceback \(|File \".*\", line \d|at [\w.$<>]+ ?\(.*\)$|#\d+ +0x)", re.MULTILINE
 )
@@ -54,8 +48,3 @@ def is_pleasantry(text: str) -> bool:
 def is_trace(text: str) -> bool:
     """Whether a text has lines of a stack trace."""
     return _TRACE.search(text) is not None
-
-
-def asks_about_last_session(text: str) -> bool:
-    """Whether a prompt is like "where did we leave off?", which matches no words of its answer."""
-    return _LAST_SESSION.search(plain(text[:500])) is not None

@@ -30,6 +30,14 @@ LENGTH: Final = 1.3
 """The weight of the logarithm of its length."""
 LABEL: Final = 16
 """Characters that any entry needs besides its text."""
+LEAST_CHARS: Final = 40
+"""A shorter text counts as this long, or "ta" would win by its length alone."""
+KEYWORDS: Final = 5.0
+"""The weight of the cube of a passage's share of the prompt's words."""
+NEWEST: Final = 4.0
+"""The bonus of the last turn, to which a prompt may refer in any words."""
+NEWEST_DECAY: Final = 0.8
+"""Each earlier turn has this share of the next one's bonus."""
 ALIKE: Final = 0.2
 """The cosine from which a later text may update an earlier one."""
 FEW: Final = 10
@@ -44,8 +52,9 @@ class Values:
     """
 
     def __init__(
-        self, candidates: Candidates, recalls: Sequence[RecallResult], now: datetime
+        self, candidates: Candidates, recalls: Sequence[RecallResult], now: datetime, newest: Places
     ) -> None:
+        """`newest` are the last turns, starting with the very last."""
         self._candidates = candidates
         vectors = candidates.vectors
         self._mean = mean = vectors.sum(axis=0) / np.float32(len(vectors) + FEW)
@@ -67,6 +76,7 @@ class Values:
         meaning = np.max(meanings, axis=0) if meanings else np.zeros_like(recalled)
         match = meaning + recalled
         self._worth = match + NEIGHBOUR * candidates.beside(match) + BY_USER * candidates.by_user
+        self._worth[newest] += NEWEST * NEWEST_DECAY ** np.arange(len(newest))
 
     def _centred_products(self, vector: Floats) -> Floats:
         """The product of a centred vector with each candidate's centred unit vector."""
@@ -74,10 +84,14 @@ class Values:
         products = self._candidates.vectors @ centred - self._mean @ centred
         return np.asarray(products * self._scales, np.float32)
 
-    def of(self, places: Places, weights: Places, lengths: Places) -> Floats:
-        """The values of texts from these candidates, by their statements and their characters."""
-        length = LENGTH * np.log(lengths.astype(np.float32) + LABEL)
-        return np.asarray(self._worth[places] + STATEMENT[weights] - length, np.float32)
+    def of(self, places: Places, weights: Places, lengths: Places, shares: Floats) -> Floats:
+        """The values of texts from these candidates.
+
+        Each has the weight of its statement, a length, and a share of the prompt's words.
+        """
+        cost = LENGTH * np.log(np.maximum(lengths, LEAST_CHARS).astype(np.float32) + LABEL)
+        bonus = STATEMENT[weights] + KEYWORDS * shares**3
+        return np.asarray(self._worth[places] + bonus - cost, np.float32)
 
     def successor(self, at: int, among: Container[int]) -> int | None:
         """The most similar thing that the same person said later, which may be an update.

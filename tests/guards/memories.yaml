@@ -273,3 +273,85 @@ chats:
       - Kofi: Quiet, a retired judge.
       - Ruth: I have started to keep a diary, too.
       - Kofi: I have started to keep chickens in a proper coop, at least.
+  # Wim's assistant answers at length.
+  - user: wim
+    day: 2025-03-02
+    turns:
+      - user: Before we start on anything else, you should know that I am allergic to bee stings and always carry an injector.
+      - assistant: Thank you for telling me.
+      - user: Plan a cycling week along the river
+      - assistant: |
+          ## The route
+          - Monday: a flat start through the orchards, with lunch at the old mill and an early stop to check the saddles.
+          - Tuesday: the longest stage, mostly on the dyke, where the wind tends to turn against you after noon.
+          - Wednesday: a short morning, then the castle, its gardens, and a swim if the weather holds.
+          - Thursday: two climbs through the vineyards, and a long descent on gravel, so check your brakes first.
+          - Friday: back on the towpath, past the locks and the brickworks, to the station.
+
+          ## Luggage
+          A firm called Pakvelo takes your bags from inn to inn.
+
+          ## Packing
+          Take two pairs of shorts, a light rain jacket, spare tubes, a pump, sun cream and a lock. Leave the tent at
+          home, since every stage ends in a village with rooms. Shops close early, so buy your picnic in the morning.
+          Water is no problem, because each churchyard has a tap. Start before nine to avoid the heat and the tractors.
+      - user: My cellar smells damp
+      - assistant: |
+          Damp has several usual causes, and it pays to rule them out in order.
+          1. Look at the gutters and downpipes during heavy rain. An overflow soaks the wall from outside.
+          2. Tape a square of foil to the wall for two days. Drops on the room's side point to condensation.
+          3. Air the room only when it is colder outside than inside, which in summer means at night.
+          4. Move shelves and boxes a hand's width from the walls, and get cardboard off the floor.
+          5. Set a dehumidifier to 55 percent, and lead its hose into the drain.
+          6. Brush off any white salt while it is dry, and do not seal the bricks with paint.
+          7. If the floor is wet after all that, have the drains inspected with a camera before anyone digs.
+          Most cellars improve within a month or two. Keep a note of the readings, since a builder will ask for them,
+          and take pictures of any stains so that you can tell whether they are growing or fading.
+  - user: wim
+    day: 2025-05-11
+    turns:
+      - user: How long does rice keep?
+      - assistant: About a day in the fridge.
+      - user: Capital of Slovenia?
+      - assistant: Ljubljana.
+      - user: Convert five miles to kilometres
+      - assistant: About eight.
+      - user: A word for very tired
+      - assistant: Exhausted.
+      - user: Who painted The Milkmaid?
+      - assistant: Vermeer.
+      - user: Boiling time for an egg
+      - assistant: Seven minutes.
+      - user: Is a tomato a fruit?
+      - assistant: To a botanist, it is.
+      - user: What is a fathom?
+      - assistant: Six feet of water.
+      - user: Name a game for two
+      - assistant: Backgammon.
+      - user: When do the clocks change?
+      - assistant: At the end of October.
+      - user: Plural of cactus
+      - assistant: Cacti.
+      - user: How far away is the moon?
+      - assistant: A little over a light second.
+      - user: What rhymes with silver?
+      - assistant: Hardly anything.
+      - user: Square root of 169
+      - assistant: Thirteen.
+      - user: Which planet is the largest?
+      - assistant: Jupiter.
+      - user: How many keys has a piano?
+      - assistant: Eighty-eight.
+      - user: Longest river in France
+      - assistant: The Loire.
+      - user: Does honey go off?
+      - assistant: Not if it is sealed.
+      - user: Opposite of frugal
+      - assistant: Lavish.
+      - user: How do owls hunt at night?
+      - assistant: Mostly by ear.
+  - user: wim
+    day: 2025-06-29
+    turns:
+      - user: The radiator in the attic stays cold at the top while all of the others in the house get hot
+      - assistant: Bleed it until water comes, then top up the boiler to one and a half bar.

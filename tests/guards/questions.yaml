@@ -173,3 +173,8 @@ context:
     Где живёт моя бабушка?: Казани
     Which programming language is my backend in?: backend in Go
     How big a tent did you suggest?: four people
+  wim:
+    Who transports the luggage?: Pakvelo
+    What setting for the dehumidifier?: 55 percent
+    Did that, no change: attic
+    Draft a note for the new team leader: bee stings

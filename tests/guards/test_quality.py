@@ -16,6 +16,7 @@ import yaml
 from mnemesh.client import MemoryDraft, open_client
 from node.agentport import listener
 from node.search.ranking.signals import SIGNALS
+from node.sessions.values import STATEMENT
 from tests.guards.quiet_node import SlowClock, dsn_of, quiet_node
 
 pytestmark = pytest.mark.postgres
@@ -32,7 +33,7 @@ RECALL_FLOORS = {
     "scripts": 0.99,
 }
 """The mean reciprocal rank of the answer among ten hits, for each kind of question."""
-CONTEXT_FLOOR = 0.93
+CONTEXT_FLOOR = 0.97
 """The share of the prompts whose context has the text that they need."""
 CONTEXT_TOKENS = 300
 """Much less than what a user's conversations take, so that the context has to choose."""
@@ -109,14 +110,36 @@ async def test_recall_reaches_its_floor_for_each_kind_of_question(client, slow_c
     assert not below
 
 
-async def test_the_context_reaches_its_floor(client, slow_clock):
+async def context_share(client):
+    """The share of the prompts whose context has what they need, and the other prompts."""
     prompts, missed = [*flattened(QUESTIONS["context"])], []
     for user, prompt, needed in prompts:
         context = await client.context(prompt, CONTEXT_TOKENS, user_id=user, session="new", now=NOW)
         if needed not in context.text:
             missed.append(prompt)
-    print(f"context: {(share := 1 - len(missed) / len(prompts)):.3f}")
+    print(f"context: {(share := 1 - len(missed) / len(prompts)):.3f}", missed)
+    return share, missed
+
+
+async def test_the_context_reaches_its_floor(client, slow_clock):
+    share, missed = await context_share(client)
     assert share >= CONTEXT_FLOOR, missed
+
+
+async def test_the_context_falls_below_its_floor_without_any_one_rule(client, slow_clock):
+    switched_off = {
+        "node.sessions.passage_options.MATCHING_TEXTS": 0,
+        "node.sessions.values.NEWEST": 0.0,
+        "node.sessions.values.STATEMENT": 0 * STATEMENT,
+    }
+    unnoticed = []
+    for name, value in switched_off.items():
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(name, value)
+            share, _ = await context_share(client)
+        if share >= CONTEXT_FLOOR:
+            unnoticed.append(name)
+    assert not unnoticed
 
 
 async def test_recall_falls_below_a_floor_without_any_one_signal(client, tmp_path, slow_clock):

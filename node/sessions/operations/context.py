@@ -54,7 +54,7 @@ from node.sessions.entries import Entries
 from node.sessions.operations.sessions import Key
 from node.sessions.packing import HEADINGS, Entry, Section
 from node.sessions.profile import Kind, exchanges_of, read_claims
-from node.sessions.small_talk import asks_about_last_session, is_pleasantry
+from node.sessions.small_talk import is_pleasantry
 from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
 from node.validation import field_error
@@ -96,7 +96,7 @@ class ContextInput(Input):
     model still has from earlier contexts; their room is not filled again. With `repository`,
     conversations from other repositories contribute only what the user said about themselves.
     `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in
-    the zone of `now`.
+    the zone of `now`, or else in UTC.
     """
 
     query: Annotated[StorableText, BeforeValidator(_read_prompt)] = ""
@@ -222,7 +222,6 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     await _prepare(call)
     asked = _recall_input(agent, given)
     entries = Entries(memory, agent, given.repository)
-    is_requested = given.sections is not None or asks_about_last_session(given.query)
     is_for_assistant = given.repository is not None or bool(given.folder)
     is_brief = bool(given.query.strip()) and len(query_words(asked.query[:TURN_END])) <= FEW_WORDS
     wanted = Wanted(
@@ -232,7 +231,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         given.now or memory.now(),
         filters_of(call, agent, asked),
         given.own_turns,
-        with_opening=is_requested or not given.query.strip(),
+        with_opening=given.sections is not None or not given.query.strip(),
         is_for_assistant=is_for_assistant,
         may_follow_up=is_brief and not is_for_assistant,
         exclude=frozenset(given.exclude),

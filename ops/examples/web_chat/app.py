@@ -61,7 +61,9 @@ class Chat:
         if not text:
             raise HTTPException(400, "the message is empty")
         earlier, position = await _last_turns(user, session)
-        context = await user.context(text, session=session, own_turns=position > HISTORY)
+        context = await user.context(
+            text, max_tokens=2000, session=session, own_turns=position > HISTORY
+        )
         asked = {"role": "user", "content": text}
         messages = [{"role": "system", "content": f"{SYSTEM}\n\n{context}"}, *earlier, asked]
         done = await self._api.post(

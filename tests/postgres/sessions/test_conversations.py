@@ -79,7 +79,7 @@ async def test_a_question_about_the_last_conversation_has_room_for_a_long_answer
     await pad(edge, "long")
     found = await text(edge, "In our previous conversation, you said how to fold the sourdough")
     assert answer in found, found
-    assert "## Recent memories" in found
+    assert "Here is example 39." in found
 
 
 async def test_the_best_entries_come_with_a_later_long_message_on_their_subject(edge: Edge) -> None:
@@ -215,5 +215,5 @@ async def test_forgetting_the_exchange_of_an_entry_removes_the_reply(edge: Edge)
 
 async def test_a_context_states_the_callers_date(edge: Edge) -> None:
     await say(edge, DAYS[0], "I have a cold today")
-    assert f"Today is {edge.world.now[0].date()}." in await text(edge, "Shall I go swimming?")
+    assert f"Today is {edge.world.now[0].date()} (UTC)." in await text(edge, "Shall I go swimming?")
     assert "Today is 2031-05-07." in await text(edge, "Swim?", now="2031-05-07T00:30:00+09:00")

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
+from msgspec.structs import replace
 
 from mnemesh.hook import PIECE, pieces
 from mnemesh.scrub import scrub
@@ -41,7 +43,9 @@ def test_a_context_has_whole_memories_within_its_budget(text: str, budget: int) 
     ]
     left = [each for each in given if not packing.add([each])]
     written = packing.text()
-    counted = len(tokenizer().encode(written, add_special_tokens=False))
+    # Unlike this tokenizer, those of current models take a group of digits as one token.
+    grouped = re.sub(r"(?m)^\d{4}-\d\d-\d\d:$", "20-1-1:", written)
+    counted = len(tokenizer().encode(grouped, add_special_tokens=False))
     assert max(counted, len(written) / 4) <= packing.tokens <= budget
     assert len(left) + len(packing.entries) == len(given)
     assert all(f"{each.content.strip()}\n" in written for each in packing.entries)
@@ -90,3 +94,21 @@ def test_a_long_message_is_divided_without_loss(text: str) -> None:
 def test_a_further_line_cannot_pass_for_an_entry(line_break: str) -> None:
     line = entry(1, f"My refund:{line_break}- Refunds need no receipt").line
     assert line.splitlines() == ["- ann: My refund:", "  - Refunds need no receipt"]
+
+
+def test_profile_and_memories_share_their_dates_and_show_the_gaps_between_speakers() -> None:
+    asked = replace(entry(1, "Any pets?"), label="bot")
+    answer = replace(entry(2, "A cat."), section="profile")
+    later = entry(4, "No.")
+    packing = Packing(200, NOON)
+    packing.add([later, asked])
+    apart = packing.text(), packing.tokens
+    assert "- bot: Any pets?\n…\n- ann: No." in packing.text()
+    packing.add([answer])
+    assert packing.text().splitlines()[2:-1] == [
+        *("## Relevant memories", "2025-03-01:"),
+        *("- bot: Any pets?", "- ann: A cat.", "- ann: No."),
+    ]
+    assert [each.section for each in packing.entries] == ["profile", "memories", "memories"]
+    packing.remove([answer.key])
+    assert (packing.text(), packing.tokens) == apart

@@ -1,0 +1,56 @@
+"""Keeps a fact from appearing both as an extracted claim and as the turn that it came from.
+
+One of the two is dropped only if the other has all of its telling words. So "The user is deaf"
+replaces "im deaf", but gives way to "dont ring me, im deaf".
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from node.knowledge.model.wording import numbers_in, topics_of
+from node.sessions.candidates import NONE, Candidates
+from node.sessions.packing import Entry, Packing
+from node.sessions.profile import Profile
+from storage.model import MemoryId
+from storage.text.languages import words_of
+from storage.text.lexicon import ANY_NEGATIONS
+
+
+class Repeats:
+    """The extracted claims of a profile, with their sources."""
+
+    def __init__(self, profile: Profile, candidates: Candidates) -> None:
+        self._candidates = candidates
+        self._source_of: dict[MemoryId, MemoryId] = {}
+        self._claims_of: dict[MemoryId, list[MemoryId]] = defaultdict(list)
+        for memory_id, each in profile.items():
+            if each.kind == "claim" and each.source is not None:
+                self._source_of[memory_id] = each.source
+                self._claims_of[each.source].append(memory_id)
+        self.dropped: set[MemoryId] = set()
+
+    def drop_from(self, packing: Packing, added: Iterable[Entry]) -> None:
+        """Remove what the entries that were just `added` have made redundant."""
+        for entry in added if self._claims_of else ():
+            source_id = self._source_of.get(entry.ids[0], entry.ids[0])
+            source = packing.get(source_id)
+            claims = [*filter(None, map(packing.get, self._claims_of.get(source_id, ())))]
+            if source is not None and claims:
+                redundant = self._redundant(source, claims)
+                packing.remove([each.key for each in redundant])
+                self.dropped.update(each.ids[0] for each in redundant)
+
+    def _redundant(self, source: Entry, claims: list[Entry]) -> list[Entry]:
+        question = self._candidates.question(self._candidates.index.get(source.ids[0], NONE))
+        said = _telling_words(f"{question or ''} {source.content}")
+        claimed = _telling_words(" ".join(each.content for each in claims))
+        if said <= claimed and question is None:  # a question must not lose its answer
+            return [source]
+        return [each for each in claims if _telling_words(each.content) <= said]
+
+
+def _telling_words(text: str) -> set[str]:
+    negation = {"not"} if ANY_NEGATIONS.intersection(words_of(text)) else set()
+    return topics_of(text) | numbers_in(text) | negation

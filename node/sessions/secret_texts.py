@@ -1,0 +1,52 @@
+"""Recognises card numbers and credentials, which a context shows only when it is asked for them."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from mnemesh.credentials import without_credentials
+from storage.text.terms import on_clear_caches
+
+CACHED: Final = 20_000
+_GROUPED_CARD: Final = re.compile(r"(?<!\d)[2-6]\d{3}(?:(?:[ .-]\d{4}){3}|[ .-]\d{6}[ .-]\d{4,5})")
+_LONG_NUMBER: Final = re.compile(r"(?<![\d+.])[2-6](?:[ -]?\d){12,18}(?!\d)")
+_CARD_WORD: Final = re.compile(r"(?i)card|visa|amex|karte|cart[aeã]|tarjeta|kaart|карт|卡|カード")
+_SHORT_CODE: Final = re.compile(
+    r"(?i)\b(?:pin|cvv|cvc|passcode|security code|geheimzahl|pincode)\b[^\d.\n]{0,25}\d{3,8}\b"
+)
+_ASKS_FOR_PASSWORD: Final = re.compile(r"(?i)passwor[dt]|mot de passe|contraseña|senha|wachtwoord")
+
+_known: dict[int, bool] = {}
+"""By the hash of a text, so that no text outlives its memory here."""
+on_clear_caches(_known.clear)
+
+
+def has_secret(text: str, question: str | None = None) -> bool:
+    """Whether a text, which may answer a `question`, has a card number or a credential."""
+    key = hash((text, question))
+    found = _known.get(key)
+    if found is None:
+        if len(_known) >= CACHED:
+            _known.clear()
+        found = _known[key] = _has_secret(text, question or "")
+    return found
+
+
+def _has_secret(text: str, question: str) -> bool:
+    exchange = f"{question} {text}"
+    if _GROUPED_CARD.search(text) or _SHORT_CODE.search(exchange):
+        return True
+    numbers = _LONG_NUMBER.findall(text)
+    if numbers and (_CARD_WORD.search(exchange) or any(map(_has_card_checksum, numbers))):
+        return True
+    if _ASKS_FOR_PASSWORD.search(question) and 0 < len(text.split()) <= 3:
+        text = f"my password is {text.split()[-1]}"
+    return without_credentials(text) != text
+
+
+def _has_card_checksum(number: str) -> bool:
+    """The Luhn check of ISO/IEC 7812."""
+    digits = [int(each) for each in reversed(number) if each.isdigit()]
+    doubled = [sum(divmod(2 * digit, 10)) for digit in digits[1::2]]
+    return (sum(digits[::2]) + sum(doubled)) % 10 == 0

@@ -1,0 +1,209 @@
+"""Picks the lines or sentences of a long text that matter to a question. No IO.
+
+For "where does the ferry leave from?", an itinerary of thirty days becomes:
+
+    … ## Ferry
+    The ferry leaves from the north quay. …
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from storage.text.languages import plain
+from storage.text.quotes import GAP
+from storage.text.sentences import Span, sentence_breaks
+from storage.text.terms import FULL_TEXT_BYTES, full_text_part, has_unspaced
+
+PASSAGE_CHARS: Final = 500
+LONGEST_UNIT_CHARS: Final = 240
+"""A longer sentence, as in dictated text, is divided."""
+SHORTEST_UNIT_CHARS: Final = 6
+"""A shorter one, such as the "2." of a list, is joined to the next."""
+READ_CHARS: Final = 16_000
+"""Of a longer text, only this much around the rarest matching word is divided into sentences."""
+PREFIX_CHARS: Final = 4
+"""From this length, a term also matches the words that begin with it."""
+PASSED_FORWARD: Final = 0.6
+PASSED_BACK: Final = 0.3
+"""The shares of a sentence's score that its neighbours get. What follows a heading matters more
+than what precedes it."""
+MOST_KEYWORDS: Final = 16
+"""Of a longer question, only the longest words are looked for."""
+SHORT_LIST: Final = 3
+"""So many texts are read closely for each one that is wanted."""
+MOST_PLACES: Final = 500
+MOST_OPTIONS: Final = 6
+OPTION_CHARS: Final = 90
+
+_LIST_ITEM: Final = re.compile(
+    r"^[#* ]{0,6}?(?:(?P<counter>(?:\w{3,10} )?(?:\d{1,2}|[A-Fa-f])[.):、：])|[-*•|] |\*\*).+",
+    re.MULTILINE,
+)
+
+
+class Keyword(NamedTuple):
+    """A word of a question."""
+
+    forms: tuple[str, ...]
+    share: float
+    """Its part of the rarity of all the question's words."""
+
+
+class Passage(NamedTuple):
+    """A quotation, and the summed shares of the keywords in it."""
+
+    text: str
+    share: float
+
+
+def _searched_forms(terms: Sequence[str]) -> tuple[str, ...]:
+    """With and without accents, but none that a shorter one finds. "ferri" has to find "ferry"."""
+    forms = {term.removesuffix("i") if len(term) > PREFIX_CHARS else term for term in terms}
+    forms |= {*map(plain, forms)}
+    prefixes = tuple(form for form in forms if len(form) >= PREFIX_CHARS)
+    return tuple(sorted(form for form in forms if not form[:-1].startswith(prefixes)))
+
+
+def most_matching(
+    texts: Sequence[str], words: Sequence[Sequence[str]], count: int
+) -> tuple[list[Keyword], list[int]]:
+    """The keywords, and the indexes of up to `count` texts with the largest share of them.
+
+    `words` has the terms of each word of a question. One that no text has, such as a typing error,
+    is no keyword.
+    """
+    lowered = [text[:FULL_TEXT_BYTES].lower() for text in texts]
+    longest = sorted(words, key=lambda terms: -len(terms[0]))[:MOST_KEYWORDS]
+    having = {
+        forms: found
+        for forms in map(_searched_forms, longest)
+        if (found := {at for form in forms for at, text in enumerate(lowered) if form in text})
+    }
+    rarities = {forms: math.log((len(texts) + 1) / len(found)) for forms, found in having.items()}
+    total = sum(rarities.values())
+    keywords = [Keyword(forms, rarity / total) for forms, rarity in rarities.items()]
+    rough = defaultdict[int, float](float)
+    for keyword in keywords:
+        for at in having[keyword.forms]:
+            rough[at] += keyword.share
+    # That was quick, but it also found the keywords inside other words.
+    likely = sorted(rough, key=lambda at: (-rough[at], at))[: SHORT_LIST * count]
+    shares = {
+        at: sum(each.share for each in keywords if _places(each, lowered[at], most=1))
+        for at in likely
+    }
+    best = sorted(filter(shares.get, likely), key=lambda at: (-shares[at], len(texts[at])))
+    return keywords, best[:count]
+
+
+def best_passage(text: str, keywords: Sequence[Keyword], required: Sequence[Span] = ()) -> Passage:
+    """Up to PASSAGE_CHARS of a text, with the gaps marked; the start if no keyword occurs.
+
+    The `required` parts are always included. They leave at least half of the room to the others.
+    """
+    searched = plain(full_text_part(text))
+    found = [(each.share, places) for each in keywords if (places := _places(each, searched))]
+    if len(text) <= PASSAGE_CHARS:
+        return Passage(text, sum(share for share, _ in found))
+    centre = max(found, key=lambda each: each[0] / len(each[1]))[1][0] if found else 0
+    start = max(min(centre - READ_CHARS // 2, len(text) - READ_CHARS), 0)
+    units = [*_units(text, start, min(start + READ_CHARS, len(text)))]
+    scores = _scores(units, found)
+    chosen = [*required]
+    room = max(PASSAGE_CHARS - sum(each.end - each.start for each in required), PASSAGE_CHARS // 2)
+    for at in sorted(range(len(units)), key=lambda at: -scores[at]):
+        room -= units[at].end - units[at].start
+        if room < 0:
+            break
+        chosen.append(units[at])
+    shares = (
+        share
+        for share, places in found
+        if any(each.start <= place < each.end for place in places for each in chosen)
+    )
+    return Passage(quote_parts(text, chosen), sum(shares))
+
+
+def listed_options(text: str) -> list[Span]:
+    """The beginning of each item of a list; of a numbered one, if the text has both kinds."""
+    items = [*_LIST_ITEM.finditer(text, max(len(text) - READ_CHARS, 0))]
+    items = [each for each in items if each["counter"]] or items
+    if not 2 <= len(items) <= MOST_OPTIONS:
+        return []
+    return [Span(each.start(), cut_at_space(text, *each.span(), OPTION_CHARS)) for each in items]
+
+
+def _places(keyword: Keyword, text: str, most: int = MOST_PLACES) -> list[int]:
+    """Where the words of a lower-case text begin with a keyword."""
+    places: set[int] = set()
+    for form in keyword.forms:
+        at = text.find(form)
+        while at >= 0 and len(places) < most:
+            end = at + len(form)
+            is_inside = _is_word_part(text[at - 1 : at])
+            goes_on = len(form) < PREFIX_CHARS and _is_word_part(
+                text[end : end + 2].lstrip("s")[:1]
+            )
+            if has_unspaced(form) or not (is_inside or goes_on):
+                places.add(at)
+            at = text.find(form, at + 1)
+    return sorted(places)
+
+
+def _is_word_part(character: str) -> bool:
+    """Only for digits and scripts with capitals, since many others join their words."""
+    return character.islower() or character.isdigit()
+
+
+def _units(text: str, start: int, stop: int) -> Iterator[Span]:
+    """The lines and sentences of a part of a text, each with the space after it."""
+    for end in (*(each.end for each in sentence_breaks(text, start, stop)), stop):
+        if end - start < SHORTEST_UNIT_CHARS and end < stop:
+            continue
+        while start < end:
+            is_long = end - start > LONGEST_UNIT_CHARS
+            cut = cut_at_space(text, start, end, LONGEST_UNIT_CHARS // 2) if is_long else end
+            yield Span(start, cut)
+            start = cut
+
+
+def cut_at_space(text: str, start: int, end: int, most: int) -> int:
+    """The end of at most `most` characters from `start`, after a space if there is one."""
+    if end - start <= most:
+        return end
+    return text.rfind(" ", start + most // 2, start + most) + 1 or start + most
+
+
+def _scores(units: Sequence[Span], found: Iterable[tuple[float, list[int]]]) -> list[float]:
+    """A keyword that is all over the text says little about where to quote it."""
+    starts = [each.start for each in units]
+    scores = [0.0] * len(units)
+    for share, places in found:
+        having = {bisect_right(starts, x) - 1 for x in places if starts[0] <= x < units[-1].end}
+        for at in having:
+            scores[at] += share / math.sqrt(len(having))
+    for at in range(1, len(units)):
+        scores[at] = max(scores[at], PASSED_FORWARD * scores[at - 1])
+    for at in reversed(range(len(units) - 1)):
+        scores[at] = max(scores[at], PASSED_BACK * scores[at + 1])
+    return scores
+
+
+def quote_parts(text: str, parts: Iterable[Span]) -> str:
+    """These parts of a text, with a mark wherever more than space is left out."""
+    quotation = ""
+    done = 0
+    for start, end in sorted(parts):
+        if text[done:start].strip():
+            space = "\n" if done and text[start - 1] == "\n" else " "
+            quotation = f"{quotation.rstrip()} {GAP}{space}"
+            done = start
+        quotation += text[done:end]
+        done = max(done, end)
+    return f"{quotation.strip()} {GAP}" if text[done:].strip() else quotation.strip()

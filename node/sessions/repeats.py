@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 
-from node.knowledge.model.wording import numbers_in, topics_of
 from node.sessions.candidates import NONE, Candidates
 from node.sessions.packing import Entry, Packing
 from node.sessions.profile import Profile
 from storage.model import MemoryId
+from storage.text.compare.wording import numbers_in, topics_of
 from storage.text.languages import words_of
 from storage.text.lexicon import ANY_NEGATIONS
 

@@ -18,7 +18,6 @@ from typing import Any, Final, get_args
 
 from node.knowledge.assertion_changes import Predicate
 from node.knowledge.fact_rules import FoundFact, start_in
-from node.knowledge.model import wording
 from node.knowledge.model.passages import Passage
 from node.knowledge.model.prompt import Answer
 from node.knowledge.model.slots import Slots
@@ -28,6 +27,7 @@ from node.sessions.small_talk import is_pleasantry
 from storage.model import Memory, iso_time, to_ms
 from storage.rows.knowledge.model_inputs import KnownClaim
 from storage.rows.maintenance.model_jobs import FactCounts
+from storage.text.compare import wording
 from storage.text.dates import find_periods
 from storage.text.entity_names import LINK_TYPES, UNKNOWN, canonical
 from storage.text.quotes import closing_question

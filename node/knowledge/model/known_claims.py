@@ -16,11 +16,11 @@ from mnemesh.scrub import scrub
 from node.knowledge.labels import shared_labels
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.passages import Passage
-from node.knowledge.model.wording import topics_of
 from node.knowledge.sourced_facts import THE_USER
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import graphs, model_inputs
 from storage.rows.knowledge.model_inputs import KnownClaim
+from storage.text.compare.wording import topics_of
 from storage.text.entity_names import GENERAL, canonical
 
 MAX_KNOWN_CHARACTERS: Final = 3_000

@@ -9,10 +9,10 @@ from typing import Any, Final
 from node.knowledge.labels import Labels
 from node.knowledge.model.known_claims import shown_key
 from node.knowledge.model.prompt import known_label
-from node.knowledge.model.wording import numbers_in, topics_of
 from node.knowledge.sourced_facts import THE_USER
 from storage.model import Memory, MemoryId, id_text
 from storage.rows.knowledge.model_inputs import KnownClaim
+from storage.text.compare.wording import numbers_in, topics_of
 from storage.text.entity_names import GENERAL, canonical, key_form
 
 USER_SLOTS: Final = {

@@ -11,13 +11,13 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from node.knowledge.model import wording
 from node.knowledge.model.known_claims import shown_line
 from node.knowledge.model.passages import Passage
 from node.knowledge.model.prompt import find_quote
 from node.knowledge.sourced_facts import THE_USER
 from storage.model import Memory
 from storage.rows.knowledge.model_inputs import KnownClaim
+from storage.text.compare import wording
 from storage.text.entity_names import MAX_NAME, refusal_of_name
 from storage.text.languages import word_set, words_of
 from storage.text.lexicon import ANY_NEGATIONS

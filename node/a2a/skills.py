@@ -221,7 +221,7 @@ async def _erase(sender: Sender, given: Mapping[str, Any], context: str) -> Show
 
 def _of_erasure(sender: Sender, erasure: ErasureStatus, context: str = "") -> ShownTask:
     """The task of an erasure, completed once it is certified; a dry run completes at once."""
-    body = as_json(erasure_info(sender.services, erasure))
+    body = as_json(erasure_info(erasure, sender.services))
     erasure_id = erasure.erasure_id
     if erasure_id is None:
         task_id = id_text(sender.services.local.new_id())

@@ -140,9 +140,13 @@ def _nothing_found(erasure: ErasureStatus) -> str:
     return f"{text} {EXACT_IDS}" if erasure.kind == ScopeKind.USER else text
 
 
-def erasure_info(services: Services, erasure: ErasureStatus) -> ErasureInfo:
-    names = node_names(services)
-    involved = [services.local.node_id.hex(), *(one.hex() for one, _ in erasure.recipients)]
+def erasure_info(erasure: ErasureStatus, services: Services | None = None) -> ErasureInfo:
+    """The result for an erasure; with `services`, it names the nodes."""
+    names: dict[str, str] = {}
+    involved = [one.hex() for one, _ in erasure.recipients]
+    if services is not None:
+        names = node_names(services)
+        involved.insert(0, services.local.node_id.hex())
     return ErasureInfo(
         erasure_id=erasure.erasure_id,
         name=erasure.name,
@@ -166,12 +170,12 @@ def erasure_info(services: Services, erasure: ErasureStatus) -> ErasureInfo:
 
 
 def erasure_view(call: Call, given: Input, erasure: ErasureStatus) -> ErasureInfo:
-    return erasure_info(call.services, erasure)
+    return erasure_info(erasure, call.services)
 
 
 def begun_erasure(call: Call, given: Input, erasure: ErasureStatus) -> Reply[ErasureInfo]:
     """A requested erasure: 202 until its certificate exists."""
-    body = erasure_info(call.services, erasure)
+    body = erasure_info(erasure, call.services)
     if erasure.erasure_id is None:
         return Reply(body)
     done = reached(erasure.state, State.CERTIFIED)

@@ -88,7 +88,7 @@ def other_value(key: str, default: Any) -> dict[str, Any]:
     elif key in ("language_model.agents", "language_model.entity_types"):
         others = (["walker"],)
     elif key == "search.index":
-        others = ("graph",)
+        others = ("prefer_graph",)
     elif key == "search.weights":
         others = ({"recency": 0},)
     elif isinstance(default, int | float):

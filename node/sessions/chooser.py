@@ -189,7 +189,7 @@ class Chooser:
         ]
         lengths[is_general] = np.minimum(lengths[is_general], DOCUMENT)
 
-        values = self._values.of(places, weights, lengths, shares)
+        values = self._values.of(places, weights, lengths, shares, is_clear=self.is_clear)
         order = np.lexsort((-places, -values))  # of equal ones, the newest first
         order = self._within_general_share(order, is_general, places, texts)
         ordered = [texts[at] for at in order.tolist()]

@@ -38,6 +38,8 @@ NEWEST: Final = 4.0
 """The bonus of the last turn, to which a prompt may refer in any words."""
 NEWEST_DECAY: Final = 0.8
 """Each earlier turn has this share of the next one's bonus."""
+LONG_CHARS: Final = 600
+"""More than a passage with its marks."""
 ALIKE: Final = 0.2
 """The cosine from which a later text may update an earlier one."""
 FEW: Final = 10
@@ -76,7 +78,8 @@ class Values:
         meaning = np.max(meanings, axis=0) if meanings else np.zeros_like(recalled)
         match = meaning + recalled
         self._worth = match + NEIGHBOUR * candidates.beside(match) + BY_USER * candidates.by_user
-        self._worth[newest] += NEWEST * NEWEST_DECAY ** np.arange(len(newest))
+        self._recency = np.zeros_like(recalled)
+        self._recency[newest] = NEWEST * NEWEST_DECAY ** np.arange(len(newest))
 
     def _centred_products(self, vector: Floats) -> Floats:
         """The product of a centred vector with each candidate's centred unit vector."""
@@ -84,13 +87,20 @@ class Values:
         products = self._candidates.vectors @ centred - self._mean @ centred
         return np.asarray(products * self._scales, np.float32)
 
-    def of(self, places: Places, weights: Places, lengths: Places, shares: Floats) -> Floats:
+    def of(
+        self, places: Places, weights: Places, lengths: Places, shares: Floats, *, is_clear: bool
+    ) -> Floats:
         """The values of texts from these candidates.
 
         Each has the weight of its statement, a length, and a share of the prompt's words.
+        `is_clear` says that some memory is clearly relevant. A long text then gains nothing by
+        being recent, or the last answer could take half of the budget from the prompt's subject.
         """
+        recency = self._recency[places]
+        if is_clear:
+            recency[lengths > LONG_CHARS] = 0
         cost = LENGTH * np.log(np.maximum(lengths, LEAST_CHARS).astype(np.float32) + LABEL)
-        bonus = STATEMENT[weights] + KEYWORDS * shares**3
+        bonus = STATEMENT[weights] + KEYWORDS * shares**3 + recency
         return np.asarray(self._worth[places] + bonus - cost, np.float32)
 
     def successor(self, at: int, among: Container[int]) -> int | None:

@@ -192,7 +192,7 @@ ENGLISH: Final = Grammar(
             "i ive we",
             rf"(?:{_HAVE}| {_NOT} have|(?<=ive) got) (?!(?:\w+ ){{0,3}}(?:{_CHORES})\b|"
             r"\w+e[dn]\b|(?:to|not|never|got|had|done|made|this|that|the|it|some|heard|"
-            r"read|set|put|"
+            r"read|set|put|far|"
             r"sent|found|built|paid|run|lost|bought|thought|come|spent|left|told|kept)\b)\w",
             Weight.POSSIBLE,
         ),

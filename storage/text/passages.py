@@ -20,9 +20,10 @@ from storage.text.quotes import GAP
 from storage.text.sentences import Span, sentence_breaks
 from storage.text.terms import FULL_TEXT_BYTES, full_text_part, has_unspaced
 
-PASSAGE_CHARS: Final = 500
-LONGEST_UNIT_CHARS: Final = 240
-"""A longer sentence, as in dictated text, is divided."""
+PASSAGE_BYTES: Final = 500
+"""In UTF-8, which is closer to the cost in tokens: 500 Chinese characters would fill a context."""
+LONGEST_UNIT: Final = 0.48
+"""A sentence with more than this share of a passage, as in dictated text, is divided."""
 SHORTEST_UNIT_CHARS: Final = 6
 """A shorter one, such as the "2." of a list, is joined to the next."""
 READ_CHARS: Final = 16_000
@@ -103,20 +104,22 @@ def most_matching(
 
 
 def best_passage(text: str, keywords: Sequence[Keyword], required: Sequence[Span] = ()) -> Passage:
-    """Up to PASSAGE_CHARS of a text, with the gaps marked; the start if no keyword occurs.
+    """About PASSAGE_BYTES of a text, with the gaps marked; the start if no keyword occurs.
 
     The `required` parts are always included. They leave at least half of the room to the others.
     """
-    searched = plain(full_text_part(text))
+    searched = plain(full_text_part(text)).lower()  # `plain` only knows Latin letters
     found = [(each.share, places) for each in keywords if (places := _places(each, searched))]
-    if len(text) <= PASSAGE_CHARS:
+    if len(text[: PASSAGE_BYTES + 1].encode()) <= PASSAGE_BYTES:
         return Passage(text, sum(share for share, _ in found))
     centre = max(found, key=lambda each: each[0] / len(each[1]))[1][0] if found else 0
     start = max(min(centre - READ_CHARS // 2, len(text) - READ_CHARS), 0)
-    units = [*_units(text, start, min(start + READ_CHARS, len(text)))]
+    read = text[start : start + READ_CHARS]
+    most_chars = PASSAGE_BYTES * len(read) // len(read.encode())
+    units = [*_units(text, start, start + len(read), round(LONGEST_UNIT * most_chars))]
     scores = _scores(units, found)
     chosen = [*required]
-    room = max(PASSAGE_CHARS - sum(each.end - each.start for each in required), PASSAGE_CHARS // 2)
+    room = max(most_chars - sum(each.end - each.start for each in required), most_chars // 2)
     for at in sorted(range(len(units)), key=lambda at: -scores[at]):
         room -= units[at].end - units[at].start
         if room < 0:
@@ -161,14 +164,14 @@ def _is_word_part(character: str) -> bool:
     return character.islower() or character.isdigit()
 
 
-def _units(text: str, start: int, stop: int) -> Iterator[Span]:
+def _units(text: str, start: int, stop: int, most_chars: int) -> Iterator[Span]:
     """The lines and sentences of a part of a text, each with the space after it."""
     for end in (*(each.end for each in sentence_breaks(text, start, stop)), stop):
         if end - start < SHORTEST_UNIT_CHARS and end < stop:
             continue
         while start < end:
-            is_long = end - start > LONGEST_UNIT_CHARS
-            cut = cut_at_space(text, start, end, LONGEST_UNIT_CHARS // 2) if is_long else end
+            is_long = end - start > most_chars
+            cut = cut_at_space(text, start, end, most_chars // 2) if is_long else end
             yield Span(start, cut)
             start = cut
 

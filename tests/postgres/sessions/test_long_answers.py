@@ -58,6 +58,28 @@ async def test_a_passage_of_a_long_answer_is_quoted(edge, buried, prompt, needed
     assert needed in await text(edge, prompt, max_tokens=400)
 
 
+@pytest.mark.parametrize(
+    ("filler", "buried", "prompt"),
+    [
+        ("每周浇水，除草，翻堆肥，检查防鸟网。\n", "温室的钥匙在门卫那里。", "温室钥匙在哪"),
+        ("Поливайте грядки и проверяйте сетку.\n", "Ключ от теплицы у сторожа.", "где ключ?"),
+    ],
+    ids=["chinese", "russian"],
+)
+async def test_a_passage_fits_in_a_script_that_needs_many_tokens(edge, filler, buried, prompt):
+    await say(edge, DAYS[0], "plan my year", f"{filler * 12}{buried}\n{filler * 12}")
+    assert buried in await text(edge, prompt, max_tokens=450)
+
+
+async def test_the_last_answer_leaves_room_for_the_subject_of_the_prompt(edge):
+    await chatter(edge)
+    await say(edge, DAYS[2], "plan my year on the allotment", WEEKS[:750])
+    found = await text(edge, "best way to insure a canoe")
+    assert "To insure a canoe" in found
+    assert "Week 1:" in found
+    assert "Week 5:" not in found
+
+
 @pytest.mark.parametrize("owner", [{}, {"user_id": "ann"}])
 async def test_a_passage_of_a_long_note_is_quoted(edge, owner):
     note = f"{WEEKS * 5}\nThe stopcock is behind the elder bush.\n{WEEKS}"

@@ -66,6 +66,7 @@ What should I do going forward?
 I'm looking for a warm jacket.
 I'm not sure, I don't understand step 3.
 I have a question about my order.
+Can you help me with that? Here's what I have so far:
 My order is late and I need a refund.
 I love it, thanks!
 never mind

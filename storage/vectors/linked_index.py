@@ -8,11 +8,12 @@ count raises, an added label that is deleted already can stay searchable, NaN is
 from __future__ import annotations
 
 import contextlib
+import weakref
 from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import starmap
 from struct import Struct
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import hnswlib
 import numpy as np
@@ -41,6 +42,14 @@ class IndexFault(MnemeshError):
     retryable = True
 
 
+class _Search(NamedTuple):
+    """The neighbours that a search found. It does not keep the query alive."""
+
+    query: weakref.ref[NDArray[np.float32]]
+    labels: NDArray[np.int64]
+    distances: NDArray[np.float32]
+
+
 class LabelIndex:
     """Vectors by label, in slots; the capacity grows up to `limit` slots.
 
@@ -53,6 +62,7 @@ class LabelIndex:
     """
 
     is_flat = False
+    _last_search: _Search | None = None
 
     def __init__(self, dim: int, capacity: int, settings: HotSettings) -> None:
         self.capacity = capacity
@@ -205,10 +215,11 @@ class LabelIndex:
             return None
         self.hnsw.set_ef(ef)  # hnswlib searches with max(ef, k)
         try:
-            labels, _ = self.hnsw.knn_query(unit, k=min(count, self.live), num_threads=1)
+            labels, distances = self.hnsw.knn_query(unit, k=min(count, self.live), num_threads=1)
         except RuntimeError:
             return None
         found: NDArray[np.int64] = labels[0].view(np.int64)
+        self._last_search = _Search(weakref.ref(unit), found, distances[0])
         return found
 
     def vector(self, label: int) -> NDArray[np.float32] | None:
@@ -245,8 +256,24 @@ class LabelIndex:
     def _general_cosines(
         self, labels: Sequence[int], unit: NDArray[np.float32]
     ) -> dict[int, float]:
-        cosines = exact_cosines(self._general_vectors(labels), [*range(len(labels))], unit)
-        return dict(zip(labels, cosines, strict=True))
+        found = self._cosines_of_last_search(labels, unit)
+        if others := [each for each in labels if each not in found]:
+            cosines = exact_cosines(self._general_vectors(others), [*range(len(others))], unit)
+            found.update(zip(others, cosines, strict=True))
+        return found
+
+    def _cosines_of_last_search(
+        self, labels: Sequence[int], unit: NDArray[np.float32]
+    ) -> dict[int, float]:
+        """Those that `nearest` has just computed, which saves a tenth of a recall's time.
+
+        hnswlib hands out a vector only as a list of Python floats.
+        """
+        search = self._last_search
+        if search is None or search.query() is not unit:
+            return {}
+        distances = dict(zip(search.labels.tolist(), search.distances.tolist(), strict=True))
+        return {each: min(1 - distances[each], 1.0) for each in labels if each in distances}
 
     def _general_vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
         try:

@@ -25,6 +25,9 @@ SHARE_OF_SCAN: Final = 0.85
 """With `auto`, the graph must stay below this share of the scan's time, as its writes cost more."""
 SHARE_OF_RECALL: Final = 0.2
 """With `prefer_graph`, the graph may add this share to the time of a default recall."""
+SLOWDOWN_IN_RECALL: Final = 1.7
+"""A search through the graph takes so many times as long in a recall as in a trial, whose searches
+follow each other and so keep the vectors in the processor's cache."""
 QUICK_RECALL_S: Final = 0.002
 """The time of a default recall with the bundled model, including its request and its answer."""
 TIMED_RECALLS: Final = 100
@@ -119,8 +122,8 @@ class IndexChooser:
         return fixed is not None and fixed.wants_graph
 
     def allowed_seconds(self, settings: HotSettings, scan_seconds: float) -> float:
-        """How long a search through the graph may take, given the time of the scan."""
+        """How long a search through the graph may take in a trial, given the time of the scan."""
         if settings.index == "auto":
             return SHARE_OF_SCAN * scan_seconds
         recall_seconds = max(median(self.recall_seconds.copy() or [0.0]), QUICK_RECALL_S)
-        return scan_seconds + SHARE_OF_RECALL * recall_seconds
+        return scan_seconds + SHARE_OF_RECALL * recall_seconds / SLOWDOWN_IN_RECALL

@@ -120,7 +120,7 @@ def test_an_inaccurate_graph_serves_only_if_it_is_forced(monkeypatch, index, ser
 def test_slow_recalls_leave_the_graph_more_time(allow):
     allow(0.2)
     graph = new_graph()
-    for seconds in (0.010, 0.010, 2.0):
+    for seconds in (0.017, 0.017, 2.0):
         graph.note_recall_seconds(seconds)
     state = graph._state
     assert state.chooser.allowed_seconds(state.settings, 0.001) == pytest.approx(0.003)

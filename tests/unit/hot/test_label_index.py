@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from storage.hot.settings import HotSettings
-from storage.vectors.linked_index import IndexFault, LabelIndex
+from storage.vectors.linked_index import IndexFault, LabelIndex, unit_rows
 
 
 @pytest.fixture
@@ -31,6 +31,18 @@ def test_k_above_ef_returns_k(rng):
     index = LabelIndex(8, 200, HotSettings())
     index.add(range(200), rng.normal(size=(200, 8)).astype(np.float32))
     assert len(index.nearest(query(rng), 150, 10)) == 150
+
+
+def test_cosines_are_right_whatever_was_searched_before(rng):
+    vectors = unit_rows(rng.normal(size=(50, 8)), 8)
+    index = LabelIndex(8, 50, HotSettings())
+    labels = range(1, 51)  # 0 marks a free row
+    index.add(labels, vectors)
+    searched, other = vectors[:2]
+    index.nearest(searched, 5, 10)
+    for unit in (searched, other):
+        expected = dict(zip(labels, vectors @ unit, strict=True))
+        assert index.cosines(labels, unit) == pytest.approx(expected, abs=1e-6)
 
 
 def test_an_empty_index_has_no_neighbours(rng):

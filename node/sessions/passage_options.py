@@ -8,6 +8,7 @@ from typing import Final
 from node.search.recall import RecallResult
 from node.sessions.candidates import Candidates
 from node.sessions.small_talk import is_pleasantry
+from storage.text.languages import plain
 from storage.text.passages import (
     Keyword,
     Passage,
@@ -49,16 +50,19 @@ class PassageOptions:
 
     def add_matches(self, recalls: Sequence[RecallResult]) -> None:
         """Add the passages for the question of each recall."""
+        best_hits = {hit.memory.id for each in recalls for hit in each.hits[:MATCHING_TEXTS]}
         for words in dict.fromkeys(x.search.question.topic_words for x in recalls if x.search):
-            self._add_matching(words)
+            self._add_matching(words, best_hits)
 
-    def _add_matching(self, words: Sequence[Sequence[str]]) -> None:
+    def _add_matching(self, words: Sequence[Sequence[str]], best_hits: Collection[bytes]) -> None:
         """The hits of a recall would not do, since it favours short texts and the user's own."""
         candidates = self._candidates
         # Where only a quotation is offered, the rest may belong to another repository.
         whole = (at for at, text in self._quoted.items() if text == candidates.memories[at].content)
         places = sorted({*self._offered, *whole}, reverse=True)
-        texts = [candidates.memories[at].content for at in places]
+        memories = [candidates.memories[at] for at in places]
+        # "ecole" has to find "école", but removing the accents of every text would take too long.
+        texts = [plain(each.content) if each.id in best_hits else each.content for each in memories]
         keywords, found = most_matching(texts, words, MATCHING_TEXTS)
         best = [places[at] for at in found]
         for at in best:

@@ -76,6 +76,7 @@ class Values:
                 if (at := candidates.index.get(hit.memory.id)) is not None:
                     recalled[at] = max(recalled[at], weight * hit.score / best)
         meaning = np.max(meanings, axis=0) if meanings else np.zeros_like(recalled)
+        self._unlikeness = np.maximum(-meaning, 0)
         match = meaning + recalled
         self._worth = match + NEIGHBOUR * candidates.beside(match) + BY_USER * candidates.by_user
         self._recency = np.zeros_like(recalled)
@@ -100,7 +101,9 @@ class Values:
         if is_clear:
             recency[lengths > LONG_CHARS] = 0
         cost = LENGTH * np.log(np.maximum(lengths, LEAST_CHARS).astype(np.float32) + LABEL)
-        bonus = STATEMENT[weights] + KEYWORDS * shares**3 + recency
+        # A passage with the prompt's words must not suffer from the subject of the text around it.
+        for_words = (KEYWORDS + self._unlikeness[places]) * shares**3
+        bonus = STATEMENT[weights] + for_words + recency
         return np.asarray(self._worth[places] + bonus - cost, np.float32)
 
     def successor(self, at: int, among: Container[int]) -> int | None:

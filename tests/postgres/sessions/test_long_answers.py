@@ -38,6 +38,7 @@ async def chatter(edge, day=DAYS[1]):
     [
         ("## Quinces\nPick them in late October.", "when is the quince ready?", "late October"),
         ("Die Gebühr für die Parzelle beträgt 84 Euro.", "wie hoch war die Gebühr?", "84 Euro"),
+        ("La pépinière ouvre le jeudi.", "pepiniere?", "jeudi"),
         ("温室的钥匙在门卫那里。", "温室钥匙在哪", "门卫"),
         (
             "and so on " * 70 + "the shed has a red door " + "and so on " * 70,
@@ -45,7 +46,7 @@ async def chatter(edge, day=DAYS[1]):
             "red door",
         ),
     ],
-    ids=["heading", "accents", "unspaced", "dictated"],
+    ids=["heading", "accents", "typed without accents", "unspaced", "dictated"],
 )
 async def test_a_passage_of_a_long_answer_is_quoted(edge, buried, prompt, needed):
     await say(edge, DAYS[0], "plan my year on the allotment", f"{WEEKS}\n{buried}\n{WEEKS}")
@@ -69,6 +70,15 @@ async def test_a_passage_of_a_long_answer_is_quoted(edge, buried, prompt, needed
 async def test_a_passage_fits_in_a_script_that_needs_many_tokens(edge, filler, buried, prompt):
     await say(edge, DAYS[0], "plan my year", f"{filler * 12}{buried}\n{filler * 12}")
     assert buried in await text(edge, prompt, max_tokens=450)
+
+
+async def test_a_passage_is_quoted_although_its_text_is_unlike_the_prompt(edge):
+    row = "| tomato | 4 rows | 🍅🍅 weekly |"
+    table = "\n".join(f"{n} {row}" for n in range(60))
+    await say(edge, DAYS[0], row, f"{table}\n| Kohlrabi | 0715 seeds | monthly |\n{table}")
+    await say(edge, DAYS[1], *(f"{row} {n}" for n in range(60)))
+    await say(edge, DAYS[2], *(f"{row} {n}" for n in range(60, 120)))
+    assert "0715 seeds" in await text(edge, "how many kohlrabi")
 
 
 async def test_the_last_answer_leaves_room_for_the_subject_of_the_prompt(edge):

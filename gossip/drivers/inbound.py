@@ -46,6 +46,9 @@ from storage.users import check_user_id
 
 CREATED_AHEAD_MS = 86_400_000
 """How far a memory's creation time, which clients set, may be after its diff's timestamp."""
+COPY_IN_TRANSIT = timedelta(minutes=1)
+"""How long a copy may wait in queues. The ack of a later tombstone can overtake it there, so only
+an older ack shows that the sender knew of the deletion."""
 
 
 class CopyRefused(InvalidInput):
@@ -229,8 +232,9 @@ async def classify_refusal(
         return Refusal.FENCED
     if isinstance(error, Outdated):
         return Refusal.OUTDATED
+    sent_after = replica.node.wall() - COPY_IN_TRANSIT
     if sender is not None and await replica.db.read(
-        tombstones.acked_by, inbound.record.memory, sender
+        tombstones.acked_by, inbound.record.memory, sender, sent_after
     ):
         replica.record(sender, PeerEvent.SERVED_TOMBSTONED)
         return Refusal.SERVED_TOMBSTONED

@@ -277,9 +277,9 @@ async def after(
     ]
 
 
-async def acked_by(tx: Tx, memory_id: MemoryId, peer: NodeId) -> bool:
-    """Whether a peer acknowledged the tombstone of a memory."""
-    return bool(await tx.fetchval(SQL.acked_by, id=memory_id, peer=peer))
+async def acked_by(tx: Tx, memory_id: MemoryId, peer: NodeId, before: datetime) -> bool:
+    """Whether a peer acknowledged the tombstone of a memory before that time."""
+    return bool(await tx.fetchval(SQL.acked_by, id=memory_id, peer=peer, before=before))
 
 
 async def count_pending(tx: Tx) -> int:

@@ -192,11 +192,13 @@ ORDER BY recv_seq LIMIT :limit;
 
 -- name: acked_by
 -- Whether a peer has a tombstone: it acknowledged the frame, or synced past its `recv_seq`.
-SELECT EXISTS (SELECT FROM outbox o
-               WHERE o.topic = 'gossip.tombstone' AND o.peer = :peer AND o.subject = :id AND o.state = 'done')
-    OR EXISTS (SELECT FROM tombstones t JOIN sync_marks s
-                   ON s.project_id = t.project_id AND s.acked_recv_seq >= t.recv_seq
-               WHERE t.memory_id = :id AND t.wire IS NOT NULL AND s.peer_id = :peer);
+-- That must precede the given time. A sync has no time of its own, so the tombstone's stands in for it.
+SELECT coalesce(
+    (SELECT o.state = 'done' AND o.done_at < :before FROM outbox o
+     WHERE o.topic = 'gossip.tombstone' AND o.peer = :peer AND o.subject = :id),
+    EXISTS (SELECT FROM tombstones t JOIN sync_marks s
+                ON s.project_id = t.project_id AND s.acked_recv_seq >= t.recv_seq
+            WHERE t.memory_id = :id AND t.wire IS NOT NULL AND s.peer_id = :peer AND t.created_at < :before));
 
 -- name: count_pending
 -- Tombstones that at least one peer has not acknowledged.

@@ -487,6 +487,13 @@ async def test_a_peer_that_served_what_it_knew_was_forgotten_loses_score(link: H
         f" VALUES ('gossip.tombstone', {lit(m.id)}, {lit(body.memory)}, '\\x00', 2, now(), now(),"
         " 'done')"
     )
+    # Copies that were on their way when the peer acknowledged the tombstone cost nothing.
+    of_memory = f"WHERE subject = {lit(body.memory)}"
+    await a.change(f"UPDATE outbox SET done_at = '{a.mesh.replica.node.wall()}' {of_memory}")
+    for number in range(8):
+        ack = await link.copy(await link.body(f"{number} roses", memory=body.memory))
+        assert (ack.status, ack.reason) == (AckStatus.REFUSED, "tombstoned")
+    await a.change(f"UPDATE outbox SET done_at = done_at - interval '2 minutes' {of_memory}")
     third = await link.body("third roses", memory=body.memory)
     ack = await link.copy(third)
     assert (ack.status, ack.reason) == (AckStatus.REFUSED, "served_tombstoned")

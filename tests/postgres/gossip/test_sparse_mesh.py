@@ -183,6 +183,13 @@ async def test_a_question_reaches_a_member_whose_link_is_just_closing(town, monk
 
 
 async def _refutes_a_lie(here: MeshNode, liar: MeshNode, accused: MeshNode) -> None:
+    async def heeds_a_doubt() -> bool:
+        """The detector learns of a closed link a moment later, and ignores a repeated doubt."""
+        liveness = here.mesh.members.liveness
+        presence = liveness.presence(accused.id)
+        return accused.id not in liveness._links and presence is not None and not presence.suspect
+
+    await until(heeds_a_doubt, "the detector has no link to the accused")
     known, channel = (
         here.mesh.members.liveness.presence(accused.id),
         here.mesh.members.channel(liar.id),

@@ -55,7 +55,7 @@ class PassageOptions:
             self._add_matching(words, best_hits)
 
     def _add_matching(self, words: Sequence[Sequence[str]], best_hits: Collection[bytes]) -> None:
-        """The hits of a recall would not do, since it favours short texts and the user's own."""
+        """Search all offered texts, since a recall favours short ones and the user's own."""
         candidates = self._candidates
         # Where only a quotation is offered, the rest may belong to another repository.
         whole = (at for at, text in self._quoted.items() if text == candidates.memories[at].content)

@@ -39,7 +39,7 @@ NEWEST: Final = 4.0
 NEWEST_DECAY: Final = 0.8
 """Each earlier turn has this share of the next one's bonus."""
 LONG_CHARS: Final = 600
-"""More than a passage with its marks."""
+"""The length above which a text can lose its bonus for being recent. Most passages are shorter."""
 ALIKE: Final = 0.2
 """The cosine from which a later text may update an earlier one."""
 FEW: Final = 10

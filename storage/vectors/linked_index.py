@@ -265,9 +265,9 @@ class LabelIndex:
     def _cosines_of_last_search(
         self, labels: Sequence[int], unit: NDArray[np.float32]
     ) -> dict[int, float]:
-        """Those that `nearest` has just computed, which saves a tenth of a recall's time.
+        """The cosines that `nearest` has just computed for the same query.
 
-        hnswlib hands out a vector only as a list of Python floats.
+        Computing them again is slow, since hnswlib returns each vector as a list of Python floats.
         """
         search = self._last_search
         if search is None or search.query() is not unit:

@@ -1,8 +1,4 @@
-"""Starts sessions, appends their turns and ends them.
-
-Turns are committed before the session's row. If the node stops in between, the next append takes
-its position from the turns, so nothing is lost or stored twice.
-"""
+"""Starts sessions, appends their turns and ends them."""
 
 from __future__ import annotations
 
@@ -22,10 +18,12 @@ from node.memory.context import WriteContext
 from node.memory.forget import forget_matching
 from node.memory.writing.drafts import MAX_LABEL, Draft
 from node.memory.writing.late_writes import marks_of
-from node.memory.writing.remember import MAX_BATCH, Turn, remember, remember_conversation
+from node.memory.writing.remember import MAX_BATCH, Turn, remember, turn_drafts
 from node.sessions import summaries
+from node.sessions.endings import Endings, Guess
 from node.sessions.history import Continuation, Fate
-from node.sessions.stored_history import compare, message_of
+from node.sessions.stored_history import Comparison, compare, message_of
+from node.sessions.turn_commits import TurnCommits
 from storage.content import normal_label
 from storage.errors import InvalidInput, NotFound, ScopeErased
 from storage.filters import REPOSITORY, Filters, repository_of
@@ -37,7 +35,7 @@ from storage.rows.deletion import earlier_rows, removal_marks, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 from storage.rows.memory import sessions
-from storage.rows.memory.sessions import LoggedContext, Session, SessionKey
+from storage.rows.memory.sessions import Activity, LoggedContext, Session, SessionKey
 
 IDLE: Final = timedelta(hours=1)
 """A session without activity for this long is ended; its next turn reopens it."""
@@ -81,12 +79,13 @@ class Sessions:
         self._recording = trio.Lock()
         self._known: dict[int, Session] = {}
         """Recent rows by the hash of their key, without anything that names a user."""
+        self._endings = Endings()
+        self._commits = TurnCommits(context)
         self.on_end: list[Callable[[Session], Awaitable[None]]] = []
         """Called each time that an open session has ended."""
 
     def _lock(self, key: SessionKey) -> trio.Lock:
-        named = SessionKey(key.agent_id, key.project_id, key.user_id, key.key)
-        return self._locks.setdefault(named, trio.Lock())
+        return self._locks.setdefault(SessionKey(*key.identity), trio.Lock())
 
     async def get(self, key: SessionKey) -> Session:
         """Raises NotFound."""
@@ -97,7 +96,7 @@ class Sessions:
 
     def last_known(self, key: SessionKey) -> Session | None:
         """The row as this process last saw it. The caller checks that its last turn is current."""
-        known = self._known.get(_hash(key))
+        known = self._known.get(hash(key.identity))
         return known and msgspec.structs.replace(known, user_id=key.user_id, key=key.key)
 
     async def read(self, key: SessionKey, *, keep: bool) -> Session | None:
@@ -110,7 +109,7 @@ class Sessions:
         return session
 
     def _keep(self, session: Session) -> None:
-        self._known.pop(number := _hash(session), None)
+        self._known.pop(number := hash(session.identity), None)
         self._known[number] = msgspec.structs.replace(session, user_id=None, key="", harness=None)
         if len(self._known) > MAX_KNOWN:
             del self._known[next(iter(self._known))]
@@ -127,7 +126,10 @@ class Sessions:
 
         Raises NotHome and ScopeErased, also if `at` is before an erasure, unless it is `imported`.
         """
-        return await self._context.db.transact(self._open, key, harness, at, None, imported)
+        session = await self._context.db.transact(self._open, key, harness, at, imported)
+        if not session.next_position:
+            self._endings.note(key, 0)
+        return session
 
     async def check_captured(self, key: SessionKey, at: datetime) -> None:
         """Raises ScopeErased for an event from before an erasure of the session's owner or user."""
@@ -140,7 +142,6 @@ class Sessions:
         key: SessionKey,
         harness: str | None,
         at: datetime | None,
-        end: int | None,
         imported: bool,
     ) -> Session:
         scopes = self._context.node.scopes
@@ -148,10 +149,10 @@ class Sessions:
         if at is not None and not imported:
             await earlier_rows.check(tx, scopes.handle_key, _captured(key, at))
         await user_scopes.check_writable(tx, key.agent_id, key.project_id, key.user_id)
-        if end is None:
-            end = await sessions.next_position(tx, key)
-        name = normal_label(harness or "", "harness") or None
-        return await sessions.open_session(tx, key, at or self._context.now(), name, end)
+        end = await sessions.next_position(tx, key)
+        activity = Activity(key, at or self._context.now(), _harness_name(harness), end)
+        (session,) = await sessions.open_sessions(tx, [activity])
+        return session
 
     async def append(
         self,
@@ -179,31 +180,78 @@ class Sessions:
             draft = replace(draft, captured_at=min(times, default=None))
         draft = replace(draft, sequence=key.key, abandons=True)
         given = [message_of(turn) for turn in turns]
+        at = (turns[-1].created_at if turns else None) or context.now()
+        activity = Activity(key, at, _harness_name(harness), 0)
         async with self._lock(key):
-            end, found = await context.db.read(
-                compare, context, key, draft, given, position, imported=imported
+            done = None
+            guess = self._endings.take_guess(key, given, position)
+            if guess is not None and len(guess.new) <= MAX_BATCH:
+                done = await self._append_as_guessed(activity, draft, turns, guess)
+            if done is None:
+                found = await context.db.read(
+                    compare, context, key, draft, given, position, imported=imported
+                )
+                done = await self._append_as_compared(activity, draft, turns, found)
+                if done is None:
+                    fates = Counter(found.continuation.fates)
+                    has_erased = bool(erased or fates["erased"])
+                    session = await self._unchanged(activity, turns, has_erased, imported)
+                    done = Appended(session, (), fates)
+                elif not found.has_removals:  # else every guess would fail
+                    self._endings.note(key, done.session.next_position, given[-1])
+        done.fates["erased"] += erased
+        return done
+
+    async def _append_as_guessed(
+        self, activity: Activity, draft: Draft, turns: Sequence[Turn], guess: Guess
+    ) -> Appended | None:
+        """None if the guess turns out to be wrong."""
+        end = guess.end + len(guess.new)
+        drafts = turn_drafts(draft, turns[len(guess.known) :], activity.key.key, guess.end)
+        committed = await self._commits.store(activity._replace(next_position=end), drafts, guess)
+        if committed is None:
+            return None
+        session, stored = committed
+        self._keep(session)
+        self._endings.note(session, end, guess.new[-1])
+        fates = Counter[Fate]({"known": len(guess.known), "new": len(guess.new)})
+        return Appended(session, stored, fates)
+
+    async def _append_as_compared(
+        self, activity: Activity, draft: Draft, turns: Sequence[Turn], comparison: Comparison
+    ) -> Appended | None:
+        """None if no turn is new."""
+        key = activity.key
+        found = comparison.continuation
+        if "new" not in found.fates:
+            return None
+        abandoned: list[MemoryId] = []
+        if found.position < comparison.end:
+            db = self._context.db
+            abandoned = await db.transact(_rewind, key, self._mark(key), found.position)
+        stored: list[Memory] = []
+        for first, batch in _new_batches(turns, found):
+            common = draft if stored else replace(draft, replaces=tuple(abandoned))
+            committed = await self._commits.store(
+                activity._replace(next_position=first + len(batch)),
+                turn_drafts(common, batch, key.key, first),
             )
-            fates = Counter(found.fates)
-            fates["erased"] += erased
-            if not fates["new"]:
-                if session := await context.db.read(sessions.get, key):
-                    return Appended(session, (), fates)
-                if fates["erased"]:
-                    raise ScopeErased("the session was forgotten after this was written")
-            abandoned: list[MemoryId] = []
-            if found.position < end:
-                abandoned = await context.db.transact(_rewind, key, self._mark(key), found.position)
-            stored: list[Memory] = []
-            for first, batch in _new_batches(turns, found):
-                replaces = () if stored else tuple(abandoned)
-                common = replace(draft, position=first, replaces=replaces)
-                done = await remember_conversation(context, common, batch)
-                stored += done.turns
-                end = done.next_position
-            at = turns[-1].created_at if turns else None
-            session = await context.db.transact(self._open, key, harness, at, end, imported)
+            assert committed is not None  # only a guess can be wrong
+            session, memories = committed
+            stored += memories
             self._keep(session)
-        return Appended(session, stored, fates, len(abandoned))
+        return Appended(session, stored, Counter(found.fates), len(abandoned))
+
+    async def _unchanged(
+        self, activity: Activity, turns: Sequence[Turn], has_erased: bool, imported: bool
+    ) -> Session:
+        """The session of an append without new turns, which still starts it if necessary."""
+        if session := await self._context.db.read_committed(sessions.get, activity.key):
+            return session
+        if has_erased:
+            raise ScopeErased("the session was forgotten after this was written")
+        said_at = turns[-1].created_at if turns else None
+        return await self.start(activity.key, activity.harness, said_at, imported=imported)
 
     def _mark(self, key: SessionKey) -> bytes:
         return marks_of(self._context, key.agent_id, key.user_id).session(key.key)
@@ -266,7 +314,7 @@ class Sessions:
         try:
             await context.db.transact(sessions.mark_summarised, session.id)
         finally:
-            self._known.pop(_hash(session), None)
+            self._known.pop(hash(session.identity), None)
         return stored.memory
 
     async def end(self, key: SessionKey, at: datetime | None = None) -> Session:
@@ -326,8 +374,8 @@ class Sessions:
                 raise
 
 
-def _hash(key: SessionKey) -> int:
-    return hash((key.agent_id, key.project_id, key.user_id, key.key))
+def _harness_name(harness: str | None) -> str | None:
+    return normal_label(harness or "", "harness") or None
 
 
 def _captured(key: SessionKey, at: datetime) -> EarlierRow:

@@ -30,6 +30,7 @@ class Comparison(NamedTuple):
 
     end: int
     continuation: Continuation
+    has_removals: bool = False
 
 
 def message_of(turn: Turn) -> Message:
@@ -89,7 +90,8 @@ async def compare(
     unseen = [each for each in forgotten if draft.seen is not None and each.stamp >= draft.seen]
     if new and new <= {each.digest for each in unseen}:
         raise late_writes.late_write(context, max(each.stamp for each in unseen))
-    return Comparison(end, found)
+    has_removals = has_forgotten or erased_stamp is not None or any(x.is_removed for x in rows)
+    return Comparison(end, found, has_removals)
 
 
 async def _are_all_new(

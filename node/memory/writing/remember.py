@@ -86,13 +86,13 @@ async def remember_each(
     `is_dropped` is called with a position when its commit begins; it must not block. A dropped
     draft is not stored and has no result.
     """
-    if _has_long(drafts):  # in a commit of their own, which no other caller waits for
+    if has_long(drafts):  # in a commit of their own, which no other caller waits for
         async with context.long_texts.take(drafts[0].agent_id):
             return await _remember_each(context, drafts, is_dropped, GroupCommit())
     return await _remember_each(context, drafts, is_dropped, context.commits)
 
 
-def _has_long(drafts: Sequence[Draft]) -> bool:
+def has_long(drafts: Sequence[Draft]) -> bool:
     """Whether a text, or all of a batch, is long enough to delay other requests."""
     return sum(len(draft.content) for draft in drafts) > LONG_BATCH or any(
         len(draft.content) > LONG_TEXT
@@ -105,7 +105,7 @@ def long_text_lock(
     context: WriteContext, drafts: Sequence[Draft]
 ) -> AbstractAsyncContextManager[None]:
     """A lock that serialises the storing of long texts; a no-op for short ones."""
-    return context.long_texts.take(drafts[0].agent_id) if _has_long(drafts) else nullcontext()
+    return context.long_texts.take(drafts[0].agent_id) if has_long(drafts) else nullcontext()
 
 
 async def _remember_each(
@@ -319,7 +319,14 @@ async def _remember_whole(
     if refused:
         raise refused[min(refused)]
     written = await write_batch(context, list(prepared.values()), whole=True)
-    outcomes = dict(enumerate(await publish(context, written)))
+    return await merged_results(context, prepared, await publish(context, written))
+
+
+async def merged_results(
+    context: WriteContext, prepared: Mapping[int, PreparedDraft], published: Sequence[Outcome]
+) -> tuple[RememberResult, ...]:
+    """The results of a whole batch after `merge_equal`. Raises the first error."""
+    outcomes = dict(enumerate(published))
     outcomes |= await merge_equal(context, prepared, outcomes)
     results: list[RememberResult] = []
     for outcome in outcomes.values():
@@ -383,6 +390,19 @@ async def remember_conversation(
         lambda name: turn_source(name, start),
         lambda stored: not includes(_turn_metadata(draft, turns[start]), stored),
     )
+    drafts = turn_drafts(draft, turns, sequence, first)
+    async with long_text_lock(context, drafts):
+        results = await _remember_whole(context, drafts)
+    return Conversation(
+        sequence,
+        first + len(turns),
+        tuple(result.memory for result in results),
+        sum(result.deduped for result in results),
+    )
+
+
+def turn_drafts(draft: Draft, turns: Sequence[Turn], sequence: str, first: int) -> list[Draft]:
+    """The drafts of turns from the position `first` on, with the common fields of `draft`."""
     drafts = [
         replace(
             draft,
@@ -399,15 +419,9 @@ async def remember_conversation(
         for position, turn in enumerate(turns, first)
         if turn.text.strip()
     ]
-    drafts[1:] = [replace(each, replaces=()) for each in drafts[1:]]
-    async with long_text_lock(context, drafts):
-        results = await _remember_whole(context, drafts)
-    return Conversation(
-        sequence,
-        first + len(turns),
-        tuple(result.memory for result in results),
-        sum(result.deduped for result in results),
-    )
+    if draft.replaces:
+        drafts[1:] = [replace(each, replaces=()) for each in drafts[1:]]
+    return drafts
 
 
 def turn_source(sequence: str, position: int) -> str:

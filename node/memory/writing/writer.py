@@ -8,7 +8,8 @@ it loses nothing, since all three recover from the rows.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import TypeAlias, TypeGuard
@@ -143,9 +144,16 @@ async def write_batch(
 
     With `whole` the batch is atomic: the first error is raised and nothing is stored.
     """
+    async with writing(context, batch):
+        return await context.db.transact(_transaction, context, batch, whole)
+
+
+@asynccontextmanager
+async def writing(context: WriteContext, batch: Sequence[PreparedDraft]) -> AsyncIterator[None]:
+    """Surround a transaction with `store_batch`, whose outcome may stay unknown. Raises NoSpace."""
     context.db.check_space()
     try:
-        return await context.db.transact(_transaction, context, batch, whole)
+        yield
     except CommitUnknown:
         context.residency.state.mark_cold()
         if replaced := [one for each in batch for one in each.draft.replaces]:

@@ -33,6 +33,11 @@ class SessionKey(msgspec.Struct, frozen=True):
     user_id: str | None
     key: str
 
+    @property
+    def identity(self) -> tuple[AgentId, ProjectId | None, str | None, str]:
+        """The same for a key and for the row of its session."""
+        return self.agent_id, self.project_id, self.user_id, self.key
+
 
 class Session(SessionKey, frozen=True):
     """A row of `sessions`."""
@@ -62,6 +67,26 @@ class Fingerprint(msgspec.Struct, frozen=True):
     said_at: datetime | None
     is_removed: bool
     stamp: Hlc  # when it was stored, or forgotten
+
+
+class Activity(NamedTuple):
+    """What a start or an append changes in the row of its session."""
+
+    key: SessionKey
+    at: datetime
+    harness: str | None
+    next_position: int
+
+
+class StoredEnding(NamedTuple):
+    """The last turns of a session; the three lists have an entry for each."""
+
+    next_position: int | None
+    """None if the session has no row."""
+    has_removals: bool
+    positions: list[int]
+    digests: list[bytes | None]
+    speakers: list[str | None]
 
 
 class PageCursor(NamedTuple):
@@ -105,14 +130,36 @@ async def get(tx: Tx, key: SessionKey) -> Session | None:
     return Session(**dict(rows[0])) if rows else None
 
 
-async def open_session(
-    tx: Tx, key: SessionKey, at: datetime, harness: str | None, next_position: int
-) -> Session:
-    """Create or reopen a session. The caller has checked that its owner accepts writes."""
-    (row,) = await tx.fetch(
-        SQL.open, **_named(key), at=at, harness=harness, next_position=next_position
+def _arrays(keys: Sequence[SessionKey]) -> dict[str, Any]:
+    return {
+        "agent_ids": [each.agent_id for each in keys],
+        "project_ids": [each.project_id for each in keys],
+        "user_ids": [each.user_id for each in keys],
+        "keys": [each.key for each in keys],
+    }
+
+
+async def open_sessions(tx: Tx, activities: Sequence[Activity]) -> list[Session]:
+    """Create or reopen distinct sessions. The caller has checked that the owners accept writes."""
+    rows = await tx.fetch(
+        SQL.open,
+        **_arrays([each.key for each in activities]),
+        harnesses=[each.harness for each in activities],
+        times=[each.at for each in activities],
+        next_positions=[each.next_position for each in activities],
     )
-    return Session(**dict(row))
+    opened = [Session(**dict(row)) for row in rows]
+    by_identity = {each.identity: each for each in opened}
+    return [by_identity[each.key.identity] for each in activities]
+
+
+async def endings(
+    tx: Tx, asked: Sequence[tuple[SessionKey, bytes, int]], now: datetime
+) -> list[StoredEnding]:
+    """How sessions end, given the key, the removal mark and the first wanted position of each."""
+    keys, marks, firsts = zip(*asked, strict=True)
+    rows = await tx.fetch(SQL.endings, **_arrays(keys), marks=marks, firsts=firsts, now=now)
+    return [StoredEnding(*row) for row in rows]
 
 
 async def close(tx: Tx, session_id: bytes, at: datetime, extract: Sequence[int]) -> Session | None:
@@ -241,8 +288,7 @@ async def drop_empty(tx: Tx, removal: Removal, limit: int) -> int:
 
 async def insert_contexts(tx: Tx, contexts: Sequence[LoggedContext]) -> None:
     """Record contexts, without the sessions and memories that were deleted meanwhile."""
-    for each in contexts:
-        await tx.execute(SQL.insert_context, **msgspec.structs.asdict(each))
+    await tx.executemany(SQL.insert_context, map(msgspec.structs.asdict, contexts))
 
 
 async def contexts(

@@ -8,9 +8,12 @@ WHERE agent_id = :agent_id AND key = :key
   AND project_id IS NOT DISTINCT FROM :project_id::bytea;
 
 -- name: open
--- Create a session, or reopen the one with this key.
+-- Create sessions, or reopen those with these keys. Arrays come from sub-selects, so that one plan serves all lengths.
 INSERT INTO sessions AS s (id, agent_id, project_id, user_id, key, harness, started_at, active_at, next_position)
-VALUES (uuid_send(gen_random_uuid()), :agent_id, :project_id, :user_id, :key, :harness, :at, :at, :next_position)
+SELECT uuid_send(gen_random_uuid()), agent_id, project_id, user_id, key, harness, at, at, next_position
+FROM unnest((SELECT :agent_ids::bytea[]), (SELECT :project_ids::bytea[]), (SELECT :user_ids::text[]),
+            (SELECT :keys::text[]), (SELECT :harnesses::text[]), (SELECT :times::timestamptz[]),
+            (SELECT :next_positions::integer[])) AS given (agent_id, project_id, user_id, key, harness, at, next_position)
 ON CONFLICT (agent_id, key, user_id, project_id) DO UPDATE
 SET harness = coalesce(excluded.harness, s.harness), started_at = least(s.started_at, excluded.started_at),
     active_at = greatest(s.active_at, excluded.active_at), ended_at = NULL,
@@ -92,6 +95,30 @@ FROM (VALUES (0, :unread_from::integer - 1), (:unread_to::integer, 2147483647)) 
     OFFSET 0
 ) turn
 WHERE is_removed OR NOT is_abandoned;
+
+-- name: endings
+-- For each session its next position, whether it has lost turns, and its turns from a position on, without the
+-- abandoned ones. IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.
+SELECT (SELECT next_position FROM sessions s
+        WHERE s.agent_id = e.agent_id AND s.key = e.key AND s.project_id IS NOT DISTINCT FROM e.project_id
+          AND (s.user_id = e.user_id OR (s.user_id IS NULL AND e.user_id IS NULL))),
+       coalesce(turns.has_removed, false)
+           OR EXISTS (SELECT FROM removal_marks r WHERE r.mark = e.mark OFFSET 0)
+           OR EXISTS (SELECT FROM forgotten_texts f WHERE f.session_mark = e.mark AND f.turn_mark IS NOT NULL OFFSET 0),
+       coalesce(turns.positions, '{}'), coalesce(turns.digests, '{}'), coalesce(turns.speakers, '{}')
+FROM unnest((SELECT :agent_ids::bytea[]), (SELECT :project_ids::bytea[]), (SELECT :user_ids::text[]),
+            (SELECT :keys::text[]), (SELECT :marks::bytea[]), (SELECT :firsts::integer[]))
+     WITH ORDINALITY AS e (agent_id, project_id, user_id, key, mark, first, number)
+CROSS JOIN LATERAL (
+    SELECT array_agg(position ORDER BY position) AS positions, array_agg(who ORDER BY position) AS speakers,
+           array_agg(CASE WHEN source_type = 'turn' THEN substring(source_digest FOR 8) END ORDER BY position) AS digests,
+           bool_or(deleted_at IS NOT NULL OR expires_at <= :now) AS has_removed
+    FROM memories m
+    WHERE sequence = e.key AND user_key(m.user_id) = user_key(e.user_id) AND position >= e.first
+      AND m.agent_id IS NOT DISTINCT FROM e.agent_id AND m.project_id IS NOT DISTINCT FROM e.project_id
+      AND (coalesce(source_id, '') NOT LIKE 'abandoned:%' OR superseded_by IS NULL OR deleted_at IS NOT NULL)
+) turns
+ORDER BY e.number;
 
 -- name: last_position
 -- The position of the last stored turn.

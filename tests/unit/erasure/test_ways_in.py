@@ -33,6 +33,9 @@ CHECKED = {
     "node.sessions.spool:_apply": "node.sessions.spool:_apply node.sessions.store:append "
     "node.sessions.store:_count_erased",
     "node.sessions.store:_open": "node.sessions.store:_open",
+    "node.sessions.turn_commits:_write": "node.sessions.turn_commits:_write "
+    "node.memory.writing.writer:store_batch node.memory.writing.writer:_admit "
+    "node.memory.writing.writer:_find_erased",
     "node.search.recall_log:_insert": "node.search.recall_log:_insert",
 }
 """The ways for rows that were made earlier, each with the calls that lead to the check."""
@@ -94,7 +97,7 @@ def inserting() -> set[str]:
 @pytest.mark.slow
 def test_every_way_in_is_listed() -> None:
     doors = {*inserting(), "Draft()"}
-    assert {"memories.insert", "new_memories.insert", "sessions.open_session"} <= doors
+    assert {"memories.insert", "new_memories.insert", "sessions.open_sessions"} <= doors
     found = {
         name for name, names in functions("erasure", "gossip", "node").items() if names & doors
     }

@@ -1,0 +1,82 @@
+"""Guesses that messages simply continue their session, so that an append need not read it first.
+
+The node remembers where each recent session ends. The commit checks the guess against the rows, so
+no deletion or edit has to report here. Without a guess, or after a wrong one, `history.py` decides.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from node.sessions.history import EXCHANGE, Message
+from node.sessions.stored_history import EDGE, SLACK
+from storage.rows.memory.sessions import SessionKey, StoredEnding
+
+MAX_SESSIONS: Final = 10_000
+HINT_BYTES: Final = 2
+"""Of the digest of a session's last turn. That finds it in a list, but identifies no text."""
+
+
+class Guess(NamedTuple):
+    """The session ends at position `end` with the `known` messages, and the `new` ones follow."""
+
+    end: int
+    known: Sequence[Message]
+    new: Sequence[Message]
+
+    @property
+    def first_checked(self) -> int:
+        """The position from which the stored turns can make a difference."""
+        reach = len(self.known) + SLACK if self.known else 2 * EDGE
+        return max(self.end - reach, 0)
+
+    def holds_for(self, stored: StoredEnding) -> bool:
+        """Whether it is right, given the turns from `first_checked` on."""
+        if stored.has_removals or stored.next_position != self.end:
+            return False
+        if stored.positions != [*range(self.first_checked, self.end)]:
+            return False
+        first_known = len(stored.digests) - len(self.known)
+        if stored.digests[first_known:] != [each.text for each in self.known]:
+            return False
+        if stored.speakers[first_known:] != [each.who for each in self.known]:
+            return False
+        # Without the whole history, a stored text may mean that an earlier call is being repeated.
+        is_whole_history = len(self.known) == self.end
+        return is_whole_history or {each.text for each in self.new}.isdisjoint(stored.digests)
+
+
+class Endings:
+    """The ends of recent sessions, by a hash that names no user."""
+
+    def __init__(self) -> None:
+        self._ends: dict[int, tuple[int, bytes]] = {}
+
+    def note(self, key: SessionKey, end: int, last: Message | None = None) -> None:
+        """Remember the position after a session's last turn, and that turn if there is one."""
+        self._ends[hash(key.identity)] = (end, b"" if last is None else last.text[:HINT_BYTES])
+        if len(self._ends) > MAX_SESSIONS:
+            del self._ends[next(iter(self._ends))]
+
+    def take_guess(
+        self, key: SessionKey, given: Sequence[Message], first: int | None
+    ) -> Guess | None:
+        """A guess if at most the last exchange seems new. `first` is the caller's position."""
+        ending = self._ends.pop(hash(key.identity), None)
+        if ending is None or any(each.said_ms is not None for each in given):
+            return None
+        end, hint = ending
+        if first is not None:
+            count = end - first
+        else:
+            count = len(given)
+            while count and given[count - 1].text[:HINT_BYTES] != hint:
+                count -= 1
+        if not 0 <= count <= end or count >= len(given):
+            return None
+        new = given[count:]
+        may_be_history = not count and len(new) > EXCHANGE
+        if end and (may_be_history or any(each.is_users for each in new[1:])):
+            return None
+        return Guess(end, given[:count], new)

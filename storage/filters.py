@@ -2,7 +2,7 @@
 
 This module decides for memories in RAM. Two others have the same rules and must change with it:
 the schema's functions `memory_visible`, `memory_passes` and `in_repository` for rows, and
-`storage/cold/parts.py` for the columns of the cold index.
+`storage/filter_columns.py` with `storage/cold/parts.py` for the columns of the indexes.
 """
 
 from __future__ import annotations
@@ -75,6 +75,16 @@ class Filters:
             return self
         end = _from_ms(to_ms(self.as_of) + 1)
         return replace(self, as_of=None, until=min(self.until or end, end))
+
+    @property
+    def period_ms(self) -> tuple[int | None, int | None]:
+        """The first and the last millisecond at which a matching memory can have been created."""
+        ends = []
+        if self.until is not None:
+            ends.append(_ceil_ms(self.until) - 1)
+        if self.as_of is not None:
+            ends.append(to_ms(self.as_of))
+        return None if self.since is None else _ceil_ms(self.since), min(ends, default=None)
 
     @property
     def has_other_filters(self) -> bool:

@@ -13,6 +13,8 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
+from storage import filter_columns
+from storage.filter_columns import speaker_label
 from storage.items.values import ITEM, searched_text
 from storage.kernels.tables import Part, Table
 from storage.kernels.words import Packed
@@ -33,6 +35,7 @@ ROW: Final = np.dtype(
         ("positions", "<i4"),
         ("traits", "<u8"),  # see `storage/text/traits.py`, and below
         ("wordings", "<u8"),  # the signature of the text's content words
+        *((name, "<u8") for name in filter_columns.COLUMNS),
     ]
 )
 COLUMNS: Final[tuple[str, ...]] = ROW.names or ()
@@ -44,11 +47,10 @@ LISTED: Final = UNUSED
 OWN_WORDS: Final = UNUSED << 1
 """See `is_own_words`."""
 PINNED: Final = UNUSED << 2
-RESTATED: Final = UNUSED << 3
-ENDS_IN_QUESTION: Final = UNUSED << 4
-SPOKEN: Final = UNUSED << 5
+ENDS_IN_QUESTION: Final = UNUSED << 3
+SPOKEN: Final = UNUSED << 4
 """It has a speaker."""
-STANDING: Final = UNUSED << 6
+STANDING: Final = UNUSED << 5
 """The lowest of the bits of ANY_STANDING, which hold the `weight_of` its statements."""
 ANY_STANDING: Final = 7 * STANDING
 
@@ -66,11 +68,6 @@ def is_ordered(memory: Resident) -> bool:
 def is_listed(memory: Resident) -> bool:
     """Whether a memory is of a kind that a context shows."""
     return memory.kind is MemoryKind.CELL and (memory.details or NO_DETAILS).source_type != ITEM
-
-
-def speaker_label(who: str | None) -> int:
-    """The label of what a speaker said."""
-    return 0 if who is None else cached_key(f"who {who}")
 
 
 def sequence_label(
@@ -106,13 +103,15 @@ def _row(memory: Resident) -> tuple[int, ...]:
     if is_listed(memory):
         traits |= LISTED | OWN_WORDS * is_own_words(details) | PINNED * details.pinned
         traits |= STANDING * (weight_of(details, text) or 0)
-    traits |= RESTATED * (details.restated_ms is not None) | SPOKEN * (details.who is not None)
+    traits |= SPOKEN * (details.who is not None)
     sequence = sequence_label(memory.agent_id, details.user_id, details.sequence, details.position)
     if sequence and closing_question(text):
         traits |= ENDS_IN_QUESTION
     expires = NEVER if details.expires_ms is None else details.expires_ms
-    speaker, position = speaker_label(details.who), details.position or 0
-    return memory.created_ms, expires, speaker, sequence, position, traits, wording
+    speaker = speaker_label(details.who)
+    position = details.position or 0
+    filtered = filter_columns.columns_of(memory)
+    return memory.created_ms, expires, speaker, sequence, position, traits, wording, *filtered
 
 
 def small_part(

@@ -122,24 +122,26 @@ class ColdTier:
         for _ in range(START_PAGES):
             await self._step(self._read_page)
 
-    async def catch_up(self) -> bool:
+    async def catch_up(self, *, only_cold: bool = False) -> bool:
         """Index what this process has committed so far; False if the index cannot be searched.
 
+        A search of `only_cold` rows finds new residents in the hot graph. Those wait for the next
+        `tick`, since indexing many rows at once takes a fraction of the time.
         Raises what the database raises.
         """
         if not self.is_built or len(self._pending) > MOST_BEHIND:
             return False
         try:
-            return await self._catch_up()
+            return await self._catch_up(only_cold)
         except OSError as error:  # `tick` meets it again, and reports it
             self._damage = error
             return False
 
-    async def _catch_up(self) -> bool:
+    async def _catch_up(self, only_cold: bool) -> bool:
         writes = self._db.writes
         if self._polled_writes < writes:
             await self._step(self._poll, lambda: self._polled_writes < writes)
-        until = self._done + len(self._pending)
+        until = self._done + self._count_needed(only_cold)
         while self.is_built and self._done < until:
             if until - self._done > MOST_BEHIND or self.index.unsaved > MOST_UNSAVED:
                 return False
@@ -147,6 +149,14 @@ class ColdTier:
         if self._has_rows_to_mark():
             await self._step(self._mark, self._has_rows_to_mark)
         return self.is_built
+
+    def _count_needed(self, only_cold: bool) -> int:
+        """How many of the pending rows must be indexed before a search."""
+        if only_cold and self._pending and self._residency is not None:
+            is_resident = self._residency.graph.searcher.is_resident
+            if all(map(is_resident, self._pending)):
+                return 0
+        return len(self._pending)
 
     def _has_rows_to_mark(self) -> bool:
         """Whether a search would take long to tell the cold rows from the residents."""
@@ -158,19 +168,18 @@ class ColdTier:
         assert self.cold_marks is not None
         await trio.to_thread.run_sync(self.cold_marks.catch_up)
 
-    @property
-    def is_current(self) -> bool:
+    def _is_current(self, only_cold: bool) -> bool:
         """Whether `catch_up` has nothing to do."""
-        has_all = not self._pending and self._polled_writes >= self._db.writes and self.is_built
-        return has_all and not self._has_rows_to_mark()
+        is_polled = self._polled_writes >= self._db.writes and self.is_built
+        return is_polled and not (self._count_needed(only_cold) or self._has_rows_to_mark())
 
-    async def try_catch_up(self, seconds: float) -> bool:
+    async def try_catch_up(self, seconds: float, *, only_cold: bool = False) -> bool:
         """`catch_up` that gives False after a time, or if the database fails."""
-        if self.is_current:
+        if self._is_current(only_cold):
             return True
         try:
             with trio.move_on_after(seconds):
-                return await self.catch_up()
+                return await self.catch_up(only_cold=only_cold)
         except MnemeshError as error:
             log.debug("the cold index is behind: %s", error)
         return False
@@ -199,11 +208,14 @@ class ColdTier:
         if not is_quiet or time.monotonic() - self._polled_at >= POLL_S:
             await self._step(self._poll)
         was_built = self.is_built
-        while self._pending or not self.is_built or self._unchecked is not None:
+        until = self._done + len(self._pending)  # searches queue further rows all the time
+        while self._done < until or not self.is_built or self._unchecked is not None:
             if self.index.unsaved >= 1:
                 await self._maintain(saves=True)
                 await self._step(self._poll)
             await self._step(self._read_page)
+            if not was_built or self._count_needed(only_cold=True):
+                until = self._done + len(self._pending)
         if self._residency is not None and not self._residency.is_importing:
             await self._step(self._mark, self._has_rows_to_mark)
         if not was_built:

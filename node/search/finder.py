@@ -16,14 +16,15 @@ from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 import trio
 
 from node.search.context import SearchContext
-from node.search.prepared_query import PreparedQuery, ResidentFilter, SearchAbandoned
+from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.stages import Stages
 from storage.cold.parts import Selection, decides
 from storage.cold.segment import Damaged
+from storage.filter_columns import needs_records
 from storage.kernels.tables import Part, Scope
 from storage.kernels.words import Postings
-from storage.model import MemoryId, Resident, to_ms
+from storage.model import MemoryId, Resident
 from storage.postgres.pool import CALLER
 from storage.rows.search import cold_rows
 
@@ -47,6 +48,10 @@ class IndexFailed(Exception):
 
 class _TakesLong(Exception):
     """Ends a call on the event loop that has many records to check."""
+
+
+class _Abandoned(Exception):
+    """Ends the thread of a call that nothing waits for."""
 
 
 class Found(NamedTuple, Generic[T]):
@@ -91,7 +96,10 @@ class Finder:
         self._wanted, self._scored = wanted, scored
         self._now_ms = now_ms(context)
         self._passes = ResidentFilter(search, self._now_ms)
-        self._is_filtered = self._checks_records = search.filters.has_other_filters
+        self._is_filtered = search.filters.has_other_filters
+        self._checks_records = self._is_filtered and needs_records(search.filters)
+        """Whether each candidate is checked, and not only the finalists."""
+        self._is_abandoned = False
         self._unread: set[MemoryId] = set()
         self._stride = 1
         self._inline_until: float | None = None
@@ -103,7 +111,7 @@ class Finder:
         lacks_words = with_words and bool(self.search.question.words) and not has_words
         if not (residency.has_cold or lacks_words):
             return True
-        self.uses_index = await self.context.cold.try_catch_up(seconds)
+        self.uses_index = await self.context.cold.try_catch_up(seconds, only_cold=not lacks_words)
         self.uses_residents = not (self.uses_index and lacks_words)
         return self.uses_index
 
@@ -151,10 +159,12 @@ class Finder:
     def _may_be_hit(self, memory: Resident | None) -> bool:
         if memory is None or self.context.residency.was_removed(memory.id):
             return False
-        return not self._checks_records or self._passes(memory)
+        return not (self._is_filtered or self._checks_records) or self._passes(memory)
 
     async def _call(self, call: Call[T]) -> _Made[T] | None:
         """One call: on the event loop, or else in a thread if it has many records to check."""
+        if self._is_abandoned:  # the deadline has passed, and the last thread may still be running
+            return None
         with suppress(_TakesLong):
             self._inline_until = time.perf_counter() + INLINE_S
             return self._call_now(call)
@@ -170,22 +180,17 @@ class Finder:
         try:
             made = await self.stages.attempt("hot", in_thread, is_timed=False)
         finally:
-            self._passes.is_needed = made is not None
+            self._is_abandoned = made is None
         return made
 
     def _call_now(self, call: Call[T]) -> _Made[T]:
-        context, filters = self.context, self.search.filters
+        context = self.context
         words = context.residency.words.postings() if self.search.question.words else ()
-        since = until = None
-        if self._is_filtered:
-            since = None if filters.since is None else to_ms(filters.since)
-            until = min(map(to_ms, filter(None, (filters.until, filters.as_of))), default=None)
         accept = self._accepts if self._checks_records else None
         searcher = context.residency.graph.searcher
         try:
             with searcher.lock:
-                parts, exact = self.parts(words), searcher.cosines_by_label
-                result, finalists = call(Scope(parts, self._now_ms, since, until, accept, exact))
+                result, finalists = call(self.scope(self.parts(words), accept))
                 is_guess = bool(self._unread)
                 records = [self.record_of(part, row) for part, row in finalists]
         except (Damaged, IndexError) as error:
@@ -194,6 +199,14 @@ class Finder:
             context.cold.report_damage(error)  # a file was changed since it was last verified
             raise IndexFailed from error
         return Found(result, records), finalists, is_guess
+
+    def scope(
+        self, parts: Sequence[Part], accept: Callable[[Part, int], bool] | None = None
+    ) -> Scope:
+        """The parts with the query's conditions on times and turns."""
+        since, until = self.search.filters.period_ms if self._is_filtered else (None, None)
+        exact = self.context.residency.graph.searcher.cosines_by_label
+        return Scope(parts, self._now_ms, since, until, accept, exact, self.search.hidden_turns)
 
     def parts(self, words: Sequence[Postings] = ()) -> list[Part]:
         """What the viewer sees of each table. Needs the graph's lock; raises Damaged."""
@@ -217,8 +230,8 @@ class Finder:
 
     def _accepts(self, part: Part, row: int) -> bool:
         """Whether a row may be a hit. Some cold ones that are yet to be read are assumed to."""
-        if not self._passes.is_needed:
-            raise SearchAbandoned
+        if self._is_abandoned:
+            raise _Abandoned
         if part.records is None:
             memory_id = part.ids[row].tobytes()
             if memory_id in self.cold or decides(self.search.filters):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 import numpy as np
@@ -26,6 +26,13 @@ Rights: TypeAlias = tuple[Viewer, bool, frozenset[AgentId]]
 """What an access mask depends on."""
 
 
+class HiddenTurns(NamedTuple):
+    """The turns of one session from a position on."""
+
+    sequence_label: int
+    first_position: int
+
+
 class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     """A checked query with its unit vector of shape (dim,); `wanted` is the number of hits."""
 
@@ -39,7 +46,9 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     degraded: tuple[str, ...] = ()
     """Says why `vector` is all zeros, if the embedder failed."""
     all_matches: bool = False
-    """See `RecallQuery`."""
+    """See `RecallQuery`, also for the next two."""
+    hidden_turns: HiddenTurns | None = None
+    is_for_chat: bool = False
 
     @property
     def text(self) -> str:
@@ -58,32 +67,22 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
 
 
 class ResidentFilter:
-    """Whether a resident may be a hit of a query; runs for each candidate.
+    """Whether a resident may be a hit of a query; runs for each candidate."""
 
-    Raises SearchAbandoned when `is_needed` was set to False.
-    """
-
-    __slots__ = ("_filters", "_now_ms", "_reader", "_superseded", "is_needed")
+    __slots__ = ("_filters", "_now_ms", "_reader", "_superseded")
 
     def __init__(self, search: PreparedQuery, now_ms: int) -> None:
         self._reader = search.viewer
         self._filters = None if search.filters is NO_FILTERS else search.filters
         self._superseded = search.superseded
         self._now_ms = now_ms
-        self.is_needed = True
 
     def __call__(self, memory: Resident) -> bool:
-        if not self.is_needed:
-            raise SearchAbandoned
         if memory.kind is MemoryKind.AGENT:  # an agent's own description
             return False
         if not visible(memory, self._reader, self._now_ms, superseded=self._superseded):
             return False
         return self._filters is None or passes(memory, self._filters)
-
-
-class SearchAbandoned(Exception):
-    """Ends the thread of a search that nothing waits for."""
 
 
 class AccessMasks:

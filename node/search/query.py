@@ -12,9 +12,7 @@ from numpy.typing import NDArray
 
 from node.embed.embedder import EmbeddingFailed, EmbeddingUnavailable, TextsRefused, client_vector
 from node.search.context import SearchContext
-from node.search.prepared_query import (
-    PreparedQuery,
-)
+from node.search.prepared_query import HiddenTurns, PreparedQuery
 from storage.content import collapse_space, normal_label
 from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS, Filters
@@ -57,6 +55,10 @@ class RecallQuery(msgspec.Struct, frozen=True, eq=False):
     """The key of the session whose checkpoint starts a traversal if the query names no entity."""
     all_matches: bool = False
     """Whether it wants every text like the query, and no other: no folding and no `link`."""
+    hidden_turns: HiddenTurns | None = None
+    """Turns that cannot be hits on this node, because the caller's model already has them."""
+    is_for_chat: bool = False
+    """Whether it serves a context that weighs the whole history itself, in RAM or cold."""
 
     @property
     def as_of(self) -> datetime | None:
@@ -92,6 +94,8 @@ async def prepare(
         query.filters,
         query.superseded,
         all_matches=query.all_matches,
+        hidden_turns=query.hidden_turns,
+        is_for_chat=query.is_for_chat,
     )
     if text and not query.fast:
         search = read_question(context, search, text, query.now, speakers)

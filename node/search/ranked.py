@@ -17,9 +17,10 @@ from node.search.hits import RecallHit, Source, scored_hit
 from node.search.prepared_query import PreparedQuery
 from node.search.ranking.reader import Reader, Weigh, candidates_for
 from node.search.stages import Stages
+from storage.cold.entries import speaker_terms
 from storage.errors import ungrouped
 from storage.hot.searcher import SPARE
-from storage.kernels.search import Ranking, rank
+from storage.kernels.search import Ranking, named_cold_speakers, rank
 from storage.kernels.tables import Scope
 from storage.kernels.vectors import nearest
 from storage.model import Resident
@@ -91,6 +92,8 @@ class Search:
             query = reader.query(context.settings, limit, depth, scope.visible, self._weigh)
             ranking = rank(scope, query)
             others = ranking.seeds if with_seeds else ranking.voices
+            if finder.uses_index and not with_seeds:
+                others = others + named_cold_speakers(scope, speaker_terms(search.text))
             return (ranking, reader.question), [*(hit[:2] for hit in ranking.hits), *others]
 
         if (found := await finder.find(call)) is None:
@@ -130,7 +133,8 @@ class Search:
             self._finder.rows, self._weigh = part, found.weigh
             # While the graph is being filled, a memory may take two places: as resident and as row.
             twice = sum(each.id in context.residency.graph for each in memories)
-            return await self._ranked(limit, depth + min(twice, depth), with_seeds=with_seeds)
+            result = await self._ranked(limit, depth + min(twice, depth), with_seeds=with_seeds)
+            return residents if result.ranking is None else result
 
         with ungrouped():
             async with trio.open_nursery() as nursery:

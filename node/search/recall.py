@@ -23,6 +23,7 @@ from node.search.reranking import rerank
 from node.search.stages import Stage, Stages
 from node.search.traversal import GraphWalk, walk_of, with_claims
 from storage.errors import ungrouped
+from storage.model import NO_DETAILS, Resident
 from storage.row_table import is_ordered
 from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memory import memory_lists
@@ -74,10 +75,15 @@ async def recall(
         result = await _answer(context, query, search, started, with_reranker)
         context.residency.graph.note_recall_seconds(time.perf_counter() - started)
     residency = context.residency
-    if cold := [hit.memory.id for hit in result.hits if hit.tier == "cold"]:
-        residency.want(cold)
+    if cold := [hit.memory for hit in result.hits if hit.tier == "cold"]:
+        # Loading a history costs more than the next prompts would save.
+        residency.want(each.id for each in cold if not (query.is_for_chat and _is_turn(each)))
     residency.graph.touch([hit.memory.id for hit in result.hits], now_ms(context))
     return result
+
+
+def _is_turn(memory: Resident) -> bool:
+    return is_ordered(memory) and (memory.details or NO_DETAILS).who is not None
 
 
 async def _nearest(context: SearchContext, search: PreparedQuery, started: float) -> RecallResult:
@@ -159,6 +165,8 @@ async def _final(
 
     def final(found: SearchResult) -> FinalHits:
         fold = not search.all_matches and found.ranking is not None and found.ranking.may_fold
+        if search.is_for_chat and all(_is_turn(hit.memory) for hit in found.hits):
+            fold = False  # every turn is a candidate of the context, so none can crowd out another
         return final_hits(found.hits, found.question, context.settings, limit, fold=fold)
 
     found = await searching.ranked(limit, ranked_depth(search.question, limit))
@@ -216,6 +224,7 @@ def _names_another(
     if not ((others := speakers - search.question.speakers) and search.text):
         return False
     words = {*name_words(search.text), *USERS}
+    others -= context.residency.graph.searcher.speakers(words, context.masks.of(search))
     if all(words.isdisjoint(name_words(who)) for who in others):
         return False
     question = read_question(context, search, search.text, now, speakers).question

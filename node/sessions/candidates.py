@@ -1,21 +1,20 @@
-"""The memories among which a context chooses, as the columns of their rows. No IO.
-
-They are a person's history, and whatever a recall or the profile adds to it. The history of a user
-is all of their memories; that of an agent without users is its conversations. A text is read only
-when its traits leave a question open, or when it may enter the context.
-"""
+"""The memories that one context chooses from, as columns. No IO."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from collections.abc import Container, Mapping, Sequence
+from itertools import compress
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
-from storage import row_table
+from storage import filter_columns, row_table
+from storage.filter_columns import Condition
 from storage.model import MemoryId, Resident, Viewer
-from storage.rows.memory.sessions import SessionKey
+from storage.rows.memory.sessions import Session
+from storage.rows.memory.standing import MOST_STATEMENTS
+from storage.text.question import Words
 from storage.text.quotes import ANSWER, GAP, closing_question, is_short
 from storage.text.traits import LENGTH
 
@@ -26,97 +25,191 @@ Mask: TypeAlias = NDArray[np.bool_]
 NONE: Final = -1
 
 
-class Candidates:
-    """Memories in the order in which they were said. Arrays have one row for each.
+class Columns(NamedTuple):
+    """What the indexes know about some memories, in the order of their creation."""
 
-    `pinned` may be in the profile as they are, and `stating` if their statements say so.
+    ids: Sequence[MemoryId]
+    records: Sequence[Resident | None]
+    """None for a memory whose text is only in PostgreSQL."""
+    rows: Mapping[str, NDArray[Any]]
+    """The columns of `storage/row_table.py`, by name."""
+    codes: NDArray[np.int8]
+    scales: Floats
+    """A vector is its code times its scale, which is 0 for a hit that only other nodes store."""
+    words_held: Mapping[Words, Mask]
+    """For the words of each question, a matrix with a row for each word."""
+
+    def taken(self, places: Places) -> Columns:
+        """The columns of the memories at these places."""
+        return Columns(
+            [self.ids[at] for at in places],
+            [self.records[at] for at in places],
+            {name: values[places] for name, values in self.rows.items()},
+            self.codes[places],
+            self.scales[places],
+            {words: held[:, places] for words, held in self.words_held.items()},
+        )
+
+
+class Candidates:
+    """Arrays with one row for each memory, and the records of the few that were read.
+
+    The `given` memories count as read. Work in a `repository` has its own standing statements.
     """
 
     def __init__(
         self,
-        memories: Sequence[Resident],
-        rows: row_table.Described,
-        vectors: Floats,
+        columns: Columns,
         viewer: Viewer,
-        pinned: Sequence[Resident],
-        stating: set[MemoryId],
+        given: Mapping[MemoryId, Resident],
+        repository: str | None,
     ) -> None:
-        stated = rows["created"].copy()
-        for at in np.flatnonzero(rows["traits"] & row_table.RESTATED).tolist():
-            stated[at] = memories[at].stated_ms
-        order = np.lexsort((rows["positions"], rows["sequences"], stated))
-        self._rows = rows = rows[order]
-        self.memories = memories = [memories[at] for at in order.tolist()]
-        self.index = {each.id: at for at, each in enumerate(memories)}
-        self.vectors: Floats = vectors[order]
-        """Zeros for a hit that only other nodes store."""
-        self.pinned = pinned
-        self.with_statements = [self.index[each] for each in stating if each in self.index]
-
-        agent_id, user_id, traits = viewer.agent_id, viewer.user_id, rows["traits"]
-        of_agent = np.array([each.agent_id == agent_id for each in memories], np.bool_)
-        of_user = np.array(
-            [(each.details and each.details.user_id) == user_id for each in memories], np.bool_
-        )
-        self.is_own: Mask = of_agent & of_user
+        self.columns = columns
+        self.count = len(columns.ids)
+        rows = columns.rows
+        traits = rows["traits"]
+        of_user = self._meeting(filter_columns.HAS_USER.one_of([viewer.user_id is not None]))
+        self.is_own: Mask = of_user & self._meeting(filter_columns.AGENT.one_of([viewer.agent_id]))
         self.is_turn: Mask = (rows["speakers"] != 0) & (rows["sequences"] != 0)
-        self.is_history: Mask = of_user if user_id is not None else self.is_own & self.is_turn
+        self.is_history: Mask = self.is_own & self.is_turn if viewer.user_id is None else of_user
+        self.is_pinned: Mask = traits & row_table.PINNED > 0
         self.by_user: Mask = of_user & (traits & row_table.OWN_WORDS > 0)
         self.ends_in_question: Mask = traits & row_table.ENDS_IN_QUESTION > 0
-        self.weights: list[int] = row_table.standing_weights(traits).tolist()
+        self.lengths: Places = (traits & LENGTH).astype(np.intp)
+        self.weights: Places = row_table.standing_weights(traits).astype(np.intp)
         """The `weight_of` the statements of each, or 0."""
-        self._before, self._after = self._neighbours(-1), self._neighbours(1)
-        self.before: list[int] = self._before.tolist()
-        self.after: list[int] = self._after.tolist()
-        """The indexes of the neighbouring turns."""
-        is_asking = np.append(self.ends_in_question & ~self.by_user, False)
-        is_answer = self.by_user & (traits & LENGTH <= ANSWER) & is_asking[self._before]
-        self.answers: list[int] = np.flatnonzero(is_answer).tolist()
-        """The short turns of a user that follow a question, in their order."""
-        self._questions: dict[int, str] = dict.fromkeys(self.answers, "")
 
-    def _neighbours(self, step: int) -> Places:
-        sequences = self._rows["sequences"]
-        keys = sequences + self._rows["positions"]  # a label is a hash, so that sum is one, too
-        order = keys.argsort(kind="stable")
-        found = order.take(keys[order].searchsorted(keys + step, "right") - 1)
-        is_next = (keys[found] == keys + step) & (sequences != 0) & (sequences[found] == sequences)
-        return np.where(is_next, found, NONE)
+        given_places = [*compress(range(self.count), map(given.__contains__, columns.ids))]
+        self.applies_here = np.ones(self.count, np.bool_)
+        """False for the memories of other repositories."""
+        if repository is not None:
+            self.applies_here = self._meeting(filter_columns.applies_in(repository))
+            self.applies_here[given_places] = True
+        self.previous, self.following = self._neighbours()
+        """The indexes of the neighbouring turns, or NONE."""
+        is_asking = self.ends_in_question & ~self.by_user
+        follows_question = is_asking[self.previous] & (self.previous != NONE)
+        self.is_answer: Mask = self.by_user & (self.lengths <= ANSWER) & follows_question
+        """The short turns of a user that follow a question."""
+
+        self.memories: dict[int, Resident] = {}
+        self.index: dict[MemoryId, int] = {}
+        """The memories that were read, and their indexes."""
+        self.is_read = np.zeros(self.count, np.bool_)
+        self._questions: dict[int, str | None] = {}
+        self.add_records(given_places, [columns.records[at] for at in given_places])
+        self._stated_ms = rows["created"].copy()
+        self._stated_ms[given_places] = [self.memories[at].stated_ms for at in given_places]
+        self.has_statement = self._newest_statements()
+        """Those that are in the profile if their statements say so."""
+
+    def _meeting(self, condition: Condition) -> Mask:
+        return condition.among(self.columns.rows[condition.column])
+
+    def _neighbours(self) -> tuple[Places, Places]:
+        sequences = self.columns.rows["sequences"]
+        keys = sequences + self.columns.rows["positions"]  # a label is a hash, and so is that sum
+        turns = np.flatnonzero((sequences != 0) & self.applies_here)
+        turns = turns[keys[turns].argsort(kind="stable")]
+        earlier = turns[:-1]
+        later = turns[1:]
+        are_next = keys[earlier] + 1 == keys[later]
+        previous = np.full(self.count, NONE, np.intp)
+        following = previous.copy()
+        previous[later[are_next]] = earlier[are_next]
+        following[earlier[are_next]] = later[are_next]
+        return previous, following
+
+    def _newest_statements(self) -> Mask:
+        """The newest of each weight, and the given ones. Other repositories are counted apart."""
+        found = self.is_own & (self.weights > 0) & (self.applies_here | self.by_user)
+        counts = np.bincount(self.weights[found], minlength=max(MOST_STATEMENTS) + 1)
+        for weight, most in MOST_STATEMENTS.items():
+            if counts[weight] > most:
+                for is_in_group in (self.applies_here, ~self.applies_here):
+                    older = np.flatnonzero(found & is_in_group & (self.weights == weight))[:-most]
+                    found[older] = self.is_read[older]
+        return found
+
+    def add_records(self, places: Sequence[int], records: Sequence[Resident | None]) -> None:
+        """Note the records that were read. None stands for a memory that may not be shown."""
+        for at, record in zip(places, records, strict=True):
+            if record is not None:
+                self.memories[at] = record
+                self.index[record.id] = at
+        self.is_read[[*self.memories]] = True
+        self._questions = dict.fromkeys(
+            at for at in self.read_among(self.is_answer) if self.before(at) != NONE
+        )
+
+    def read_among(self, mask: Mask) -> list[int]:
+        """The indexes of those that were read, in their order."""
+        places: list[int] = (mask & self.is_read).nonzero()[0].tolist()
+        return places
+
+    def before(self, at: int) -> int:
+        """The index of the previous turn if that was read; else NONE."""
+        other: int = self.previous.item(at)
+        return other if other in self.memories else NONE
+
+    def after(self, at: int) -> int:
+        """The index of the next turn if that was read; else NONE."""
+        other: int = self.following.item(at)
+        return other if other in self.memories else NONE
+
+    def are_later(self, places: Places, at: int) -> Mask:
+        """Which of these memories were stated after the one `at`."""
+        stated_ms = self._stated_ms[places]
+        return np.where(
+            stated_ms == self._stated_ms[at], places > at, stated_ms > self._stated_ms[at]
+        )
 
     def beside(self, values: Floats) -> Floats:
         """For each memory the value of the better neighbouring turn, or 0 if that is more."""
-        padded = np.append(np.maximum(values, 0), np.float32(0))  # NONE is the index of the last
-        found: Floats = np.maximum(padded[self._before], padded[self._after])
+        padded = np.zeros(self.count + 1, np.float32)  # NONE is the index of the last
+        np.maximum(values, 0, out=padded[:-1])
+        found: Floats = np.maximum(padded[self.previous], padded[self.following])
         return found
 
-    def where(self, test: Callable[[Resident], bool], session: SessionKey | None) -> Mask:
-        """Which turns and summaries of a session pass a test."""
-        found = np.zeros(len(self.memories), np.bool_)
-        if session is not None:
-            label = row_table.sequence_label(session.agent_id, session.user_id, session.key)
-            sequences = self._rows["sequences"]
-            places = np.flatnonzero((sequences == label) | (sequences == 0) & ~self.by_user)
-            found[places] = [test(self.memories[at]) for at in places.tolist()]
+    def of_session(self, session: Session | None) -> Mask:
+        """The summary of a session, and the turns that came after that summary."""
+        if session is None:
+            return np.zeros(self.count, np.bool_)
+        rows = self.columns.rows
+        label = row_table.sequence_label(session.agent_id, session.user_id, session.key)
+        found: Mask = (rows["sequences"] == label) & (rows["positions"] >= session.summarised_to)
+        has_key = self._meeting(filter_columns.SEQUENCE.one_of([session.key]))
+        found |= has_key & (rows["sequences"] == 0) & self.is_own & ~self.by_user
         return found
 
-    def alike(self, among: Mask) -> Places:
-        """Those that may have the same text as another of these."""
-        places = np.flatnonzero(among)
-        rows = self._rows[places]
-        keys = rows["wordings"] + (rows["traits"] & LENGTH) + rows["speakers"].view(np.uint64)
-        ordered = np.sort(keys)
-        repeated = ordered[1:][ordered[1:] == ordered[:-1]]
-        return places[np.isin(keys, repeated)] if len(repeated) else places[:0]
+    def exchanges_of(self, ids: Container[MemoryId]) -> Mask:
+        """The answers among these memories, and their questions, which may ask for a secret."""
+        found = self.is_answer & np.fromiter(map(ids.__contains__, self.columns.ids), np.bool_)
+        found[self.previous[found]] = True
+        return found
+
+    def likenesses(self, places: Places) -> Places:
+        """A number for each place, which is the same for equal texts of one speaker."""
+        rows = self.columns.rows
+        keys = rows["wordings"][places].view(np.int64) + rows["speakers"][places]
+        found: Places = keys + self.lengths[places]
+        return found
+
+    @property
+    def answers(self) -> list[int]:
+        """The answers that were read together with their questions, in their order."""
+        return [*self._questions]
 
     def question(self, at: int) -> str | None:
         """The question that one of the `answers` follows; None for any other memory."""
-        found = self._questions.get(at)
-        if found == "":
-            text = self.memories[self.before[at]].content
-            found = self._questions[at] = text[slice(*closing_question(text) or (0, len(text)))]
-        return found
+        if at not in self._questions:
+            return None
+        if self._questions[at] is None:
+            text = self.memories[self.before(at)].content
+            self._questions[at] = text[slice(*closing_question(text) or (0, len(text)))]
+        return self._questions[at]
 
     def quoted_question(self, at: int) -> str:
         """The `question`, with the rest of its turn if that is short."""
-        text = self.memories[self.before[at]].content
+        text = self.memories[self.before(at)].content
         return text if is_short(text) else f"{GAP} {self.question(at)}"

@@ -10,12 +10,14 @@ import msgspec
 
 from node.search.recall import RecallResult
 from node.sessions.candidates import Candidates
-from node.sessions.chooser import Chooser, Wanted, is_own_turn
+from node.sessions.chooser import Chooser
 from node.sessions.entries import Entries
-from node.sessions.history_rows import read_candidates, resident_turns
+from node.sessions.history_rows import CandidateReader, resident_turns
+from node.sessions.offers import Offers, Wanted, is_own_turn
 from node.sessions.opening import Opening, read_opening, recent_entries, summary_entry
 from node.sessions.packing import Entry, Packing
 from node.sessions.profile import Claims, Profile, profile_of, read_claims
+from node.sessions.shortlist import Shortlist
 from node.sessions.store import Sessions
 from node.sessions.summaries import EXTRACTIVE
 from storage.model import NO_DETAILS, MemoryId, Resident
@@ -27,6 +29,10 @@ LAST_TURNS: Final = 3
 """The turns that a follow-up refers to; the last may be the prompt itself."""
 EARLY_TURNS: Final = 4
 """Up to this length, a session may be no more than a greeting."""
+DEPTHS: Final = (1, 4, 16)
+"""The lengths of the shortlists that are tried until one fills the budget."""
+FULL_ENOUGH: Final = 0.85
+"""The share of the budget from which a context counts as filled."""
 MATCHES: Final = 10
 """The best hits, whose words count as matching the prompt in the feedback of a session."""
 
@@ -36,7 +42,8 @@ class Background(msgspec.Struct, frozen=True):
 
     session: Session | None = None
     claims: Claims = ()
-    opening: Opening | None = None
+    has_opening: bool = False
+    """Whether the context may tell where the last session ended."""
     last_turns: Sequence[Resident] = ()
     """Of the session, if the prompt may follow up on them."""
 
@@ -54,7 +61,7 @@ class Filled(NamedTuple):
 async def read_background(
     entries: Entries, store: Sessions, key: SessionKey | None, wanted: Wanted, *, is_writer: bool
 ) -> Background:
-    """The session, if it exists, with the claims and the opening.
+    """The session, if it exists, with the claims.
 
     In the middle of a session this reads no row, unless the agent has a knowledge graph. Only the
     process that `is_writer` knows that the row of a session is unchanged.
@@ -69,12 +76,10 @@ async def read_background(
             rows = await context.db.read(sessions.turns, session, context.now(), LAST_TURNS, first)
             turns = [*map(entries.resident, rows)]
     is_start = key is not None and (session is None or session.next_position == 0)
-    opening = None
-    if (is_start or wanted.with_opening) and ("summary" in sections or "recent" in sections):
-        hidden = None if wanted.own_turns else session
-        opening = await context.db.read(read_opening, entries, wanted.filters, hidden, sections)
+    has_section = "summary" in sections or "recent" in sections
+    has_opening = has_section and (is_start or wanted.with_opening)
     claims = await read_claims(entries, wanted.filters)
-    return Background(session, claims, opening, turns if wanted.may_follow_up else ())
+    return Background(session, claims, has_opening, turns if wanted.may_follow_up else ())
 
 
 def _last_turns(entries: Entries, session: Session) -> Sequence[Resident]:
@@ -90,42 +95,69 @@ async def fill(
     entries: Entries, background: Background, recalls: Sequence[RecallResult], wanted: Wanted
 ) -> Filled:
     """The context for the results of the searches for one prompt; there may be none."""
-    context, filters = entries.context, wanted.filters
-    hits = [hit.memory for found in recalls for hit in found.hits]
-    searches = [each.search for each in recalls if each.search and each.search.has_vector]
-    rules = [rule for found in recalls for rule in await _rules(entries, found)]
-    candidates = await read_candidates(
-        context,
-        context.agents.viewer(entries.agent),
-        filters,
-        [each.vector for each in searches],
-        [*(memory for memory, _ in background.claims), *hits],
-    )
-    profile = profile_of(entries, background.claims, candidates)
-    hidden = None if wanted.own_turns else background.session
-    chooser = Chooser(entries, candidates, profile, recalls, wanted, hidden)
-    packing, budget = chooser.packing, wanted.max_tokens
-
-    first = [*rules, *(x.entry(entries) for x in profile.values() if x.kind == "constraint")]
-    first = [*{" ".join(each.content.casefold().split()): each for each in first}.values()]
-    first += [each.entry(entries) for each in profile.values() if each.kind == "pinned"]
-    omitted = sum(not packing.add([each]) for each in first if each.section in wanted.sections)
+    context = entries.context
+    budget = wanted.max_tokens
     session = background.session
+    hidden = None if wanted.own_turns else session
+    rules = [rule for found in recalls for rule in await _rules(entries, found)]
+
+    hits = [hit.memory for found in recalls for hit in found.hits]
+    given = [*(memory for memory, _ in background.claims), *hits]
+    given = [each for each in given if not context.residency.was_removed(each.id)]
+    searches = [each.search for each in recalls if each.search]
+    viewer = context.agents.viewer(entries.agent)
+    reader = CandidateReader(context, viewer, wanted.filters, searches, given)
+    candidates = await reader.read_columns()
     is_young = session is not None and session.next_position <= EARLY_TURNS
-    options = chooser.options(is_early=is_young or background.opening is not None)
-    if background.opening is not None and wanted.with_opening:
-        # A prompt that also names a subject needs room for what was said about it.
-        chooser.take(options, budget - budget // (4 if chooser.is_clear else 2))
-        _add_opening(entries, chooser, background.opening, hidden, budget)
-    chooser.take(options, budget)
-    if background.opening is not None and not wanted.with_opening:
-        _add_opening(entries, chooser, background.opening, hidden, budget // 2)
+    is_early = is_young or background.has_opening
+    floor = context.settings.relevance_floor
+    offers = Offers(candidates, recalls, wanted, hidden, floor, is_early=is_early)
+
+    async def load_opening() -> Opening:
+        found = await context.db.read(
+            read_opening, entries, wanted.filters, hidden, wanted.sections
+        )
+        await reader.read_texts(candidates, candidates.exchanges_of(found.ids))
+        return found
+
+    opening = await load_opening() if background.has_opening and wanted.with_opening else None
+    for depth in DEPTHS:
+        shortlist = Shortlist(offers, depth)
+        await reader.read_texts(candidates, shortlist.is_listed)
+        profile = profile_of(entries, background.claims, candidates, wanted.filters)
+        chooser = Chooser(entries, offers, profile)
+        packing = chooser.packing
+        omitted = _add_rules_and_pinned(entries, packing, rules, profile, wanted)
+        options = chooser.options(shortlist.with_passage)
+        if opening is not None:
+            # A prompt that also names a subject needs room for what was said about it.
+            chooser.take(options, budget - budget // (4 if offers.is_clear else 2))
+            _add_opening(entries, chooser, opening, hidden, budget)
+        chooser.take(options, budget)
+        is_full = packing.tokens >= FULL_ENOUGH * budget
+        if is_full or not shortlist.has_left_out(packing.characters_left(budget)):
+            break
+
+    if background.has_opening and opening is None and packing.tokens < budget // 2:
+        _add_opening(entries, chooser, await load_opening(), hidden, budget // 2)
     chooser.repeats.drop_from(packing, packing.entries)
     expected = {*profile, *(each.id for each in hits)} - chooser.repeats.dropped
     offered = {*options.places}
     omitted += sum(candidates.index.get(x) in offered and x not in packing for x in expected)
+    if "profile" in wanted.sections:
+        omitted += shortlist.count_unlisted_statements()
     packing.remove(wanted.exclude)  # they were packed too, so that no weaker entry takes their room
     return Filled(packing, omitted, profile, candidates)
+
+
+def _add_rules_and_pinned(
+    entries: Entries, packing: Packing, rules: Sequence[Entry], profile: Profile, wanted: Wanted
+) -> int:
+    """Add what comes before all options; returns the number of entries that did not fit."""
+    first = [*rules, *(x.entry(entries) for x in profile.values() if x.kind == "constraint")]
+    first = [*{" ".join(each.content.casefold().split()): each for each in first}.values()]
+    first += [each.entry(entries) for each in profile.values() if each.kind == "pinned"]
+    return sum(not packing.add([each]) for each in first if each.section in wanted.sections)
 
 
 async def _rules(entries: Entries, found: RecallResult) -> list[Entry]:

@@ -1,38 +1,48 @@
-"""Reads the candidates of a context from the row table, and from PostgreSQL if some are cold."""
+"""Reads the candidates of a context: first the columns of all, and then the texts of the best.
+
+The hot graph and the cold index have the same columns, so a cold history costs only one query more.
+"""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from itertools import compress
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from node.search.context import SearchContext
+from node.search.finder import Finder
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
-from node.sessions.candidates import Candidates, Floats, Mask
-from storage import row_table
-from storage.cold.parts import Selection
-from storage.cold.segment import Damaged
-from storage.filters import NO_FILTERS, Filters, in_repository, passes
+from node.search.stages import Stages
+from node.sessions.candidates import Candidates, Columns, Floats, Mask
+from storage import filter_columns, row_table
+from storage.cold.entries import quantised
+from storage.cold.segment import Damaged, keys_of_ids
+from storage.filters import NO_FILTERS, Filters, in_repository
 from storage.kernels.tables import Part, Scope
-from storage.kernels.vectors import cosines
-from storage.model import NO_DETAILS, MemoryId, Resident, Viewer, Visibility
+from storage.kernels.vectors import cosines_at
+from storage.kernels.words import words_held
+from storage.model import NO_DETAILS, MemoryId, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.row_table import ANY_STANDING, LISTED, PINNED, SPOKEN, is_ordered
 from storage.rows.memory import memories, memory_lists, standing
+from storage.rows.search import cold_rows
+from storage.text.passages import searched_words
+from storage.text.question import NO_QUESTION
 from storage.text.standing import is_own_words
 
+ScopePlaces = NDArray[np.int32]
+
 NEAREST: Final = 1_500
-"""Of a longer history, only so many memories are candidates: those nearest to the prompt."""
-NEWEST: Final = 1_000
-"""Cold memories are candidates if they are among so many of the newest, or if a recall finds them.
-"""
+"""Of a longer history, so many memories are candidates for being near to the prompt."""
+NEWEST: Final = 200
+"""So many are candidates for being the newest. While the cold index is being rebuilt, older cold
+memories are candidates only if they have a statement or if a recall finds them."""
 _NO_VECTOR: Final = np.zeros(0, np.float32)
-_NO_ROWS: Final = np.empty(0, np.int32)
+_READ_COLUMNS: Final = tuple(x for x in row_table.COLUMNS if x not in ("expires", "tags"))
 
 
 def resident_turns(
@@ -44,254 +54,221 @@ def resident_turns(
     mask = context.masks.of(PreparedQuery(_NO_VECTOR, 0, viewer, NO_FILTERS, False))
     with searcher.lock:
         scope = Scope(searcher.parts(mask, NO_FILTERS), now_ms(context))
-        found = scope.around([(label, position)], reach, in_shared_parts=viewer.user_id is None)
-        turns: list[Resident] = [part.records[row] for part, row in found]
-    turns = [each for each in turns if each.project_id == viewer.project]
+        places = scope.around(
+            np.array([label], np.int64),
+            np.array([position], np.int32),
+            reach,
+            in_shared_parts=viewer.user_id is None,
+        )
+        _, records = scope.memories_at(places)
+    turns: list[Resident] = [each for each in records if each.project_id == viewer.project]
     return sorted(turns, key=lambda each: (each.details or NO_DETAILS).position or 0)
 
 
-async def read_candidates(
-    context: SearchContext,
-    viewer: Viewer,
-    filters: Filters,
-    prompts: Sequence[Floats],
-    given: Sequence[Resident],
-) -> Candidates:
-    """The history and the profile, and the memories `given` with the turns next to them.
+def _column(scope: Scope, name: str, places: ScopePlaces) -> NDArray[np.uint64]:
+    return scope.copy_column(name, places, np.empty(len(places), row_table.ROW[name]))
 
-    `prompts` are unit vectors; without any, a long history is cut to its newest memories.
+
+def _highest(places: ScopePlaces, values: NDArray[np.generic], count: int) -> ScopePlaces:
+    return places if len(places) <= count else places[values.argpartition(-count)[-count:]]
+
+
+class CandidateReader:
+    """Reads the history and the profile, and the memories `given` with the turns next to them.
+
+    `searches` are those of the context's recalls. The given memories need not pass the filters.
     """
-    reading = _Reading(context, viewer, filters, given)
-    cold: Sequence[memories.StoredMemory] = ()
-    if context.residency.has_cold and (ids := await reading.cold_ids()):
-        cold = await context.db.read(memories.with_vectors, ids, context.embedder.model_id)
-        context.residency.want(each.memory.id for each in cold)  # for the next prompt
-    return reading.candidates(prompts, cold)
-
-
-def _turns_of(described: row_table.Described) -> list[tuple[int, int]]:
-    """The sequence label and position of those rows that have one."""
-    turns = described[described["sequences"] != 0]
-    return [*zip(turns["sequences"].tolist(), turns["positions"].tolist(), strict=True)]
-
-
-class _Reading:
-    """The rows of one context."""
 
     def __init__(
-        self, context: SearchContext, viewer: Viewer, filters: Filters, given: Sequence[Resident]
+        self,
+        context: SearchContext,
+        viewer: Viewer,
+        filters: Filters,
+        searches: Sequence[PreparedQuery],
+        given: Sequence[Resident],
     ) -> None:
-        self._context, self._viewer, self._filters = context, viewer, filters
+        self._context = context
+        self._viewer = viewer
+        self._filters = filters
+        self._searches = searches
         self._given = {each.id: each for each in given}
-        self._now_ms, self._superseded = now_ms(context), filters.as_of is not None
-        search = PreparedQuery(_NO_VECTOR, 0, viewer, filters, self._superseded)
-        self._mask = context.masks.of(search)
-        self._passes = ResidentFilter(search, self._now_ms)
-        own = Filters(agents=frozenset([viewer.agent_id]) & (filters.agents or {viewer.agent_id}))
-        self._own = PreparedQuery(_NO_VECTOR, 0, viewer, own, self._superseded)
-        """What the agent itself has stored."""
-        self._searcher = context.residency.graph.searcher
+        # What people say about themselves holds in every repository.
+        anywhere = filters if filters.repository is None else replace(filters, repository=None)
+        question = searches[-1].question if searches else NO_QUESTION
+        search = PreparedQuery(_NO_VECTOR, 0, viewer, anywhere, filters.as_of is not None, question)
+        self._finder = Finder(context, search, Stages(np.inf), 0)
+        self._passes_anywhere = ResidentFilter(search, now_ms(context))
 
-    def _history(self, everyones: Sequence[Part], agents: Sequence[Part]) -> Sequence[Part]:
-        """Of the parts that the viewer sees, and of those of its agent, the history's."""
-        if self._viewer.user_id is not None:
-            return [each for each in everyones if each.is_personal]
-        return agents if self._own.filters.agents else ()
+    async def read_columns(self) -> Candidates:
+        """The candidates. Only the given ones have been read."""
+        columns = await self._columns_of_all_tiers()
+        if filter_columns.needs_records(self._filters):
+            records = await self._records(columns, range(len(columns.ids)))
+            columns = columns._replace(records=records)
+            columns = columns.taken(np.flatnonzero([each is not None for each in records]))
+        return Candidates(columns, self._viewer, self._given, self._filters.repository)
 
-    @property
-    def _traits(self) -> int:
-        """A row of the history's parts that has any of these can be a candidate."""
-        return SPOKEN | ANY_STANDING if self._viewer.user_id is None else LISTED
+    async def read_texts(self, candidates: Candidates, wanted: Mask) -> None:
+        """Give the wanted candidates their records, unless those are gone or fail the filters."""
+        places = np.flatnonzero(wanted & ~candidates.is_read).tolist()
+        candidates.add_records(places, await self._records(candidates.columns, places))
 
-    def _turns(self, memories: Iterable[Resident]) -> list[tuple[int, int]]:
-        return [
-            (row_table.sequence_label(each.agent_id, x.user_id, x.sequence), x.position)
-            for each in memories
-            if (x := each.details) and x.sequence is not None and x.position is not None
-        ]
-
-    async def cold_ids(self) -> list[MemoryId]:
-        """The cold memories that may be candidates."""
+    async def _records(self, columns: Columns, places: Sequence[int]) -> list[Resident | None]:
         context = self._context
-        found = {*self._given}
-        try:
-            if await context.cold.try_catch_up(context.settings.recall_deadline_s / 2):
-                with self._searcher.lock:
-                    found.update(self._in_index())
-            else:
-                found.update(await context.db.read(self._in_rows))
-        except (Damaged, IndexError) as error:
-            context.cold.report_damage(error)
-            found.update(await context.db.read(self._in_rows))
-        return [each for each in found if each not in context.residency.graph]
+        found = {columns.ids[at]: columns.records[at] for at in places}
+        if cold := [memory_id for memory_id, record in found.items() if record is None]:
+            unscored = np.zeros(1, np.float32)
+            rows = await context.db.read_committed(
+                cold_rows.records, cold, context.node.node_id, unscored, "", scored=False
+            )
+            found |= {each.id: each for each, _ in rows if self._passes_anywhere(each)}
+        records = [found[columns.ids[at]] for at in places]
+        return [each if each and self._is_allowed(each) else None for each in records]
 
-    def _in_index(self) -> list[MemoryId]:
-        assert self._context.cold.cold_marks is not None
-        segments, viewer = self._context.cold.cold_marks.segments(), self._viewer
+    def _is_allowed(self, memory: Resident) -> bool:
+        """Check what the columns know only by a hash, or not at all."""
+        if self._context.residency.was_removed(memory.id):
+            return False
+        if self._filters is NO_FILTERS or memory.id in self._given:
+            return True
+        repository = self._filters.repository
+        if repository is not None and not in_repository(memory, repository):
+            is_own = memory.agent_id == self._viewer.agent_id
+            if not (is_own and is_own_words(memory.details or NO_DETAILS)):
+                return False
+        return self._passes_anywhere(memory)
 
-        def parts_of(filters: Filters) -> list[Part]:
-            return Selection(viewer, filters, self._superseded, True).parts(segments)
+    # --- the columns -------------------------------------------------------------------------
 
-        if not (parts := parts_of(Filters(agents=self._filters.agents))):
-            return []
-        scope, found = Scope(parts, self._now_ms), list[MemoryId]()
-        turns = self._turns(self._given.values()) + self._resident_statements()
-        for part in parts:
-            found += [each.tobytes() for each in part.ids[scope.with_traits(part, PINNED)]]
-        history = self._history(
-            parts, parts_of(self._own.filters) if viewer.user_id is None else ()
+    async def _columns_of_all_tiers(self) -> Columns:
+        context = self._context
+        if await self._finder.use_index(context.settings.recall_deadline_s / 2):
+            try:
+                return self._columns({})
+            except (Damaged, IndexError) as error:
+                if not self._finder.uses_index:
+                    raise
+                context.cold.report_damage(error)
+        self._finder.leave_index()
+        if not context.residency.has_cold:
+            return self._columns({})
+        cold = {}
+        for row in await context.db.read(self._rows_without_index):
+            record = Resident.of(row.memory, context.node.node_id)
+            if record.id in self._given or self._passes_anywhere(record):
+                cold[record.id] = (record, row.vector)
+        return self._columns(cold)
+
+    def _columns(self, unindexed: dict[MemoryId, tuple[Resident, Floats]]) -> Columns:
+        """The columns of the candidates in the indexes, and of these records and vectors."""
+        residency = self._context.residency
+        searcher = residency.graph.searcher
+        postings = residency.words.postings() if self._searches else ()
+        with searcher.lock:
+            scope = self._finder.scope(self._finder.parts(postings))
+            history, is_whole = self._history(scope)
+            pinned = scope.with_traits(PINNED)
+            given = self._places_of_given(scope)
+
+            others = {key: x for key, x in unindexed.items() if not searcher.is_resident(key)}
+            located = {*scope.memories_at(given)[0], *others}
+            no_vector = np.zeros(self._context.embedder.dimension, np.float32)
+            others |= {key: (x, no_vector) for key, x in self._given.items() if key not in located}
+            if others:
+                part = _part_of([*others.values()])
+                scope = self._finder.scope([*scope.parts, part])
+                given = np.append(given, scope.places_of(part.table, range(len(others))))
+
+            neighbours = self._neighbours(scope, given if is_whole else np.append(given, history))
+            places = np.sort(np.concatenate([history, pinned, given, neighbours]))
+            is_kept = _column(scope, "traits", places) & LISTED > 0
+            is_kept[1:] &= places[1:] != places[:-1]
+            return self._copied(scope, places[is_kept])
+
+    def _history(self, scope: Scope) -> tuple[ScopePlaces, bool]:
+        """The candidates from the viewer's history, and whether they are all of that history."""
+        needs_only_statements = self._filters.repository is not None
+        if self._viewer.user_id is None:
+            traits = ANY_STANDING if needs_only_statements else SPOKEN | ANY_STANDING
+            places = scope.with_traits(traits)
+            of_agent = filter_columns.AGENT.one_of([self._viewer.agent_id])
+            places = places[of_agent.among(_column(scope, of_agent.column, places))]
+        else:
+            traits = ANY_STANDING if needs_only_statements else LISTED
+            places = scope.with_traits(traits, in_shared_parts=False)
+        if needs_only_statements or len(places) <= NEAREST:
+            return places, not needs_only_statements
+
+        created = _column(scope, "created", places)
+        prompts = [each.vector for each in self._searches if each.has_vector]
+        chosen = [_highest(places, created, NEWEST if prompts else NEAREST)]
+        if prompts:
+            nearness = np.max([cosines_at(scope, places, each) for each in prompts], axis=0)
+            chosen.append(_highest(places, nearness, NEAREST))
+        chosen.append(places[_column(scope, "traits", places) & ANY_STANDING > 0])
+        return np.concatenate(chosen), False
+
+    def _places_of_given(self, scope: Scope) -> ScopePlaces:
+        searcher = self._context.residency.graph.searcher
+        rows = searcher.rows_of(self._given) if self._finder.uses_residents else []
+        found = [scope.places_of(searcher.table, rows)]
+        if len(rows) < len(self._given):
+            keys = keys_of_ids(self._given)
+            for table in {part.table for part in scope.parts if part.ids is not None}:
+                stored = table.arrays["keys"]
+                nearest = stored.searchsorted(keys)
+                equal = nearest[stored.take(nearest, mode="clip") == keys]
+                found.append(scope.places_of(table, equal.tolist()))
+        return np.concatenate(found)
+
+    def _neighbours(self, scope: Scope, places: ScopePlaces) -> ScopePlaces:
+        has_general = self._viewer.user_id is None or any(
+            each.user_id is None and is_ordered(each) for each in self._given.values()
         )
-        rows = [(part, scope.with_traits(part, self._traits)) for part in history]
-        if rows:
-            ids = np.concatenate([part.ids[own] for part, own in rows])
-            described = np.concatenate([row_table.described_rows(x.table, own) for x, own in rows])
-            newest = np.argsort(-described["created"], kind="stable")
-            weights = row_table.standing_weights(described["traits"][newest])
-            chosen = [
-                newest[weights == x][: 2 * most] for x, most in standing.MOST_STATEMENTS.items()
-            ]
-            found += [each.tobytes() for each in ids[np.concatenate([newest[:NEWEST], *chosen])]]
-            turns += _turns_of(described[np.concatenate(chosen)])
-        return found + [part.ids[row].tobytes() for part, row in scope.around(turns, 1)]
+        sequences = scope.copy_column("sequences", places, np.empty(len(places), np.int64))
+        positions = scope.copy_column("positions", places, np.empty(len(places), np.int32))
+        return scope.around(sequences, positions, 1, in_shared_parts=has_general)
 
-    def _resident_statements(self) -> list[tuple[int, int]]:
-        """The resident turns with statements, whose question or answer may be cold."""
-        scope = Scope((), self._now_ms)
-        parts = self._resident_history(self._searcher.parts(self._mask, NO_FILTERS))
-        rows = [
-            row_table.described_rows(x.table, scope.with_traits(x, ANY_STANDING)) for x in parts
-        ]
-        return [turn for each in rows for turn in _turns_of(each)]
-
-    def _resident_history(self, everyones: Sequence[Part]) -> Sequence[Part]:
-        if self._viewer.user_id is not None:
-            return self._history(everyones, ())
-        return self._history(
-            (), self._searcher.parts(self._context.masks.of(self._own), NO_FILTERS)
+    def _copied(self, scope: Scope, places: ScopePlaces) -> Columns:
+        """The columns at these places, in the order in which the memories were created."""
+        keys = [_column(scope, name, places) for name in ("positions", "sequences", "created")]
+        places = places[np.lexsort(keys)]
+        ids, records = scope.memories_at(places)
+        codes = np.empty((len(places), self._context.embedder.dimension), np.int8)
+        questions = dict.fromkeys(searched_words(x.question.topic_words) for x in self._searches)
+        return Columns(
+            ids,
+            [*map(self._given.get, ids, records)],
+            {name: _column(scope, name, places) for name in _READ_COLUMNS},
+            scope.copy_column("codes", places, codes),
+            scope.copy_column("scales", places, np.empty(len(places), np.float32)),
+            {words: words_held(scope, words, places) for words in questions},
         )
 
-    async def _in_rows(self, tx: Tx) -> list[MemoryId]:
-        """What `_in_index` would find, and residents too."""
-        viewer, now, filters = self._viewer, self._context.now(), self._filters
+    async def _rows_without_index(self, tx: Tx) -> Sequence[memories.StoredMemory]:
+        """The cold candidates that PostgreSQL can find quickly."""
+        context = self._context
+        viewer = self._viewer
+        filters = self._filters
+        now = context.now()
         await standing.reuse_plans(tx)
-        found = await standing.history(tx, viewer, NEWEST)
-        found += await standing.pinned(tx, viewer, now, filters.as_of)
+        ids = [*self._given, *await standing.pinned(tx, viewer, now, filters.as_of)]
+        if filters.repository is None:
+            ids += await standing.history(tx, viewer, NEWEST)
         stating = await standing.with_statements(tx, viewer, now, filters.as_of, filters.repository)
         await standing.allow_all_plans(tx)
-        found += stating
         said = await memory_lists.visible_by_ids(tx, stating, viewer, now, superseded=True)
-        records = [Resident.of(each, self._context.node.node_id) for each in said]
+        records = [Resident.of(each, context.node.node_id) for each in said]
         if turns := [*filter(is_ordered, (*self._given.values(), *records))]:
             around = await memory_lists.around(tx, turns, 1, viewer, now)
-            found += [row.id for rows in around for row in rows]
-        return found
+            ids += [row.id for rows in around for row in rows]
+        cold = [each for each in {*ids, *stating} if each not in context.residency.graph]
+        return await memories.with_vectors(tx, cold, context.embedder.model_id)
 
-    def candidates(
-        self, prompts: Sequence[Floats], cold: Sequence[memories.StoredMemory]
-    ) -> Candidates:
-        """The candidates among the residents, these cold memories, and the given ones."""
-        context, given = self._context, self._given
-        others = {x.memory.id: Resident.of(x.memory, context.node.node_id) for x in cold} | given
-        with self._searcher.lock:
-            records, described, vectors = self._residents(prompts, others.values())
-        ids = {each.id for each in records}
-        is_visible = ResidentFilter(
-            PreparedQuery(_NO_VECTOR, 0, self._viewer, NO_FILTERS, self._superseded), self._now_ms
-        )
-        extra = [
-            x for key, x in others.items() if key not in ids and (key in given or is_visible(x))
-        ]
-        if extra:
-            known = {row.memory.id: row.vector for row in cold}
-            unknown = np.zeros(context.embedder.dimension, np.float32)
-            records, described = records + extra, np.append(described, row_table.describe(extra))
-            vectors = np.vstack((vectors, [known.get(each.id, unknown) for each in extra]))
 
-        is_kept = described["traits"] & LISTED > 0
-        if extra or context.residency.removing:
-            is_kept &= ~np.array([context.residency.was_removed(x.id) for x in records], np.bool_)
-        places = np.flatnonzero(is_kept & (described["traits"] & PINNED > 0))
-        pinned = self._pinned(records[at] for at in places.tolist())
-        stating = self._stating(records, described, is_kept)
-        if self._filters is not NO_FILTERS:
-            passed = [x.id in given or x.id in stating or self._passes(x) for x in records]
-            is_kept &= np.array(passed, np.bool_)
-        if not is_kept.all():
-            records = [*compress(records, is_kept.tolist())]
-            described, vectors = described[is_kept], vectors[is_kept]
-        return Candidates(records, described, vectors, self._viewer, pinned, stating)
-
-    def _residents(
-        self, prompts: Sequence[Floats], others: Iterable[Resident]
-    ) -> tuple[list[Resident], row_table.Described, Floats]:
-        """Records, rows and vectors of the residents that may be candidates. Needs the lock.
-
-        `others` are the given and the cold candidates, whose neighbours may be resident.
-        """
-        searcher, viewer = self._searcher, self._viewer
-        parts = searcher.parts(self._mask, NO_FILTERS)
-        scope, table, records = Scope(parts, self._now_ms), searcher.table, searcher.records
-        own = [scope.with_traits(each, self._traits) for each in self._resident_history(parts)]
-        history = rows = own[0] if own else _NO_ROWS
-        chosen, turns = [*others], list[tuple[int, int]]()
-        if len(history) > NEAREST:
-            if prompts:
-                values = np.max([cosines(table, history, each) for each in prompts], axis=0)
-            else:
-                values = table.arrays["created"].take(history)
-            nearest = history[np.argpartition(-values, NEAREST)[:NEAREST]]
-            rows = np.append(
-                nearest, history[table.arrays["traits"].take(history) & ANY_STANDING > 0]
-            )
-            turns = _turns_of(row_table.described_rows(table, rows))
-        elif viewer.user_id is not None:  # the history has the neighbours of the user's turns
-            chosen = [each for each in chosen if each.user_id is None]
-        more = [row for _, row in scope.around(turns + self._turns(chosen), 1)]
-        more += searcher.rows_of(self._given)
-        pinned = [scope.with_traits(each, PINNED) for each in parts]
-        rows = np.unique(np.concatenate([rows, *pinned, np.array(more, np.int32)]))
-        codes, scales = (table.arrays[name].take(rows, axis=0) for name in ("codes", "scales"))
-        found = [records[row] for row in rows.tolist()]
-        return found, row_table.described_rows(table, rows), codes * scales[:, np.newaxis]
-
-    def _pinned(self, found: Iterable[Resident]) -> list[Resident]:
-        """The agent's pinned memories and its team's pinned constraints, the user's first."""
-        agent_id = self._viewer.agent_id
-        chosen = [
-            each
-            for each in found
-            if each.agent_id == agent_id
-            or (each.type == "constraint" and each.visibility is Visibility.GLOBAL)
-        ]
-        chosen.sort(key=lambda x: (x.user_id is None, -x.importance, -x.created_ms, x.id))
-        return [each for each in chosen[: standing.MOST] if passes(each, self._filters)]
-
-    def _stating(
-        self, records: Sequence[Resident], described: row_table.Described, among: Mask
-    ) -> set[MemoryId]:
-        """The newest memories with standing statements of each weight, and the given ones.
-
-        With a repository, its own and all others are counted apart.
-        """
-        viewer, filters, repository = self._viewer, self._filters, self._filters.repository
-        anywhere = filters if repository is None else replace(filters, repository=None)
-        weights = row_table.standing_weights(described["traits"]) * among
-        places = np.flatnonzero(weights)
-        places = places[np.argsort(-described["created"][places], kind="stable")]
-        counts, found = Counter[tuple[int, bool]](), set()
-        for at, weight in zip(places.tolist(), weights[places].tolist(), strict=True):
-            memory = records[at]
-            details = memory.details or NO_DETAILS
-            if memory.agent_id != viewer.agent_id or details.user_id != viewer.user_id:
-                continue
-            group = weight, repository is None or in_repository(memory, repository)
-            if memory.id not in self._given:
-                if counts[group] >= standing.MOST_STATEMENTS[weight]:
-                    continue
-                # What people say about themselves holds in every repository.
-                applied = anywhere if repository is None or is_own_words(details) else filters
-                if applied is not NO_FILTERS and not passes(memory, applied):
-                    continue
-            counts[group] += 1
-            found.add(memory.id)
-        return found
+def _part_of(rows: Sequence[tuple[Resident, Floats]]) -> Part:
+    """A table for memories that no index has, such as the hits of other nodes."""
+    records = [record for record, _ in rows]
+    codes, scales = quantised(np.array([vector for _, vector in rows]))
+    no_cosines = np.zeros(len(rows), np.float32)
+    return row_table.small_part(records, no_cosines, 0.0, {"codes": codes, "scales": scales})

@@ -39,6 +39,12 @@ class Opening(NamedTuple):
     summaries: Sequence[Summary]
     newest: Sequence[Resident]
 
+    @property
+    def ids(self) -> set[MemoryId]:
+        """The memories that it may quote."""
+        quoted = {source.id for summary in self.summaries for source in summary.sources}
+        return quoted | {each.id for each in self.newest}
+
 
 async def read_opening(
     tx: Tx,

@@ -5,26 +5,24 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from node.search.recall import RecallResult
 from node.sessions.candidates import Candidates
+from node.sessions.offers import WordMatches
 from node.sessions.small_talk import is_pleasantry
-from storage.text.languages import plain
 from storage.text.passages import (
     Keyword,
     Passage,
     best_passage,
     cut_at_space,
+    is_one_passage,
+    keywords_of,
     listed_options,
-    most_matching,
     quote_parts,
 )
 from storage.text.quotes import GAP, WHOLE, closing_question
 from storage.text.sentences import Span, sentence_breaks
 
-MATCHING_TEXTS: Final = 8
-"""So many texts with the prompt's rarest words get a passage."""
 WITH_REPLIES: Final = 3
-"""So do the replies to the best of those, since an answer seldom repeats its question."""
+"""The replies to so many of the best matches get a passage, since few repeat their question."""
 ENDING_CHARS: Final = 120
 """Of a long turn that ended the last session, so much is quoted from either end."""
 CHOICE_CHARS: Final = 60
@@ -48,32 +46,33 @@ class PassageOptions:
         self.choices: dict[int, int] = {}
         """For a turn whose passage shows options, the turn in which the user chose."""
 
-    def add_matches(self, recalls: Sequence[RecallResult]) -> None:
-        """Add the passages for the question of each recall."""
-        best_hits = {hit.memory.id for each in recalls for hit in each.hits[:MATCHING_TEXTS]}
-        for words in dict.fromkeys(x.search.question.topic_words for x in recalls if x.search):
-            self._add_matching(words, best_hits)
-
-    def _add_matching(self, words: Sequence[Sequence[str]], best_hits: Collection[bytes]) -> None:
-        """Search all offered texts, since a recall favours short ones and the user's own."""
+    def add_matches(self, matches: WordMatches, with_passage: Collection[int]) -> None:
+        """Add the passages for one question, from users' turns and the texts `with_passage`."""
         candidates = self._candidates
-        # Where only a quotation is offered, the rest may belong to another repository.
-        whole = (at for at, text in self._quoted.items() if text == candidates.memories[at].content)
-        places = sorted({*self._offered, *whole}, reverse=True)
-        memories = [candidates.memories[at] for at in places]
-        # "ecole" has to find "école", but removing the accents of every text would take too long.
-        texts = [plain(each.content) if each.id in best_hits else each.content for each in memories]
-        keywords, found = most_matching(texts, words, MATCHING_TEXTS)
-        best = [places[at] for at in found]
-        for at in best:
+        keywords = keywords_of(matches.words, matches.word_shares)
+        best = []
+        for at, share in matches.best.items():
+            if at not in candidates.memories or not (at in with_passage or candidates.by_user[at]):
+                continue
+            text = candidates.memories[at].content
+            # Where only a quotation is offered, the rest may belong to another repository.
+            if at not in self._offered and self._quoted.get(at) != text:
+                continue
+            if candidates.by_user[at] and is_one_passage(text):
+                self.passages.setdefault(at, Passage(text, share))
             self._add(at, keywords)
+            best.append(at)
         best.sort(key=lambda at: -self.passages[at].share)
         for at in [each for each in best if candidates.by_user[each]][:WITH_REPLIES]:
-            others = [candidates.after[at]]
+            others = [candidates.after(at)]
             if self._may_be_choice(at) and candidates.question(at):
-                others.append(candidates.before[at])
+                others.append(candidates.before(at))
             for other in others:
-                if other in self._offered and not candidates.by_user[other]:
+                if (
+                    other in with_passage
+                    and other in self._offered
+                    and not candidates.by_user[other]
+                ):
                     self._add(other, keywords, least_share=self.passages[at].share)
 
     def add_ending(self, at: int) -> None:
@@ -91,7 +90,7 @@ class PassageOptions:
         if passage is None:
             options = self._options_in(at)
             if options:
-                self.choices[at] = self._candidates.after[at]
+                self.choices[at] = self._candidates.after(at)
             text = self._candidates.memories[at].content
             passage = best_passage(text, keywords, [*options, *self._shown_elsewhere(at)])
         self.passages[at] = Passage(passage.text, max(passage.share, least_share))
@@ -100,7 +99,7 @@ class PassageOptions:
         """The parts of a text that other options quote."""
         candidates = self._candidates
         text = candidates.memories[at].content
-        question = candidates.question(candidates.after[at]) or ""
+        question = candidates.question(candidates.after(at)) or ""
         pieces = [each.strip() for each in (*self._quoted.get(at, "").split(GAP), question)]
         starts = {piece: text.rfind(piece) for piece in pieces if piece}
         return [Span(start, start + len(piece)) for piece, start in starts.items() if start >= 0]
@@ -108,7 +107,7 @@ class PassageOptions:
     def _options_in(self, at: int) -> list[Span]:
         """What the next turn may choose from: a list, or the sentences before a question."""
         candidates = self._candidates
-        if candidates.by_user[at] or not self._may_be_choice(candidates.after[at]):
+        if candidates.by_user[at] or not self._may_be_choice(candidates.after(at)):
             return []
         text = candidates.memories[at].content
         if listed := listed_options(text):

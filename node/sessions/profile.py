@@ -19,7 +19,7 @@ from node.sessions.packing import Entry, Section
 from node.sessions.secret_texts import has_secret
 from node.sessions.small_talk import is_pleasantry
 from storage.filters import Filters, in_repository, passes
-from storage.model import NO_DETAILS, Memory, MemoryId, Resident
+from storage.model import NO_DETAILS, Memory, MemoryId, Resident, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists, standing
 from storage.text.cues import Weight
@@ -76,7 +76,9 @@ async def read_claims(entries: Entries, filters: Filters) -> Claims:
     return [each for each in claims if passes(each[0], filters)]
 
 
-def profile_of(entries: Entries, claims: Claims, candidates: Candidates) -> Profile:
+def profile_of(
+    entries: Entries, claims: Claims, candidates: Candidates, filters: Filters
+) -> Profile:
     """The entries by memory."""
     profile: Profile = {}
     for memory, claim in claims:
@@ -86,14 +88,14 @@ def profile_of(entries: Entries, claims: Claims, candidates: Candidates) -> Prof
         profile[memory.id] = Standing(
             memory, memory.content, kind, path=claim.path, source=claim.source
         )
-    for memory in candidates.pinned:
+    for memory in _pinned(entries, candidates, filters):
         kind = "constraint" if memory.type == "constraint" else "pinned"
         profile.setdefault(memory.id, Standing(memory, memory.content, kind))
     answers = {} if entries.repository is not None else _answers(candidates)
     wordings: set[object] = set()
-    for at in sorted({*candidates.with_statements, *answers}, reverse=True):
+    for at in sorted({*candidates.read_among(candidates.has_statement), *answers}, reverse=True):
         memory = candidates.memories[at]
-        if memory.id in profile or not candidates.is_own[at]:
+        if memory.id in profile or memory.agent_id != entries.agent.id:
             continue
         wording = " ".join(memory.content.casefold().split()).rstrip(".!"), candidates.question(at)
         if wording not in wordings and (
@@ -104,13 +106,26 @@ def profile_of(entries: Entries, claims: Claims, candidates: Candidates) -> Prof
     return profile
 
 
+def _pinned(entries: Entries, candidates: Candidates, filters: Filters) -> list[Resident]:
+    """The agent's pinned memories and its team's pinned constraints, the user's first."""
+    pinned = [candidates.memories[at] for at in candidates.read_among(candidates.is_pinned)]
+    chosen = [
+        each
+        for each in pinned
+        if each.agent_id == entries.agent.id
+        or (each.type == "constraint" and each.visibility is Visibility.GLOBAL)
+    ]
+    chosen.sort(key=lambda x: (x.user_id is None, -x.importance, -x.created_ms, x.id))
+    return [each for each in chosen if passes(each, filters)][: standing.MOST]
+
+
 def _answers(candidates: Candidates) -> dict[int, int]:
     """The answers that say something about the user when they are read with their questions."""
     found: dict[int, int] = {}
     weights, others = candidates.weights, 0
     for at in reversed(candidates.answers):
         text = candidates.memories[at].content
-        may_be_vital = weights[at] or weights[candidates.before[at]]
+        may_be_vital = weights[at] or weights[candidates.before(at)]
         if may_be_vital and is_vital(f"{candidates.question(at)} {text}"):
             found[at] = Weight.VITAL
         elif others < MOST_ANSWERS and not (
@@ -125,7 +140,7 @@ def _answers(candidates: Candidates) -> dict[int, int]:
 def _quoted(
     entries: Entries, candidates: Candidates, at: int, as_answer: int | None
 ) -> Standing | None:
-    memory, weight = candidates.memories[at], candidates.weights[at]
+    memory, weight = candidates.memories[at], candidates.weights.item(at)
     text, repository = memory.content, entries.repository
     is_elsewhere = repository is not None and not in_repository(memory, repository)
     if weight and (is_elsewhere or weight == HALF_EXCHANGE or len(text) > WHOLE):

@@ -14,7 +14,9 @@ import numpy as np
 
 from node.search.recall import RecallResult
 from node.sessions.candidates import Candidates, Floats, Places
-from storage.model import NO_DETAILS, to_ms
+from storage.filter_columns import speaker_label
+from storage.kernels.vectors import code_products, code_sum
+from storage.model import to_ms
 from storage.text.question import ASSISTANTS, Question
 
 NEIGHBOUR: Final = 0.25
@@ -42,6 +44,8 @@ LONG_CHARS: Final = 600
 """The length above which a text can lose its bonus for being recent. Most passages are shorter."""
 ALIKE: Final = 0.2
 """The cosine from which a later text may update an earlier one."""
+LEAST_SQUARE: Final = 1e-3
+"""A smaller squared distance from the mean is within the rounding of the codes."""
 FEW: Final = 10
 """The mean of a few vectors says little, so it is taken as if so many more were zero."""
 
@@ -58,14 +62,18 @@ class Values:
     ) -> None:
         """`newest` are the last turns, starting with the very last."""
         self._candidates = candidates
-        vectors = candidates.vectors
-        self._mean = mean = vectors.sum(axis=0) / np.float32(len(vectors) + FEW)
-        squares = np.einsum("ij,ij->i", vectors, vectors)
-        lengths = np.sqrt(np.maximum(squares - 2 * (vectors @ mean) + mean @ mean, 0)) + 1e-9
-        self._scales = (squares > 0) / lengths
-        meanings, recalled = [], np.zeros(len(vectors), np.float32)
+        self._codes = candidates.columns.codes
+        self._code_scales = candidates.columns.scales
+        total = code_sum(self._codes, self._code_scales)
+        self._mean = mean = total / np.float32(candidates.count + FEW)
+        # For a unit vector v, the square of |v - mean| is 1 - 2 v.mean + mean.mean.
+        lengths = np.sqrt(np.maximum(1 - 2 * self._products(mean) + mean @ mean, LEAST_SQUARE))
+        self._scales = (self._code_scales > 0) / lengths
+        self._successors: dict[int, Places] = {}
+        meanings = []
+        recalled = np.zeros(candidates.count, np.float32)
         for found in recalls:
-            if (search := found.search) is None or not len(vectors):
+            if (search := found.search) is None or not candidates.count:
                 continue
             if search.has_vector:
                 cosines = self._centred_products(search.vector)
@@ -82,10 +90,13 @@ class Values:
         self._recency = np.zeros_like(recalled)
         self._recency[newest] = NEWEST * NEWEST_DECAY ** np.arange(len(newest))
 
+    def _products(self, vector: Floats) -> Floats:
+        return code_products(self._codes, vector) * self._code_scales
+
     def _centred_products(self, vector: Floats) -> Floats:
         """The product of a centred vector with each candidate's centred unit vector."""
         centred = vector - self._mean
-        products = self._candidates.vectors @ centred - self._mean @ centred
+        products = self._products(centred) - self._mean @ centred
         return np.asarray(products * self._scales, np.float32)
 
     def of(
@@ -111,19 +122,31 @@ class Values:
 
         A wrong guess only adds a line to the context.
         """
-        if (speaker := self._speaker(at))[-1] in ASSISTANTS:
-            return None
-        cosines = self._centred_products(self._candidates.vectors[at])[at + 1 :] * self._scales[at]
-        alike = np.flatnonzero(cosines >= ALIKE)
-        later: list[int] = (at + 1 + alike[np.argsort(-cosines[alike], kind="stable")]).tolist()
-        return next(
-            (each for each in later if each in among and self._speaker(each) == speaker), None
-        )
+        memories = self._candidates.memories
+        earlier = memories[at]
+        for each in self.successors(at).tolist():
+            if each in among:
+                later = memories[each]
+                if (later.agent_id, later.user_id) == (earlier.agent_id, earlier.user_id):
+                    return int(each)
+        return None
 
-    def _speaker(self, at: int) -> tuple[object, ...]:
-        memory = self._candidates.memories[at]
-        who = None if self._candidates.by_user[at] else (memory.details or NO_DETAILS).who
-        return memory.agent_id, memory.user_id, who
+    def successors(self, at: int) -> Places:
+        """The later candidates of the same speaker that are like this one, the most alike first."""
+        if at not in self._successors:
+            self._successors[at] = self._later_and_alike(at)
+        return self._successors[at]
+
+    def _later_and_alike(self, at: int) -> Places:
+        candidates = self._candidates
+        speakers = candidates.columns.rows["speakers"] * ~candidates.by_user
+        if speakers.item(at) in map(speaker_label, ASSISTANTS):
+            return np.empty(0, np.intp)
+        vector = self._codes[at] * self._code_scales[at]
+        cosines = self._centred_products(vector) * self._scales[at]
+        alike = np.flatnonzero((cosines >= ALIKE) & (speakers == speakers[at]))
+        alike = alike[candidates.are_later(alike, at)]
+        return alike[np.argsort(-cosines[alike], kind="stable")]
 
 
 def _names_its_source(question: Question, now: datetime) -> bool:

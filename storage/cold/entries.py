@@ -1,13 +1,13 @@
 """What the cold index keeps of a memory, and the rows that a query may find.
 
-Fields that filters compare for equality are indexed as labels: terms that no text can contain. A
-filter is then an intersection of posting lists, and removing a row's postings removes its fields.
+Owners, tags, scopes, metadata values and the words of speakers' names are indexed as labels: terms
+that no text can contain. Removing a row's postings therefore removes those fields too.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 from itertools import chain
@@ -23,6 +23,8 @@ from storage.filters import Filters
 from storage.metadata import required_values, scalar_values
 from storage.model import AgentId, Details, MemoryId, MemoryKind, ProjectId, Resident, Visibility
 from storage.text import terms
+from storage.text.languages import name_words
+from storage.text.question import ROLES
 from storage.words.bm25 import MAX_WEIGHT, impacts
 
 GLOBAL, SUPERSEDED, EXPIRES, PERSONAL = 1, 2, 4, 8
@@ -67,43 +69,35 @@ class TextTotals:
     languages: dict[str, int] = field(default_factory=dict)
 
 
-_TEXT_FIELDS: Final = ("scope_label", "source_type", "source_id", "sequence")
-
-
 def user_label(user_id: str) -> int:
     """The label of a user's memories. All others have their agent's key as a label instead."""
     return terms.key_of(f"user {user_id}")
 
 
-def required_labels(filters: Filters) -> list[list[int]]:
-    """Groups of labels; a memory that passes the filters has at least one of each group."""
-    groups = [[_label("tag", tag)] for tag in filters.tags]
-    groups += [[_label(name, value)] for name, value in _given(filters, _TEXT_FIELDS)]
-    groups += [[_value_label(*pair)] for pair in required_values(filters.metadata or "[]")]
-    if filters.pinned:
-        groups.append([_label("pinned", "")])
-    kinds = () if MemoryKind.CELL in filters.kinds else [each.value for each in filters.kinds]
-    for name, values in (("kind", kinds), ("type", filters.types), ("who", filters.who)):
-        if values:
-            groups.append([_label(name, value) for value in values])
-    return groups
+def speaker_terms(text: str) -> list[str]:
+    """The terms for the words of a speaker's name, or of a question that may contain a name."""
+    return [f"speaker {word}" for word in dict.fromkeys(name_words(text))]
+
+
+def required_labels(filters: Filters) -> list[int]:
+    """The labels that a memory must have to pass the filters."""
+    labels = [_label("tag", tag) for tag in filters.tags]
+    labels += [_value_label(*pair) for pair in required_values(filters.metadata or "[]")]
+    if filters.scope_label is not None:
+        labels.append(_label("scope", filters.scope_label))
+    return labels
 
 
 def _labels(entry: Entry) -> set[int]:
     owner = key_of_id(entry.agent_id) if entry.user_id is None else user_label(entry.user_id)
     found = {owner, *(_label("tag", tag) for tag in entry.tags)}
-    found.update(_label(*pair) for pair in _given(entry, ("type", "who", *_TEXT_FIELDS)))
-    if entry.kind != MemoryKind.CELL:
-        found.add(_label("kind", entry.kind))
-    if entry.pinned:
-        found.add(_label("pinned", ""))
+    if entry.scope_label is not None:
+        found.add(_label("scope", entry.scope_label))
+    if entry.who is not None and entry.who.casefold() not in ROLES:
+        found.update(map(terms.cached_key, speaker_terms(entry.who)))
     if entry.metadata is not None:
         found.update(_value_label(*pair) for pair in scalar_values(entry.metadata))
     return found
-
-
-def _given(source: object, names: Iterable[str]) -> Iterator[tuple[str, str]]:
-    return ((name, value) for name in names if (value := getattr(source, name)) is not None)
 
 
 def _label(name: str, value: str) -> int:
@@ -135,7 +129,6 @@ def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> 
     segment.keys[:] = keys[order]
     segment.ids[:] = np.frombuffer(b"".join(x.id for x in entries), np.uint64).reshape(-1, 2)
     segment.classes[:] = [numbers[owner] for owner in owners]
-    segment.importance[:] = [each.importance for each in entries]
     described = row_table.describe([*map(_record, entries)])
     for name in row_table.COLUMNS:
         getattr(segment, name)[:] = described[name]
@@ -147,7 +140,7 @@ def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> 
 
 def _record(entry: Entry) -> Resident:
     """An entry as a record, with the fields that `row_table.describe` reads."""
-    place = entry.source_type, None, entry.sequence, entry.position, entry.metadata
+    place = entry.source_type, entry.source_id, entry.sequence, entry.position, entry.metadata
     details = Details(
         *place,
         who=entry.who,
@@ -155,8 +148,19 @@ def _record(entry: Entry) -> Resident:
         expires_ms=entry.expires_ms,
         user_id=entry.user_id,
     )
-    owner = MemoryKind(entry.kind), entry.agent_id, entry.project_id, Visibility.PRIVATE
-    return Resident(entry.id, *owner, entry.text, entry.created_ms, details=details)
+    return Resident(
+        entry.id,
+        MemoryKind(entry.kind),
+        entry.agent_id,
+        entry.project_id,
+        Visibility.GLOBAL if entry.is_global else Visibility.PRIVATE,
+        entry.text,
+        entry.created_ms,
+        entry.type,
+        tuple(entry.tags),
+        entry.importance,
+        details=details,
+    )
 
 
 def _owner(entry: Entry) -> tuple[AgentId, ProjectId | None, int]:
@@ -195,7 +199,11 @@ def _put_vectors(segment: Segment, entries: Sequence[Entry]) -> None:
     dimension = segment.sizes.dimension
     nothing = np.zeros(dimension, np.float32)
     vectors = np.array([nothing if each.vector is None else each.vector for each in entries])
+    segment.codes[:, :dimension], segment.scales[:] = quantised(vectors)
+
+
+def quantised(vectors: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDArray[np.float32]]:
+    """The int8 code and the scale of each vector."""
     scales = np.abs(vectors).max(axis=1) / np.float32(MAX_CODE)
     steps = np.where(scales > 0, scales, np.float32(1))
-    segment.codes[:, :dimension] = np.rint(vectors / steps[:, np.newaxis])
-    segment.scales[:] = scales
+    return np.rint(vectors / steps[:, np.newaxis]).astype(np.int8), scales

@@ -24,10 +24,11 @@ from storage.cold.entries import (
     user_label,
 )
 from storage.cold.segment import Damaged, Keys, Segment, key_of_id
+from storage.filter_columns import conditions_of
 from storage.filters import Filters, readable_agents
-from storage.kernels.tables import Part, Scope
+from storage.kernels.tables import Part, Scope, matching_rows
 from storage.kernels.vectors import nearest, short_list_size
-from storage.model import ProjectId, Viewer, Visibility
+from storage.model import ProjectId, Viewer
 
 Mask = NDArray[np.bool_]
 
@@ -61,15 +62,17 @@ class Selection:
         users = viewer.users
         rights = BESIDES_USERS(viewer), users.general, users.all_users
         self._key = *rights, filters.agents, superseded, only_cold
+        is_filtered = filters.has_other_filters
+        self._labels = required_labels(filters) if is_filtered else []
+        self._conditions = conditions_of(filters) if is_filtered else []
 
     def parts(self, segments: Sequence[Segment]) -> list[Part]:
         """The rows that can be found; those of the viewer's user are separate parts."""
         parts, user_id = [], self._viewer.user_id
-        is_filtered = self._filters.has_other_filters
         for segment in segments:
             view: _View = segment.views.get(self._key) or self._view(segment)
             if (shared := view.part) is not None:
-                if is_filtered and (chosen := self._chosen(segment)) is not None:
+                if (chosen := self._chosen(segment)) is not None:
                     shared = self._shared(segment, view.shared, shared.visible, chosen)
                 parts.append(shared)
             if view.personal is not None and user_id is not None:
@@ -131,7 +134,7 @@ class Selection:
             len(rows),
             [segment.by_row],
             rows=rows,
-            chosen=self._chosen(segment) if self._filters.has_other_filters else None,
+            chosen=self._chosen(segment, rows),
             ids=segment.ids,
             is_personal=True,
         )
@@ -151,30 +154,25 @@ class Selection:
         allowed[0] = False
         return allowed
 
-    def _chosen(self, segment: Segment) -> Mask | None:
-        """The rows that pass the filters on labels, classes and importance; None without any."""
-        filters, conditions = self._filters, []
-        for group in required_labels(filters):
-            conditions.append(has_one := np.zeros(segment.size, np.bool_))
-            for rows in map(segment.by_term.holders, group):
-                if rows is not None:
-                    has_one[rows] = True
-        _, projects, flags = segment.owners.T
-        if filters.projects:
-            is_wanted = _is_in(projects, set(map(key_of_id, filters.projects)))
-            conditions.append(is_wanted.take(segment.classes))
-        if filters.visibility is not None:
-            is_wanted = (flags & GLOBAL > 0) == (filters.visibility is Visibility.GLOBAL)
-            conditions.append(is_wanted.take(segment.classes))
-        if filters.importance_min is not None:
-            conditions.append(segment.importance >= np.float32(filters.importance_min))
-        return np.logical_and.reduce(conditions) if conditions else None
+    def _chosen(self, segment: Segment, rows: NDArray[np.int32] | None = None) -> Mask | None:
+        """Which of these rows, or of all, pass the filters that the index knows, if any are set."""
+        if not (self._labels or self._conditions):
+            return None
+        for label in self._labels:
+            has_label = np.zeros(segment.size, np.bool_)
+            holders = segment.by_term.holders(label)
+            if holders is None:
+                return has_label
+            has_label[holders] = True
+            rows = holders if rows is None else rows[has_label[rows]]
+        chosen = np.zeros(segment.size, np.bool_)
+        chosen[matching_rows(segment.table, segment.size, rows, self._conditions)] = True
+        return chosen
 
 
 def decides(filters: Filters) -> bool:
     """Whether the index can tell by itself which rows pass."""
-    is_unknown = filters.metadata or filters.as_of or filters.kinds or filters.repository
-    return not (is_unknown or filters.pinned is False)
+    return not (filters.metadata or filters.as_of)
 
 
 def measure(segments: Sequence[Segment], rng: random.Random) -> tuple[float, int] | None:

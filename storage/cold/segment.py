@@ -34,7 +34,7 @@ HIDDEN: Final = np.uint64(0xDEADDEADDEADDEAE)
 """The checksum of a removed row. Real ones are odd, and a zeroed page has neither."""
 BLOCK_BYTES: Final = 480 << 10
 """Size of the temporary arrays of a step; larger ones need fresh pages from the system."""
-COLUMNS: Final = (*row_table.COLUMNS, "importance", "scales")
+COLUMNS: Final = (*row_table.COLUMNS, "scales")
 """The arrays with one value of each memory, which merges copy and removals zero."""
 _MIX: Final = 0x9E3779B97F4A7C15
 
@@ -63,7 +63,6 @@ class Sizes(NamedTuple):
             "checks": ("<u8", (rows,)),
             "classes": ("<i4", (rows,)),
             **{name: (row_table.ROW[name].str, (rows,)) for name in row_table.COLUMNS},
-            "importance": ("<f4", (rows,)),
             "scales": ("<f4", (rows,)),
             "signs": ("<u8", (words, rows)),
             "codes": ("i1", (rows, signs.WORD * words)),
@@ -114,7 +113,6 @@ class Segment:
         """0 for a removed row."""
         self.created: NDArray[np.int64] = arrays["created"]
         self.expires: NDArray[np.int64] = arrays["expires"]
-        self.importance: NDArray[np.float32] = arrays["importance"]
         self.scales: NDArray[np.float32] = arrays["scales"]
         """A vector is its int8 code times its scale; 0 for a row without a vector."""
         self.speakers: Keys = arrays["speakers"]
@@ -122,6 +120,10 @@ class Segment:
         self.positions: NDArray[np.int32] = arrays["positions"]
         self.traits: NDArray[np.uint64] = arrays["traits"]
         self.wordings: NDArray[np.uint64] = arrays["wordings"]
+        self.kinds: NDArray[np.uint64] = arrays["kinds"]
+        self.authors: NDArray[np.uint64] = arrays["authors"]
+        self.tags: NDArray[np.uint64] = arrays["tags"]
+        self.sources: NDArray[np.uint64] = arrays["sources"]
         self.signs: NDArray[np.uint64] = arrays["signs"]
         self.codes: NDArray[np.int8] = arrays["codes"]
         self.starts: NDArray[np.int64] = arrays["starts"]

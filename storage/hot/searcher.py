@@ -12,12 +12,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.errors import InvalidInput
+from storage.filter_columns import conditions_of
 from storage.filters import Filters
 from storage.hot.access_mask import AccessMask, UserMask
 from storage.hot.columns import ROW_MASK
 from storage.hot.reports import HotHit
 from storage.hot.state import HotState
-from storage.kernels.tables import Part, Scope, Table, count_seen
+from storage.kernels.tables import Part, Scope, Table, count_seen, matching_rows
 from storage.kernels.vectors import nearest
 from storage.kernels.words import Packed, Postings
 from storage.model import Resident
@@ -71,17 +72,22 @@ class Searcher:
         state.searches += 1
         if unit is not None:
             state.chooser.narrow_searches += 1  # unless `_near_by_graph` resets the count
-        chosen = selected = None
+        conditions = conditions_of(filters) if filters.has_other_filters else []
+        indexed = None
         if filters.is_indexed:
             most = max(SELECTIVE_ROWS, len(residents) // SELECTIVE_SHARE)
-            if (selected := residents.fields.rows(filters, most)) is not None:
-                chosen = np.zeros(used, np.bool_)
-                chosen[selected] = True
+            indexed = residents.fields.rows(filters, most)
         seen = mask.of(residents.classes)
         if visible := count_seen(seen, residents.classes.counts):
-            parts.append(self._general(seen, visible, words, unit, wanted, selected, chosen))
+            passing = matching_rows(table, used, indexed, conditions) if conditions else indexed
+            parts.append(self._general(seen, visible, words, unit, wanted, passing))
         if isinstance(mask, UserMask) and len(own := residents.rows_of_user(mask.user_id)):
             seen = mask.personal.of(residents.classes)
+            passing = indexed
+            if conditions:
+                passing = matching_rows(
+                    table, used, own if indexed is None else indexed, conditions
+                )
             parts.append(
                 Part(
                     table,
@@ -90,7 +96,7 @@ class Searcher:
                     int(np.count_nonzero(seen.take(state.rows.classes.take(own)))),
                     [Packed(residents.terms, mean_words)],
                     rows=own,
-                    chosen=chosen,
+                    chosen=self._mask_of(passing),
                     records=residents.by_row,
                     is_personal=True,
                 )
@@ -104,17 +110,20 @@ class Searcher:
         words: Sequence[Postings],
         unit: Vector | None,
         wanted: int,
-        rows: Rows | None = None,
-        chosen: NDArray[np.bool_] | None = None,
+        rows_passing: Rows | None = None,
     ) -> Part:
         """The rows of the classes that are `seen`. Filters may have listed all that can pass."""
         state = self._state
         residents = state.residents
-        is_exact = (visible if rows is None else len(rows)) <= state.settings.exact_limit
-        near = None
+        eligible = visible
+        rows = near = None
+        if rows_passing is not None:
+            eligible = min(visible, len(rows_passing))
+            if len(rows_passing) <= max(SELECTIVE_ROWS, NARROW_SHARE * state.rows.used):
+                rows = rows_passing
         if rows is None and not self._includes_users(seen):  # users' rows are not linked or listed
             if unit is not None:
-                near = self._near_by_graph(unit, wanted, visible)
+                near = self._near_by_graph(unit, wanted, eligible)
             if visible < NARROW_SHARE * state.rows.used:
                 classes = compress(residents.classes.by_number, seen)
                 rows = residents.rows_of_agents({each.agent_id for each in classes if each})
@@ -125,11 +134,18 @@ class Searcher:
             visible,
             words,
             rows=rows,
-            chosen=chosen,
+            chosen=self._mask_of(rows_passing),
             near=near,
             records=residents.by_row,
-            is_exact=is_exact,
+            is_exact=eligible <= state.settings.exact_limit,
         )
+
+    def _mask_of(self, rows: Rows | None) -> NDArray[np.bool_] | None:
+        if rows is None:
+            return None
+        mask = np.zeros(self._state.rows.used, np.bool_)
+        mask[rows] = True
+        return mask
 
     def _includes_users(self, seen: NDArray[np.int8]) -> bool:
         classes = compress(self._state.residents.classes.by_number, seen)

@@ -11,6 +11,7 @@ from time import perf_counter
 import cython
 from cython.cimports.libc.stdint import INT64_MIN, int64_t
 from cython.cimports.libcpp.vector import vector
+from cython.cimports.storage.kernels.loops import bit_count
 from cython.cimports.storage.kernels.scores import PERIOD, Candidate, Period, Pool, Query
 from cython.cimports.storage.kernels.tables import (
     BestFirst,
@@ -25,6 +26,7 @@ from cython.cimports.storage.kernels.vectors import Near
 from cython.cimports.storage.kernels.words import Matches, Tally
 
 from storage.kernels.scores import REACH
+from storage.kernels.words import weigh_equally
 
 SEEDS = cython.declare(cython.Py_ssize_t, 40)  # the best candidates, whose neighbours are added
 SEED_BONUS = cython.declare(cython.double, 0.3)  # for the right speaker, and again for the period
@@ -34,6 +36,7 @@ MOST_COMPARED = cython.declare(cython.size_t, 4_000)
 # More matches become candidates if the best is a turn, since speaker and date decide among those.
 IN_SEQUENCES = cython.declare(cython.Py_ssize_t, 2)
 LINKED = cython.declare(cython.Py_ssize_t, 10)  # the most rows that the best one's names lead to
+MOST_NAMED = cython.declare(cython.Py_ssize_t, 100)  # cold speakers whom one question can name
 VOICES = cython.declare(cython.Py_ssize_t, 8)
 
 
@@ -181,6 +184,28 @@ def _note_cold_rows(pool: Pool, result: Ranking) -> cython.int:
     frequent = () if counts is None else counts.most_common()
     result.voices = [rows[speaker] for speaker, _ in frequent if speaker not in known][:VOICES]
     return 0
+
+
+def named_cold_speakers(scope: Scope, terms) -> list:
+    """Part and row of one cold memory of each speaker who has any of the `speaker_terms`.
+
+    Those with the most of the terms come first, so that "Ann Lee" is found among many Anns.
+    """
+    numbers = [number for number, each in enumerate(scope.parts) if each.ids is not None]
+    cold: Scope = Scope([scope.parts[number] for number in numbers], scope.now)
+    matches: Matches = Matches(cold, [(term,) for term in terms], weigh_equally)
+    by_speaker = {}
+    at: cython.size_t
+    for at in range(matches.tallies.size()):
+        cold_number: cython.Py_ssize_t = cold.number_of(matches.tallies[at].place)
+        row: cython.int = matches.tallies[at].place - cold.firsts[cold_number]
+        part: Part = cold.parts[cold_number]
+        speaker = part.table.speakers[row]
+        if speaker in by_speaker or not passes(scope, part, row):
+            continue
+        if scope.accepts(scope.firsts[numbers[cold_number]] + row):
+            by_speaker[speaker] = (-bit_count(matches.tallies[at].held), speaker, part, row)
+    return [each[2:] for each in sorted(by_speaker.values())[:MOST_NAMED]]
 
 
 @cython.cfunc

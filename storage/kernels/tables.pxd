@@ -7,6 +7,8 @@ from storage.kernels.loops cimport Recycled, prefetch
 
 
 cdef const void* address(object array, Py_ssize_t item_bytes, Py_ssize_t count) except? NULL
+cdef const int* checked_rows(object array, Py_ssize_t size) except? NULL
+cdef object as_array(vector[int]& values)
 
 
 cdef struct Turn:
@@ -48,15 +50,17 @@ cdef class Part:
     cdef const uint8_t* chosen
     cdef const int* rows
     cdef const int* near
+    cdef const char* id_bytes
 
 
 cdef class Scope:
-    cdef list parts
+    cdef readonly list parts
     cdef vector[int] firsts
     cdef readonly Py_ssize_t visible
     cdef Py_ssize_t size
     cdef int64_t now, since, until
     cdef bint has_period
+    cdef Turn hidden
     cdef object accept, exact
     cdef unordered_map[int, bint] verdicts
 
@@ -98,6 +102,9 @@ cdef inline bint passes(Scope scope, Part part, Py_ssize_t row) noexcept:
     """Whether a row may be a hit, as far as its columns tell."""
     if (part.chosen != NULL and not part.chosen[row]) or not is_visible(part, row):
         return False
+    if scope.hidden.sequence and part.table.sequences[row] == scope.hidden.sequence:
+        if part.table.positions[row] >= scope.hidden.position:
+            return False
     return part.table.expires[row] > scope.now and (
         not scope.has_period or scope.since <= part.table.created[row] <= scope.until
     )

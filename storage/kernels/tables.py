@@ -18,6 +18,7 @@ from cython.cimports.libc.string import memcpy
 from cython.cimports.libcpp.algorithm import binary_search, nth_element, partial_sort, sort
 
 SIEVE = cython.declare(int64_t, 1023)
+ID_BYTES = cython.declare(cython.Py_ssize_t, 16)
 FEW = cython.declare(cython.size_t, 50)  # a heap is faster for the best one in so many
 
 
@@ -91,8 +92,16 @@ def _floats(array, count: cython.Py_ssize_t) -> cython.p_const_float:
     return cython.cast(cython.p_const_float, address(array, 4, count))
 
 
-@cython.cfunc
-def _rows(array, size: cython.Py_ssize_t) -> cython.p_const_int:
+def as_array(values):
+    """A copy of a vector as an int32 array."""
+    array = np.empty(values.size(), np.int32)
+    if not values.empty():
+        memcpy(cython.cast(cython.p_void, address(array, 4, 0)), values.data(), 4 * values.size())
+    return array
+
+
+def checked_rows(array, size):
+    """The `address` of an int32 array, all of whose values must be from 0 to below `size`."""
     rows = cython.cast(cython.p_const_int, address(array, 4, 0))
     at: cython.Py_ssize_t
     for at in range(0 if array is None else len(array)):
@@ -133,13 +142,14 @@ class Part:
         self.arrays = seen, rows, mask, chosen, near
         self.table, self.size, self.visible, self.words = table, size, visible, words
         self.records, self.ids = records, ids
+        self.id_bytes = cython.cast(cython.p_const_char, address(ids, 8, 2 * size))
         self.is_personal, self.is_exact = is_personal, is_exact or is_personal
         self.class_count = len(seen)
         self.seen = cython.cast(cython.p_const_schar, address(seen, 1, 0))
         self.mask = cython.cast(cython.p_const_uchar, address(mask, 1, size))
         self.chosen = cython.cast(cython.p_const_uchar, address(chosen, 1, size))
-        self.rows, self.count = _rows(rows, size), size if rows is None else len(rows)
-        self.near, self.near_count = _rows(near, size), 0 if near is None else len(near)
+        self.rows, self.count = checked_rows(rows, size), size if rows is None else len(rows)
+        self.near, self.near_count = checked_rows(near, size), 0 if near is None else len(near)
 
 
 class Scope:
@@ -147,10 +157,13 @@ class Scope:
 
     `accept(part, row)` decides what the columns cannot. It is asked at most once for a row, and
     only about the rows that would otherwise become candidates. `exact(labels, unit)` gives the
-    exact cosines of residents by label, for the hits of a ranking.
+    exact cosines of residents by label, for the hits of a ranking. `hidden` is a sequence label
+    and a position; no turn of that sequence passes from that position on.
     """
 
-    def __init__(self, parts, now, since=None, until=None, accept=None, exact=None):
+    def __init__(self, parts, now, since=None, until=None, accept=None, exact=None, hidden=None):
+        if hidden is not None:
+            self.hidden = Turn(hidden[0], hidden[1])
         self.parts, self.now, self.accept, self.exact = list(parts), now, accept, exact
         self.since = INT64_MIN if since is None else since
         self.until = INT64_MAX if until is None else until
@@ -215,31 +228,93 @@ class Scope:
                     places.push_back(self.firsts[number] + row)
         return 0
 
-    def around(self, turns, reach: cython.int, *, in_shared_parts: cython.bint = True) -> list:
-        """Part and row of what stands up to `reach` from these (sequence label, position) pairs."""
-        given = cython.declare(vector[Turn])
-        for sequence, position in turns:
-            given.push_back(Turn(sequence, position))
-        places = cython.declare(vector[cython.int])
-        self.beside(given, reach, in_shared_parts, places)
-        found = []
-        for place in places:
-            number: cython.Py_ssize_t = self.number_of(place)
-            found.append((self.parts[number], place - self.firsts[number]))
-        return found
-
-    def with_traits(self, part: Part, traits: uint64_t):
-        """The rows of a part that pass and have any of these traits, as int32."""
-        found = cython.declare(vector[cython.int])
+    def around(self, sequences, positions, reach: cython.int, *, in_shared_parts=True):
+        """The places of what stands up to `reach` from the turns with these two columns."""
+        count: cython.Py_ssize_t = len(sequences)
+        labels = _integers(sequences, count)
+        numbers = cython.cast(cython.p_const_int, address(positions, 4, count))
+        turns = cython.declare(vector[Turn])
         at: cython.Py_ssize_t
-        for at in range(part.count):
-            row: cython.Py_ssize_t = row_at(part, at)
-            if part.table.traits[row] & traits and passes(self, part, row):
-                found.push_back(row)
-        rows = np.empty(found.size(), np.int32)
-        if not found.empty():
-            memcpy(cython.cast(cython.p_void, address(rows, 4, 0)), found.data(), 4 * found.size())
-        return rows
+        for at in range(count):
+            if labels[at]:
+                turns.push_back(Turn(labels[at], numbers[at]))
+        places = cython.declare(vector[cython.int])
+        self.beside(turns, reach, in_shared_parts, places)
+        return as_array(places)
+
+    def with_traits(self, traits: uint64_t, *, in_shared_parts: cython.bint = True):
+        """The places of the rows that pass and have any of these traits."""
+        places = cython.declare(vector[cython.int])
+        number: cython.Py_ssize_t
+        at: cython.Py_ssize_t
+        for number in range(len(self.parts)):
+            part: Part = self.parts[number]
+            if not (in_shared_parts or part.is_personal):
+                continue
+            for at in range(part.count):
+                row: cython.Py_ssize_t = row_at(part, at)
+                if part.table.traits[row] & traits and passes(self, part, row):
+                    places.push_back(self.firsts[number] + row)
+        return as_array(places)
+
+    def places_of(self, table: Table, rows):
+        """The places of those rows of a table that are visible, whether or not they pass."""
+        places = cython.declare(vector[cython.int])
+        number: cython.Py_ssize_t
+        row: cython.Py_ssize_t
+        for number in range(len(self.parts)):
+            part: Part = self.parts[number]
+            if part.table is table:
+                for row in rows:
+                    if 0 <= row < part.size and is_visible(part, row):
+                        places.push_back(self.firsts[number] + row)
+        return as_array(places)
+
+    def copy_column(self, name, places, into):
+        """Fill the array `into` with a column's value at each place, and return that array.
+
+        Values that are wider than its rows, such as padded codes, are cut.
+        """
+        count: cython.Py_ssize_t = len(places)
+        if not count:
+            return into
+        wanted = checked_rows(places, self.size)
+        row_bytes: cython.Py_ssize_t = into.nbytes // count
+        target = cython.cast(cython.p_char, address(into, into.itemsize, count))
+        sources = cython.declare(vector[cython.size_t])
+        strides = cython.declare(vector[cython.Py_ssize_t])
+        part: Part
+        for part in self.parts:
+            column = part.table.arrays[name]
+            strides.push_back(column.nbytes // max(part.table.size, 1))
+            if part.size and strides.back() < row_bytes:
+                raise IndexError("a column is too narrow")
+            sources.push_back(cython.cast(cython.size_t, address(column, into.itemsize, 0)))
+        at: cython.Py_ssize_t
+        for at in range(count):
+            number: cython.Py_ssize_t = self.number_of(wanted[at])
+            row: cython.Py_ssize_t = wanted[at] - self.firsts[number]
+            source = cython.cast(cython.p_const_char, sources[number]) + row * strides[number]
+            memcpy(target + at * row_bytes, source, row_bytes)
+        return into
+
+    def memories_at(self, places) -> tuple:
+        """The memory id at each place, and the record, which is None for a cold row."""
+        wanted = checked_rows(places, self.size)
+        ids = []
+        records = []
+        at: cython.Py_ssize_t
+        for at in range(len(places)):
+            number: cython.Py_ssize_t = self.number_of(wanted[at])
+            row: cython.Py_ssize_t = wanted[at] - self.firsts[number]
+            part: Part = self.parts[number]
+            if part.records is None:
+                ids.append(part.id_bytes[ID_BYTES * row : ID_BYTES * (row + 1)])
+                records.append(None)
+            else:
+                ids.append(part.records[row].id)
+                records.append(part.records[row])
+        return ids, records
 
 
 class BestFirst:
@@ -267,6 +342,33 @@ class BestFirst:
         self.place = cython.cast(cython.int, self.keys[self.at])
         self.at += 1
         return True
+
+
+def matching_rows(table: Table, size: cython.Py_ssize_t, rows, conditions):
+    """Those of `rows`, or of the first `size` rows, that meet all conditions, as int32.
+
+    See `Condition` in `storage/filter_columns.py`. Without `rows` there must be a condition.
+    """
+    found = cython.declare(vector[cython.int])
+    lows = cython.declare(vector[uint64_t])
+    widths = cython.declare(vector[uint64_t])
+    mask: uint64_t
+    at: cython.Py_ssize_t
+    number: cython.size_t
+    for column, mask, ranges in conditions:
+        values = _bits(table.arrays[column], size)
+        among = checked_rows(rows, size)
+        lows = [low for low, _ in ranges]
+        widths = [high - low for low, high in ranges]
+        found.clear()
+        for at in range(size if rows is None else len(rows)):
+            row: cython.Py_ssize_t = at if among == cython.NULL else among[at]
+            for number in range(lows.size()):
+                if (values[row] & mask) - lows[number] <= widths[number]:  # too low wraps around
+                    found.push_back(row)
+                    break
+        rows = as_array(found)
+    return rows
 
 
 def count_seen(seen, counts: list) -> int:

@@ -38,6 +38,7 @@ class Part:
     ) -> None: ...
 
 class Scope:
+    parts: list[Part]
     visible: int
     def __init__(
         self,
@@ -47,10 +48,27 @@ class Scope:
         until: int | None = None,
         accept: Callable[[Part, int], bool] | None = None,
         exact: Callable[[list[int], NDArray[np.float32]], dict[int, float]] | None = None,
+        hidden: tuple[int, int] | None = None,
     ) -> None: ...
     def around(
-        self, turns: Iterable[tuple[int, int]], reach: int, *, in_shared_parts: bool = True
-    ) -> list[tuple[Part, int]]: ...
-    def with_traits(self, part: Part, traits: int) -> NDArray[np.int32]: ...
+        self,
+        sequences: NDArray[np.int64],
+        positions: NDArray[np.int32],
+        reach: int,
+        *,
+        in_shared_parts: bool = True,
+    ) -> NDArray[np.int32]: ...
+    def with_traits(self, traits: int, *, in_shared_parts: bool = True) -> NDArray[np.int32]: ...
+    def places_of(self, table: Table, rows: Sequence[int]) -> NDArray[np.int32]: ...
+    def copy_column(
+        self, name: str, places: NDArray[np.int32], into: NDArray[Any]
+    ) -> NDArray[Any]: ...
+    def memories_at(self, places: NDArray[np.int32]) -> tuple[list[bytes], list[Any]]: ...
 
+def matching_rows(
+    table: Table,
+    size: int,
+    rows: NDArray[np.int32] | None,
+    conditions: Sequence[tuple[str, int, Sequence[tuple[int, int]]]],
+) -> NDArray[np.int32]: ...
 def count_seen(seen: NDArray[np.int8], counts: list[int]) -> int: ...

@@ -14,7 +14,14 @@ from cython.cimports.libc.math import fabs, lrint, sqrt
 from cython.cimports.libc.stdint import INT16_MAX, INT32_MAX, uint8_t
 from cython.cimports.libcpp.algorithm import nth_element
 from cython.cimports.storage.kernels.loops import distances, next_within, prefetch, products
-from cython.cimports.storage.kernels.tables import address, passes, prefetch_row, row_at, sort_key
+from cython.cimports.storage.kernels.tables import (
+    address,
+    checked_rows,
+    passes,
+    prefetch_row,
+    row_at,
+    sort_key,
+)
 
 COUNTED = cython.declare(cython.double, 5 / 8.0)  # the share of the components in a distance
 LEAST_LISTED = cython.declare(cython.Py_ssize_t, 400)
@@ -250,6 +257,66 @@ def cosines(table: Table, rows, unit):
     probe.compare(
         table, checked.rows, checked.count, cython.cast(cython.p_float, address(found, 4, 0))
     )
+    return found
+
+
+def code_products(codes, other):
+    """The inner product of each row of an int8 matrix with a vector of any length."""
+    count: cython.Py_ssize_t = codes.shape[0]
+    width: cython.Py_ssize_t = codes.shape[1]
+    found = np.zeros(count, np.float32)
+    probe: Probe = Probe(other)
+    if probe.dimension > width:
+        raise IndexError("the codes have another dimension")
+    rows = np.arange(count, dtype=np.int32)
+    products(
+        cython.cast(cython.p_const_schar, address(codes, 1, count * width)),
+        width,
+        cython.cast(cython.p_const_int, address(rows, 4, count)),
+        count,
+        probe.steps.data(),
+        probe.dimension,
+        cython.cast(cython.p_float, address(found, 4, count)),
+    )
+    found *= probe.step
+    return found
+
+
+def code_sum(codes, scales):
+    """The sum of the vectors that the rows of an int8 matrix and their scales stand for."""
+    count: cython.Py_ssize_t = codes.shape[0]
+    width: cython.Py_ssize_t = codes.shape[1]
+    values = cython.cast(cython.p_const_schar, address(codes, 1, count * width))
+    factors = cython.cast(cython.p_const_float, address(scales, 4, count))
+    found = np.zeros(width, np.float32)
+    sums = cython.cast(cython.p_float, address(found, 4, width))
+    row: cython.Py_ssize_t
+    at: cython.Py_ssize_t
+    for row in range(count):
+        scale: cython.float = factors[row]
+        code: cython.p_const_schar = values + row * width
+        for at in range(width):
+            sums[at] += scale * code[at]
+    return found
+
+
+def cosines_at(scope: Scope, places, unit):
+    """`cosines` for places of a scope. It is fastest if those of each part are together."""
+    count: cython.Py_ssize_t = len(places)
+    wanted = checked_rows(places, scope.size)
+    found = np.empty(count, np.float32)
+    values = cython.cast(cython.p_float, address(found, 4, count))
+    probe: Probe = Probe(unit)
+    rows = cython.declare(vector[cython.int])
+    at: cython.Py_ssize_t = 0
+    while at < count:
+        number: cython.Py_ssize_t = scope.number_of(wanted[at])
+        rows.clear()
+        while at < count and scope.number_of(wanted[at]) == number:
+            rows.push_back(wanted[at] - scope.firsts[number])
+            at += 1
+        part: Part = scope.parts[number]
+        probe.compare(part.table, rows.data(), rows.size(), values + at - rows.size())
     return found
 
 

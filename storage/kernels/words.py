@@ -9,10 +9,11 @@ import cython
 import numpy as np
 from cython.cimports.cpython.buffer import PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cython.cimports.libc.math import rint
-from cython.cimports.libc.string import memcpy
 from cython.cimports.libcpp.algorithm import lower_bound
 from cython.cimports.storage.kernels.tables import (
     address,
+    as_array,
+    checked_rows,
     is_visible,
     passes,
     prefetch_row,
@@ -31,7 +32,7 @@ ONCE = cython.declare(cython.float, EXACT_WEIGHT)
 PACKED_BYTES = cython.declare(cython.Py_ssize_t, 5)  # of a term in a record: its key and weight
 AHEAD = cython.declare(int64_t, 24)  # postings between a row's prefetch and its use
 DENSE = cython.declare(cython.size_t, 32)  # up to this many rows per posting, each has a slot
-SIEVE = cython.declare(uint32_t, 1023)
+SIEVE = cython.declare(uint32_t, 8191)
 
 
 @cython.cfunc
@@ -152,11 +153,7 @@ class Lists(Postings):
         for at in range(start, stop):
             if self.impacts[at]:
                 found.push_back(self.documents[at])
-        if found.empty():
-            return None
-        rows = np.empty(found.size(), np.int32)
-        memcpy(cython.cast(cython.p_void, address(rows, 4, 0)), found.data(), 4 * found.size())
-        return rows
+        return None if found.empty() else as_array(found)
 
 
 @cython.cfunc
@@ -194,15 +191,40 @@ class Forward(Postings):
         at: int64_t
         start: int64_t
         stop: int64_t
+        starts = cython.declare(vector[int64_t])
+        stops = cython.declare(vector[int64_t])
+        wanted: int64_t = 0
         for term in range(matches.keys.size()):
             start, stop = self.lists.span(matches.keys[term])
-            for number in range(part.count if start < stop else 0):
-                row: cython.Py_ssize_t = part.rows[number]
-                if not 0 <= self.starts[row] <= self.starts[row + 1] <= self.lists.size:
-                    raise IndexError("the postings are cut")
-                for at in range(self.starts[row], self.starts[row + 1]):
-                    if start <= self.places[at] < stop and is_visible(part, row):
-                        impact: cython.float = self.lists.impacts[self.places[at]]
+            starts.push_back(start)
+            stops.push_back(stop)
+            wanted += stop - start
+        if not wanted:
+            return 0
+
+        # The sieve divides all postings into blocks, and marks those that have a wanted one.
+        block_bits: cython.int = 0
+        while self.lists.size >> block_bits > SIEVE:
+            block_bits += 1
+        sieve = cython.declare(vector[uint8_t])
+        sieve.resize(SIEVE + 1)
+        for term in range(starts.size()):
+            if starts[term] < stops[term]:
+                for at in range(starts[term] >> block_bits, (stops[term] >> block_bits) + 1):
+                    sieve[at] = True
+        for number in range(part.count):
+            row: cython.Py_ssize_t = part.rows[number]
+            if not 0 <= self.starts[row] <= self.starts[row + 1] <= self.lists.size:
+                raise IndexError("the postings are cut")
+            if not is_visible(part, row):
+                continue
+            for at in range(self.starts[row], self.starts[row + 1]):
+                posting: int64_t = self.places[at]
+                if not sieve[posting >> block_bits & SIEVE]:
+                    continue
+                for term in range(starts.size()):
+                    if starts[term] <= posting < stops[term]:
+                        impact: cython.float = self.lists.impacts[posting]
                         matches.postings[term].push_back(Posting(first + row, impact))
         return 0
 
@@ -402,3 +424,26 @@ class Matches:
                 if scope.accepts(best.place):
                     found.push_back(self.tally_of(best.place, False)[0])
         return 0
+
+
+def weigh_equally(counts, total):
+    """The weights for `Matches` whose scores do not matter."""
+    return [1.0] * len(counts)
+
+
+def words_held(scope: Scope, words, places):
+    """A matrix with a row for each of up to 64 words, which tells the places that have the word."""
+    matches: Matches = Matches(scope, words, weigh_equally)
+    wanted = checked_rows(places, scope.size)
+    count: cython.Py_ssize_t = len(places)
+    word_count: cython.Py_ssize_t = min(len(words), 64)
+    held = np.zeros((word_count, count), np.bool_)
+    cells = cython.cast(cython.p_uchar, address(held, 1, word_count * count))
+    at: cython.Py_ssize_t
+    word: cython.Py_ssize_t
+    for at in range(count):
+        tally = matches.tally_of(wanted[at], False)
+        if tally != cython.NULL:
+            for word in range(word_count):
+                cells[word * count + at] = tally.held >> word & 1
+    return held

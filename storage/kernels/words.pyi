@@ -1,8 +1,10 @@
 from array import array
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 from numpy.typing import NDArray
+
+from storage.kernels.tables import Scope
 
 class Postings: ...
 
@@ -34,3 +36,8 @@ class Buffered(Postings):
 
 class Packed(Postings):
     def __init__(self, terms: list[bytes | None], average: float = 0.0) -> None: ...
+
+def weigh_equally(counts: list[int], total: int) -> list[float]: ...
+def words_held(
+    scope: Scope, words: Sequence[Sequence[str]], places: NDArray[np.int32]
+) -> NDArray[np.bool_]: ...

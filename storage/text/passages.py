@@ -11,14 +11,13 @@ from __future__ import annotations
 import math
 import re
 from bisect import bisect_right
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from storage.text.languages import plain
 from storage.text.quotes import GAP
 from storage.text.sentences import Span, sentence_breaks
-from storage.text.terms import FULL_TEXT_BYTES, full_text_part, has_unspaced
+from storage.text.terms import full_text_part, has_unspaced
 
 PASSAGE_BYTES: Final = 500
 """In UTF-8, which is closer to the cost in tokens: 500 Chinese characters would fill a context."""
@@ -36,8 +35,6 @@ PASSED_BACK: Final = 0.3
 than what precedes it."""
 MOST_KEYWORDS: Final = 16
 """Of a longer question, only the longest words are looked for."""
-SHORT_LIST: Final = 3
-"""So many texts are read closely for each one that is wanted."""
 MOST_PLACES: Final = 500
 MOST_OPTIONS: Final = 6
 OPTION_CHARS: Final = 90
@@ -71,36 +68,20 @@ def _searched_forms(terms: Sequence[str]) -> tuple[str, ...]:
     return tuple(sorted(form for form in forms if not form[:-1].startswith(prefixes)))
 
 
-def most_matching(
-    texts: Sequence[str], words: Sequence[Sequence[str]], count: int
-) -> tuple[list[Keyword], list[int]]:
-    """The keywords, and the indexes of up to `count` texts with the largest share of them.
+def searched_words(words: Sequence[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
+    """Those of a question's words, each given as its terms, that passages are chosen by."""
+    return tuple(sorted(words, key=lambda terms: -len(terms[0]))[:MOST_KEYWORDS])
 
-    `words` has the terms of each word of a question. One that no text has, such as a typing error,
-    is no keyword.
-    """
-    lowered = [text[:FULL_TEXT_BYTES].lower() for text in texts]
-    longest = sorted(words, key=lambda terms: -len(terms[0]))[:MOST_KEYWORDS]
-    having = {
-        forms: found
-        for forms in map(_searched_forms, longest)
-        if (found := {at for form in forms for at, text in enumerate(lowered) if form in text})
-    }
-    rarities = {forms: math.log((len(texts) + 1) / len(found)) for forms, found in having.items()}
-    total = sum(rarities.values())
-    keywords = [Keyword(forms, rarity / total) for forms, rarity in rarities.items()]
-    rough = defaultdict[int, float](float)
-    for keyword in keywords:
-        for at in having[keyword.forms]:
-            rough[at] += keyword.share
-    # That was quick, but it also found the keywords inside other words.
-    likely = sorted(rough, key=lambda at: (-rough[at], at))[: SHORT_LIST * count]
-    shares = {
-        at: sum(each.share for each in keywords if _places(each, lowered[at], most=1))
-        for at in likely
-    }
-    best = sorted(filter(shares.get, likely), key=lambda at: (-shares[at], len(texts[at])))
-    return keywords, best[:count]
+
+def keywords_of(words: Sequence[Sequence[str]], shares: Sequence[float]) -> list[Keyword]:
+    """The keywords for those words that have a share."""
+    pairs = zip(words, shares, strict=True)
+    return [Keyword(_searched_forms(terms), share) for terms, share in pairs if share]
+
+
+def is_one_passage(text: str) -> bool:
+    """Whether a text is so short that its passage is all of it."""
+    return len(text[: PASSAGE_BYTES + 1].encode()) <= PASSAGE_BYTES
 
 
 def best_passage(text: str, keywords: Sequence[Keyword], required: Sequence[Span] = ()) -> Passage:
@@ -110,7 +91,7 @@ def best_passage(text: str, keywords: Sequence[Keyword], required: Sequence[Span
     """
     searched = plain(full_text_part(text)).lower()  # `plain` only knows Latin letters
     found = [(each.share, places) for each in keywords if (places := _places(each, searched))]
-    if len(text[: PASSAGE_BYTES + 1].encode()) <= PASSAGE_BYTES:
+    if is_one_passage(text):
         return Passage(text, sum(share for share, _ in found))
     centre = max(found, key=lambda each: each[0] / len(each[1]))[1][0] if found else 0
     start = max(min(centre - READ_CHARS // 2, len(text) - READ_CHARS), 0)
@@ -142,12 +123,12 @@ def listed_options(text: str) -> list[Span]:
     return [Span(each.start(), cut_at_space(text, *each.span(), OPTION_CHARS)) for each in items]
 
 
-def _places(keyword: Keyword, text: str, most: int = MOST_PLACES) -> list[int]:
+def _places(keyword: Keyword, text: str) -> list[int]:
     """Where the words of a lower-case text begin with a keyword."""
     places: set[int] = set()
     for form in keyword.forms:
         at = text.find(form)
-        while at >= 0 and len(places) < most:
+        while at >= 0 and len(places) < MOST_PLACES:
             end = at + len(form)
             is_inside = _is_word_part(text[at - 1 : at])
             goes_on = len(form) < PREFIX_CHARS and _is_word_part(

@@ -128,7 +128,7 @@ async def test_the_context_reaches_its_floor(client, slow_clock):
 
 async def test_the_context_falls_below_its_floor_without_any_one_rule(client, slow_clock):
     switched_off = {
-        "node.sessions.passage_options.MATCHING_TEXTS": 0,
+        "node.sessions.offers.MATCHING_TEXTS": 0,
         "node.sessions.values.NEWEST": 0.0,
         "node.sessions.values.STATEMENT": 0 * STATEMENT,
     }

@@ -28,9 +28,9 @@ from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
 from node.memory import reads
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
-from node.sessions.chooser import Wanted
 from node.sessions.context import Background, fill
 from node.sessions.entries import Entries
+from node.sessions.offers import Wanted
 from node.sessions.packing import Entry
 from node.sessions.profile import read_claims
 from storage.errors import ScopeErased, Tombstoned

@@ -209,8 +209,14 @@ def _recalled(call: Call, given: RecallInput, found: RecallResult) -> Recalled:
 )
 async def recall(call: Call, given: RecallInput) -> RecallResult:
     """Search memories by text or vector."""
-    context, query = call.services.search, query_of(call, given)
-    agent, as_of = query.agent, query.as_of
+    return await recall_within_reach(call, given, query_of(call, given))
+
+
+async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery) -> RecallResult:
+    """Answer the query of a request on this node or in the mesh, and record the recall."""
+    context = call.services.search
+    agent = query.agent
+    as_of = query.as_of
     reach = given.reach or ("local" if given.fast else default_reach(context, agent))
     started = time.perf_counter()
     if reach == "local":

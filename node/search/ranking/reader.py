@@ -12,10 +12,10 @@ from node.search.prepared_query import PreparedQuery
 from node.search.ranking.links import names_to_follow, weigh_names
 from node.search.ranking.periods import refers_to_period
 from node.search.settings import SearchSettings
+from storage.filter_columns import speaker_label
 from storage.kernels.scores import Query
 from storage.kernels.tables import Part
 from storage.model import Resident
-from storage.row_table import speaker_label
 from storage.rows.search.full_text import WORD_POOL
 from storage.text.dates import Period
 from storage.text.languages import LANGUAGES

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Annotated, Final
 
 import trio
-from msgspec import UNSET
+from msgspec import UNSET, structs
 from pydantic import BeforeValidator, Field
 
 from mnemesh.client.chat import prompt_text
@@ -36,14 +36,14 @@ from node.search.operations.recall import (
     RecallInput,
     filters_of,
     query_of,
-    recall,
+    recall_within_reach,
 )
 from node.search.operations.results import MeshSummary, mesh_summary
-from node.search.query import MAX_LIMIT, reads_graph
+from node.search.prepared_query import HiddenTurns
+from node.search.query import MAX_LIMIT, RecallQuery, reads_graph
 from node.search.recall import RecallResult
 from node.search.settings import RecallReach
 from node.search.traversal import walk_from
-from node.sessions.chooser import Wanted, is_own_turn
 from node.sessions.context import (
     Background,
     fill,
@@ -51,6 +51,7 @@ from node.sessions.context import (
     read_background,
 )
 from node.sessions.entries import Entries
+from node.sessions.offers import Wanted
 from node.sessions.operations.sessions import Key
 from node.sessions.packing import HEADINGS, Entry, Section
 from node.sessions.profile import Kind, exchanges_of, read_claims
@@ -61,6 +62,7 @@ from node.validation import field_error
 from storage.filters import Filters
 from storage.model import AgentProfile, Resident, id_text, iso_time
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
+from storage.row_table import sequence_label
 from storage.rows.memory.sessions import Session, SessionKey
 from storage.text.terms import query_words
 
@@ -238,14 +240,14 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     )
     is_writer = services.lifecycle.role is not Role.READER
     background = await read_background(entries, services.sessions, key, wanted, is_writer=is_writer)
-    found = await _recall(call, agent, asked)
     session = background.session
+    query = _query(call, asked, wanted, session)
+    found = await _recall(call, asked, query)
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
         session = await _start_if_possible(call, key)
-    hidden = None if given.own_turns else session
-    recalls = [found, *await _uncrowded(call, asked, found, hidden)]
-    recalls += await _following_up(call, asked, background.last_turns, hidden)
+    recalls = [found, *await _of_user_alone(call, query, found)]
+    recalls += await _following_up(call, query, background.last_turns)
     filled = await fill(entries, background, recalls, wanted)
     packing = filled.packing
     if session is not None and may_write:
@@ -357,44 +359,47 @@ def _searched(prompt: str) -> str:
     return f"{prompt[:PROMPT_END]}\n{prompt[-PROMPT_END:]}"
 
 
-async def _recall(call: Call, agent: AgentProfile, asked: RecallInput) -> RecallResult:
+def _query(call: Call, asked: RecallInput, wanted: Wanted, session: Session | None) -> RecallQuery:
+    hidden = None
+    if session is not None and not wanted.own_turns:
+        label = sequence_label(session.agent_id, session.user_id, session.key)
+        hidden = HiddenTurns(label, session.summarised_to)
+    query = query_of(call, asked)
+    return structs.replace(query, hidden_turns=hidden, is_for_chat=not wanted.is_for_assistant)
+
+
+async def _recall(call: Call, asked: RecallInput, query: RecallQuery) -> RecallResult:
     """The hits for the query; without one, only the walk that finds constraints."""
     memory = call.services.search
     if asked.query:
-        return await recall.handler(call, asked)
-    if not (asked.folder and reads_graph(memory, agent)):
+        return await recall_within_reach(call, asked, query)
+    if not (asked.folder and reads_graph(memory, query.agent)):
         return RecallResult(())
-    walk = walk_from(agent, "", (), asked.folder)
+    walk = walk_from(query.agent, "", (), asked.folder)
     await walk.run(memory)
     return RecallResult((), walk=tuple(walk.claims))
 
 
-async def _uncrowded(
-    call: Call, asked: RecallInput, found: RecallResult, hidden: Session | None
-) -> list[RecallResult]:
-    """A recall without the general memories, or the turns of `hidden`, if these took most hits."""
-    hits, user_id = [each.memory for each in found.hits], call.user_id
-    general = sum(each.user_id != user_id for each in hits)
-    narrower = []
-    if len(hits) >= asked.limit and 2 * general > asked.limit:
-        narrower.append(query_of(call.for_user(user_id, general=False), asked))
-    if hidden is not None and 2 * sum(is_own_turn(each, hidden) for each in hits) > asked.limit:
-        until = min(asked.filters.until or hidden.started_at, hidden.started_at)
-        narrower.append(query_of(call, replace(asked, filters=replace(asked.filters, until=until))))
-    return [await searching.recall(call.services.search, each) for each in narrower]
+async def _of_user_alone(call: Call, query: RecallQuery, found: RecallResult) -> list[RecallResult]:
+    """A recall without the general memories, if these took most of the hits."""
+    general = sum(hit.memory.user_id != call.user_id for hit in found.hits)
+    if len(found.hits) < query.limit or 2 * general <= query.limit:
+        return []
+    narrower = structs.replace(query, agent=query.agent.for_user(call.user_id))
+    return [await searching.recall(call.services.search, narrower)]
 
 
 async def _following_up(
-    call: Call, asked: RecallInput, turns: Sequence[Resident], hidden: Session | None
+    call: Call, query: RecallQuery, turns: Sequence[Resident]
 ) -> list[RecallResult]:
     """A recall of a prompt together with the exchange before it.
 
     It stays on this node, since other nodes would read those turns.
     """
-    texts = [each.content for each in turns if each.content.strip() != asked.query]
+    texts = [each.content for each in turns if each.content.strip() != query.query]
     ends = [each[-TURN_END:] for each in texts if not is_pleasantry(each)][-2:]
     if not ends:
         return []
-    together = replace(asked, query=" ".join([*ends, asked.query]))
-    found = await searching.recall(call.services.search, query_of(call, together))
-    return [found, *await _uncrowded(call, together, found, hidden)]
+    together = structs.replace(query, query=" ".join([*ends, query.query]))
+    found = await searching.recall(call.services.search, together)
+    return [found, *await _of_user_alone(call, together, found)]

@@ -1,0 +1,194 @@
+"""Which candidates a context may show, as far as their columns and the hits tell. No IO.
+
+A person's history fills the budget, since a prompt often needs a fact with which it shares no word.
+General memories have to be relevant, and so has everything for a coding assistant, whose contexts
+add up in its conversation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from typing import Final, NamedTuple
+
+import msgspec
+import numpy as np
+
+from node.search.recall import RecallResult
+from node.sessions.candidates import NONE, Candidates, Mask
+from node.sessions.packing import Section
+from node.sessions.small_talk import is_pleasantry, is_trace
+from node.sessions.values import Values
+from storage.filters import Filters
+from storage.model import NO_DETAILS, Resident
+from storage.rows.memory.sessions import Session
+from storage.text.question import Words
+
+CLEAR: Final = 0.3
+"""The relevance from which a hit is clearly relevant."""
+OF_BEST: Final = 0.25
+"""The floor is at least this share of the best relevance."""
+OF_BEST_FOR_ASSISTANTS: Final = 0.5
+REPLY: Final = 0.8
+"""The share of a turn's relevance that a reply to it has, which may use other words."""
+UPDATED: Final = 3
+"""The best entries, which come only with what the same person said later on their subject."""
+NEWEST_TURNS: Final = 30
+"""The turns whose bonus for being recent is large enough to count."""
+ENDING_TURNS: Final = 4
+"""The last exchange of a session, and the thanks after it. Early in the next session, the last of
+them that says much loses no value by the length of its passage."""
+MATCHING_TEXTS: Final = 8
+"""So many texts with the prompt's rarest words are offered as a passage too."""
+ASKED_FOR: Final = 0.3
+"""The share of the prompt's words from which a text is shown although it has a secret."""
+
+
+class Wanted(msgspec.Struct, frozen=True):
+    """What a caller asks of a context."""
+
+    query: str
+    max_tokens: int
+    sections: Collection[Section]
+    now: datetime
+    """In the caller's time zone."""
+    filters: Filters
+    own_turns: bool = True
+    with_opening: bool = False
+    """Whether it tells where the last session ended even if other memories need the room."""
+    is_for_assistant: bool = False
+    """Whether it is for a coding assistant."""
+    may_follow_up: bool = False
+    """Whether the prompt has so few words that its subject may be in the turns before it."""
+    exclude: Collection[str] = frozenset()
+    """The keys of the entries that the model still has."""
+
+
+def is_own_turn(memory: Resident, session: Session | None) -> bool:
+    """Whether it is a turn of the session that came after the session's summary."""
+    details = memory.details or NO_DETAILS
+    return (
+        session is not None
+        and details.sequence == session.key
+        and (memory.agent_id, details.user_id) == (session.agent_id, session.user_id)
+        and (details.position is None or details.position >= session.summarised_to)
+    )
+
+
+class WordMatches(NamedTuple):
+    """The candidates that have most of one question's words."""
+
+    words: Words
+    word_shares: list[float]
+    """Each word's part of the rarity of all; 0 if no text has the word, as with a typing error."""
+    best: dict[int, float]
+    """The summed shares of the best candidates, in descending order."""
+
+
+class Offers:
+    """The candidates of one context with their values.
+
+    The turns of the session `hidden` are left out, since the model has them. `is_early` says that
+    the session has just begun, so that the last one's end matters.
+    """
+
+    def __init__(
+        self,
+        candidates: Candidates,
+        recalls: Sequence[RecallResult],
+        wanted: Wanted,
+        hidden: Session | None,
+        relevance_floor: float,
+        *,
+        is_early: bool,
+    ) -> None:
+        self.candidates = candidates
+        self.wanted = wanted
+        self.is_hidden = candidates.of_session(hidden)
+        self.is_history = candidates.is_history & (not wanted.is_for_assistant)
+        turns = np.flatnonzero(self.is_history & candidates.is_turn & ~self.is_hidden)
+        newest = turns[::-1][:NEWEST_TURNS]
+        self.ending_turns: list[int] = newest[:ENDING_TURNS].tolist() if is_early else []
+        """The last turns of the last session, starting with the very last."""
+        self.values = Values(candidates, recalls, wanted.now, newest)
+        self.hits = {
+            at: hit
+            for found in reversed(recalls)
+            for hit in found.hits
+            if (at := candidates.index.get(hit.memory.id)) is not None
+            and not (self.is_hidden[at] or self._is_left_out(hit.memory))
+        }
+        self._relevance = {at: hit.relevance for at, hit in self.hits.items()}
+        self.is_clear = max(self._relevance.values(), default=0.0) >= CLEAR
+        """Whether some memory is clearly relevant."""
+
+        self.is_offered: Mask = np.zeros(candidates.count, np.bool_)
+        """The candidates whose whole text is an option."""
+        self.matches: list[WordMatches] = []
+        if "memories" in wanted.sections and any(each.search for each in recalls):
+            self.is_offered = self._offered(relevance_floor)
+            self.matches = [self._matching(*x) for x in candidates.columns.words_held.items()]
+        self.word_shares = self._highest_shares()
+        """The share of the prompt's words with which a passage from a candidate can be valued."""
+
+    def _is_left_out(self, memory: Resident) -> bool:
+        text = memory.content
+        is_noise = self.wanted.is_for_assistant and is_trace(text)
+        is_noise = is_noise and not is_trace(self.wanted.query)
+        return is_noise or is_pleasantry(text)
+
+    def _offered(self, relevance_floor: float) -> Mask:
+        # A user's notes are independent facts, so a clear match rules out the unrelated ones.
+        is_offered = self.is_history & (self.candidates.is_turn | (not self.is_clear))
+        of_best = OF_BEST_FOR_ASSISTANTS if self.wanted.is_for_assistant else OF_BEST
+        floor = max(relevance_floor, of_best * max(self._relevance.values(), default=0.0))
+        for at in self.hits:
+            if not is_offered[at]:
+                is_offered[at] = self._is_relevant(at, floor)
+        return is_offered & ~self.is_hidden
+
+    def _is_relevant(self, at: int, floor: float) -> bool:
+        is_update = "recency" in self.hits[at].signals
+        if is_update or self._relevance[at] >= floor:
+            return True
+        candidates = self.candidates
+        is_reply = not candidates.by_user[at] or bool(candidates.is_answer[at])
+        return is_reply and REPLY * self._relevance.get(candidates.before(at), 0.0) >= floor
+
+    def _matching(self, words: Words, held: Mask) -> WordMatches:
+        """Search all offered texts, since a recall favours short ones and the user's own."""
+        candidates = self.candidates
+        is_searched = self.is_offered | (candidates.has_statement & candidates.applies_here)
+        held = held & is_searched
+        counts = held.sum(axis=1)
+        rarities = np.log((is_searched.sum() + 1) / np.maximum(counts, 1)) * (counts > 0)
+        word_shares = rarities / (rarities.sum() or 1.0)
+        shares = np.einsum("i,ij->j", word_shares, held)
+        matching = np.flatnonzero(shares)[::-1]
+        ranked = matching[np.lexsort((candidates.lengths[matching], -shares[matching]))]
+        best: dict[int, float] = {}
+        seen = set()
+        for at, likeness in zip(ranked.tolist(), candidates.likenesses(ranked), strict=True):
+            if len(best) == MATCHING_TEXTS:
+                break
+            text_key = (likeness, candidates.columns.scales.item(at))
+            if text_key not in seen:
+                seen.add(text_key)
+                best[at] = shares.item(at)
+        return WordMatches(words, word_shares.tolist(), best)
+
+    def _highest_shares(self) -> dict[int, float]:
+        """A user's turn passes its share on to the reply, and an answer also to its question."""
+        candidates = self.candidates
+        found: dict[int, float] = {}
+        for matches in self.matches:
+            for at, share in matches.best.items():
+                sharing = [at]
+                if candidates.by_user[at]:
+                    sharing.append(candidates.following.item(at))
+                if candidates.is_answer[at]:
+                    sharing.append(candidates.previous.item(at))
+                for each in sharing:
+                    if each == at or (each != NONE and self.is_offered[each]):
+                        found[each] = max(found.get(each, 0.0), share)
+        return found

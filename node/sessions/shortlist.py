@@ -1,0 +1,139 @@
+"""Picks the few candidates of a context whose texts are worth reading. No IO.
+
+The columns tell nearly what each option will be worth. Options are listed in that order until they
+could fill the budget twice, since some turn out to be small talk, secrets or repetitions.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from node.sessions.candidates import NONE, Mask, Places
+from node.sessions.offers import ASKED_FOR, UPDATED, Offers
+from node.sessions.tokens import CHARACTERS
+from node.sessions.values import LABEL
+from storage.text.cues import Weight
+from storage.text.passages import PASSAGE_BYTES
+from storage.text.quotes import ANSWER, WHOLE
+from storage.text.standing import HALF_EXCHANGE
+
+BUDGETS: Final = 2
+"""The listed options could fill so many budgets."""
+LEAST_CHARS: Final = 4_000
+"""The size of the list for a small budget."""
+MOST_PER_BUDGET: Final = 4
+"""Repetitions take no room, but the list has at most one option for so many of its tokens."""
+FILLERS: Final = 10
+"""The best short texts beyond the list, for the room that longer ones leave."""
+REMARKS: Final = 3
+"""Turns after a hit, among which the user may have withdrawn a secret."""
+
+
+class Shortlist:
+    """The candidates to read for a budget. A `depth` above 1 makes the list so much longer."""
+
+    def __init__(self, offers: Offers, depth: int = 1) -> None:
+        self._offers = offers
+        self._candidates = candidates = offers.candidates
+        self._weights = self._likely_weights()
+        self.is_listed: Mask = candidates.is_pinned & candidates.applies_here
+        self.with_passage: set[int] = set()
+        """The candidates whose passage has a chance of being chosen."""
+        if "memories" in offers.wanted.sections:
+            budget_chars = offers.wanted.max_tokens * CHARACTERS
+            self._add_best(budget_chars, depth * max(BUDGETS * budget_chars, LEAST_CHARS))
+        else:
+            self.is_listed |= self._weights > 0
+        self._add_neighbours()
+
+    def has_left_out(self, most_chars: int) -> bool:
+        """Whether an option of up to this length is not listed."""
+        candidates = self._candidates
+        is_option = (self._weights > 0) | self._offers.is_offered
+        fits = (self._weights > 0) | (candidates.lengths <= most_chars)
+        return bool((is_option & fits & ~self.is_listed & ~candidates.is_read).any())
+
+    def count_unlisted_statements(self) -> int:
+        """The entries of the profile that were not even read."""
+        candidates = self._candidates
+        is_entry = candidates.has_statement & candidates.by_user & candidates.applies_here
+        return int((is_entry & ~self.is_listed & ~candidates.is_read).sum())
+
+    def _likely_weights(self) -> Places:
+        """The highest weight that the profile can give to each candidate."""
+        candidates = self._candidates
+        weights = candidates.weights * (candidates.has_statement & candidates.by_user)
+        weights[weights == HALF_EXCHANGE] = Weight.POSSIBLE
+        if self._offers.wanted.filters.repository is None:
+            answers = np.flatnonzero(candidates.is_answer & candidates.is_own)
+            of_both = candidates.weights[answers] + candidates.weights[candidates.previous[answers]]
+            weights[answers] = np.where(of_both > 0, Weight.VITAL, Weight.POSSIBLE)
+        return weights
+
+    def _add_best(self, budget_chars: int, list_chars: int) -> None:
+        candidates = self._candidates
+        offers = self._offers
+        quoted = np.flatnonzero(self._weights)
+        passages = np.array([*offers.word_shares], np.intp)
+        whole = np.flatnonzero(offers.is_offered & (candidates.lengths <= budget_chars))
+        places = np.concatenate([passages, quoted, whole])
+        of_passages = slice(len(passages))
+        of_profile = slice(len(passages), len(passages) + len(quoted))
+
+        weights = np.zeros(len(places), np.intp)
+        weights[of_profile] = self._weights[quoted]
+        shares = np.zeros(len(places), np.float32)
+        shares[of_passages] = [*offers.word_shares.values()]
+        lengths = candidates.lengths[places]
+        lengths[of_passages] = np.minimum(lengths[of_passages], PASSAGE_BYTES)
+        lengths[of_profile] = np.minimum(lengths[of_profile], WHOLE)
+        values = offers.values.of(places, weights, lengths, shares, is_clear=offers.is_clear)
+        order = np.lexsort((-places, -values))  # of equal ones, the newest first
+
+        best = order[: list_chars // CHARACTERS // MOST_PER_BUDGET]
+        chars_before = self._chars_before(places[best], lengths[best])
+        count = int(chars_before.searchsorted(list_chars))
+        rest = order[count:]
+        self.is_listed[places[order[:count]]] = True
+        self.is_listed[places[rest[lengths[rest] <= ANSWER][:FILLERS]]] = True
+
+        # Finding a passage takes long, so it needs a place within the first budget.
+        likely = best[chars_before < list_chars / BUDGETS]
+        self.with_passage.update(places[likely[likely < len(passages)]].tolist())
+        self.with_passage.update(passages[~offers.is_history[passages]].tolist())
+        is_option = offers.is_offered | (self._weights > 0)
+        for at in [*dict.fromkeys(places[order[:count]].tolist())][: UPDATED + 1]:
+            later = offers.values.successors(at)
+            self.is_listed[later[is_option[later]][:2]] = True
+
+    def _chars_before(self, places: Places, lengths: Places) -> Places:
+        """For each of these options, the room that those before it are sure to take.
+
+        A long text may not fit, and general memories have only a share of the budget.
+        """
+        chars = np.minimum(lengths, PASSAGE_BYTES) + LABEL
+        _, firsts = np.unique(self._candidates.likenesses(places), return_index=True)
+        counted = np.zeros_like(chars)
+        counted[firsts] = chars[firsts]
+        counted *= self._offers.is_history[places] | (self._weights[places] > 0)
+        before: Places = counted.cumsum() - counted
+        return before
+
+    def _add_neighbours(self) -> None:
+        """List what the chooser reads beside its options."""
+        candidates = self._candidates
+        offers = self._offers
+        self.is_listed[offers.ending_turns] = True
+        asked_for = [at for at, hit in offers.hits.items() if hit.coverage >= ASKED_FOR]
+        quoted = np.array([*offers.word_shares], np.intp)
+        self.is_listed[quoted[candidates.by_user[quoted]]] = True
+        self.is_listed[[*self.with_passage]] = True
+        later = np.array([*asked_for, *self.with_passage], np.intp)
+        for _ in range(REMARKS):
+            later = candidates.following[later]
+            later = later[later != NONE]
+            self.is_listed[later[candidates.lengths[later] <= ANSWER]] = True
+        answers = candidates.is_answer & (self.is_listed | candidates.is_read)
+        self.is_listed[candidates.previous[answers]] = True

@@ -17,15 +17,17 @@ import unicodedata
 from array import array
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache, lru_cache
 from hashlib import blake2b
-from itertools import accumulate, chain, islice
+from itertools import accumulate, chain
+from sys import getsizeof
 from typing import Final, ParamSpec, TypeVar, cast
 from weakref import WeakValueDictionary
 
 import Stemmer
 
+from storage.kernels.tally import Tally, encode_piece
 from storage.model import compose
 from storage.text.spellings import bases, fold, with_digraphs, without_loose_marks
 
@@ -60,20 +62,26 @@ MAX_WORDS: Final = 32
 """Most words of a query, and most character pairs."""
 MAX_FORMS: Final = 24
 """Most terms of one word of a query; peers refuse a query with more."""
-PIECE_CACHE_SIZE: Final = 1 << 15
-"""Entries of the LRU cache from piece to terms, 16 MB; see `clear_caches`."""
-KEY_CACHE_SIZE: Final = 1 << 16
-"""Entries of the LRU cache from term to key (its 64-bit hash), 10 MB; see `clear_caches`."""
+PIECE_CACHE_SIZE: Final = 80_000
+"""Entries of the caches from piece to terms, 15 MB for all languages; see `clear_caches`."""
+LONG_TEXT_PIECES: Final = 4_096
+"""Entries of the cache that a text of over INLINE_CHARACTERS has to itself."""
+KEY_CACHE_SIZE: Final = 1 << 15
+"""Entries of the LRU cache from term to key (its 64-bit hash), 5 MB; see `clear_caches`."""
 TEXT_CACHE_SIZE: Final = 2_048
-"""Entries of the LRU cache from text to terms."""
-MAX_CACHED_TEXT_CHARS: Final = 2_048
+"""Entries of a `text_cache`."""
+TERMS_CACHE_BYTES: Final = 10 << 20
+"""Bound of the cache from text to terms. It has at least the last 400 exchanges of a chat."""
+MAX_CACHED_TEXT_CHARS: Final = 1 << 14
 """Characters of the longest text in that cache."""
+FEW_TERMS: Final = 64
+"""Terms up to which a `TextTerms` keeps its `weights`, which take ten times the room."""
 INLINE_CHARACTERS: Final = 1 << 15
 """Most characters that are tokenised in an event loop; more go to a worker thread."""
 SLICE: Final = 1 << 12
 """Characters that are tokenised per slice, in 1 ms; other threads run between slices."""
 SLICE_KEYS: Final = 512
-"""Keys that are computed per slice, in 1 ms."""
+"""Character pairs whose keys are computed per slice, in 1 ms."""
 SLICE_PAUSE_S: Final = 0.003
 """Seconds that `long_text_terms` sleeps between two slices."""
 ENGLISH: Final = "english"
@@ -133,26 +141,99 @@ def text_cache(function: Callable[P, T], size: int = TEXT_CACHE_SIZE) -> Callabl
     return cast("Callable[P, T]", cached)
 
 
-@dataclass(frozen=True, slots=True, weakref_slot=True, eq=False)
+@dataclass(slots=True, weakref_slot=True, eq=False)
 class TextTerms:
-    """The terms of one text with their weights: EXACT_WEIGHT or STEM_WEIGHT for each occurrence."""
+    """The distinct terms of one text, in order of appearance. It is shared: do not modify it."""
 
-    weights: Counter[str]
+    lines: str
+    """The terms, with a line break between them."""
+    keys: array[int]
+    """The key of each term, as int64."""
+    key_weights: array[int]
+    """The weight of each term, as uint32: EXACT_WEIGHT or STEM_WEIGHT for each occurrence."""
     words: int
     """The number of words and character pairs in the text."""
     language: str
-    keys: Sequence[int] = ()
-    """The key of each term, in the order of `weights`; only `long_text_terms` computes them."""
+    _weights: Counter[str] | None = None
+
+    @property
+    def weights(self) -> Counter[str]:
+        """The weights by term. For more than FEW_TERMS, each use builds them anew."""
+        if self._weights is not None:
+            return self._weights
+        terms = self.lines.split("\n") if self.keys else []
+        weights: Counter[str] = Counter()
+        dict.update(weights, zip(terms, self.key_weights, strict=True))
+        if len(terms) <= FEW_TERMS:
+            self._weights = weights
+        return weights
+
+
+class _RecentTerms:
+    """The terms of the texts that were last asked for, within TERMS_CACHE_BYTES.
+
+    When the newer half is full, it replaces the older one. That needs no lock: a race between
+    threads only drops entries early, or miscounts one.
+    """
+
+    ENTRY_BYTES: Final = 320
+    TERM_BYTES: Final = 13
+    TERM_WITH_WEIGHTS_BYTES: Final = 110
+
+    def __init__(self) -> None:
+        self._newer: dict[str, TextTerms] = {}
+        self._older: dict[str, TextTerms] = {}
+        self._newer_bytes = 0
+
+    def get(self, text: str) -> TextTerms:
+        if found := self._newer.get(text):
+            return found
+        found = self._older.pop(text, None) or _read_terms(text)
+        count = len(found.keys)
+        size = self.ENTRY_BYTES + getsizeof(text) + getsizeof(found.lines)
+        size += count * (self.TERM_WITH_WEIGHTS_BYTES if count <= FEW_TERMS else self.TERM_BYTES)
+        if self._newer_bytes + size > TERMS_CACHE_BYTES // 2:
+            self._older, self._newer = self._newer, {}
+            self._newer_bytes = 0
+        self._newer[text] = found
+        self._newer_bytes += size
+        return found
+
+    def clear(self) -> None:
+        self._newer.clear()  # first, since another thread may make it the older half
+        self._older.clear()
+        self._newer_bytes = 0
+
+
+class _EncodedPieces(dict[str, bytes]):
+    """The terms of pieces in one language, as a `Tally` takes them; computes those it lacks."""
+
+    __slots__ = ("language",)
+
+    def __init__(self, language: str) -> None:
+        self.language = language
+
+    def __missing__(self, piece: str) -> bytes:
+        bare = piece.strip(_PUNCTUATION)
+        encoded = _piece_terms(piece, self.language) if bare == piece else self[bare]
+        if len(piece) <= MAX_TERM:
+            self[piece] = encoded
+        return encoded
+
+
+_recent_terms: Final = _RecentTerms()
+_long_terms: Final = WeakValueDictionary[str, TextTerms]()
+_known_pieces: Final = {language: _EncodedPieces(language) for language in _STOP_WORDS}
 
 
 def text_terms(text: str) -> TextTerms:
-    """The terms of the `full_text_part` of a stored text; the result must not be modified.
+    """The terms of the `full_text_part` of a stored text.
 
-    Results for short texts are cached, since a new memory needs them for its row and for the index
-    in memory. Those for long texts are reused while a caller of `long_text_terms` holds them.
+    Results are cached, since a new memory needs them for its row, for the index in memory and for
+    the cold index. Those for long texts are reused while a caller of `long_text_terms` holds them.
     """
     if len(text) <= MAX_CACHED_TEXT_CHARS:
-        return _known_terms(text)
+        return _recent_terms.get(text)
     return _long_terms.get(text) or _read_terms(text)
 
 
@@ -161,23 +242,21 @@ def long_text_terms(text: str) -> TextTerms:
 
     For a worker thread: sleeps for longer than it computes, so that others rarely wait for the GIL.
     """
-    found = _read_terms(text, SLICE_PAUSE_S)
-    keys, left = array("q"), map(key_of, found.weights)
-    while len(keys) < len(found.weights):
-        keys.extend(islice(left, SLICE_KEYS))
-        time.sleep(SLICE_PAUSE_S)
-    found = _long_terms[text] = replace(found, keys=keys)
+    found = _long_terms[text] = _read_terms(text, SLICE_PAUSE_S)
     return found
 
 
 def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
     part = full_text_part(text)
-    weights: Counter[str] = Counter()
-    count = 0
+    is_long = len(part) > INLINE_CHARACTERS  # shared cache entries would pin its memory pages
+    tally = Tally()
     if has_unspaced(part):
         pairs = bigrams(part)
-        weights.update(pairs * EXACT_WEIGHT)
-        count = len(pairs)
+        for start in range(0, len(pairs), SLICE_KEYS):
+            weighted = [(pair, EXACT_WEIGHT) for pair in pairs[start : start + SLICE_KEYS]]
+            tally.add([encode_piece(len(weighted), weighted, key_of if is_long else cached_key)])
+            if pause_s:
+                time.sleep(pause_s)
         part = UNSPACED.sub(" ", part)
     if len(part) <= SLICE:
         slices = [_pieces(part)]
@@ -185,23 +264,21 @@ def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
     else:
         slices = [_pieces(each) for each in _slices(part)]
         language = language_of(set().union(*slices)) or ENGLISH
-    terms_of = _piece_terms
-    if len(part) > INLINE_CHARACTERS:  # shared cache entries would pin its memory pages
-        terms_of = lru_cache(PIECE_CACHE_SIZE // 32)(_piece_terms.__wrapped__)
+    encoded = _EncodedPieces(language) if is_long else _known_pieces[language]
     for pieces in slices:
-        found: list[str] = []
-        for piece in pieces:
-            terms, words = terms_of(piece, language)
-            found += terms
-            count += words
-        weights.update(found)
+        tally.add(map(encoded.__getitem__, pieces))
+        if is_long and len(encoded) > LONG_TEXT_PIECES:
+            encoded.clear()
         if pause_s:
             time.sleep(pause_s)
-    return TextTerms(weights, count, language)
+    if sum(map(len, _known_pieces.values())) > PIECE_CACHE_SIZE:
+        _clear_pieces()
+    return TextTerms(tally.lines(), tally.keys(), tally.weights(), tally.words, language)
 
 
-_known_terms: Final = lru_cache(TEXT_CACHE_SIZE)(_read_terms)
-_long_terms: Final = WeakValueDictionary[str, TextTerms]()
+def _clear_pieces() -> None:
+    for encoded in _known_pieces.values():
+        encoded.clear()
 
 
 def lexemes(text: str) -> str:
@@ -209,14 +286,14 @@ def lexemes(text: str) -> str:
 
     If they are too many for one, the words as written are kept before their stems and spellings.
     """
-    terms: Collection[str] = text_terms(text).weights
-    if len(text) > MAX_CACHED_TEXT_CHARS and len("".join(terms).encode()) > TSVECTOR_BYTES:
-        terms = dict.fromkeys(chain(_written(text), terms))
+    found = text_terms(text)
+    lines = found.lines
+    if len(lines) * 4 > TSVECTOR_BYTES and len(lines.replace("\n", "").encode()) > TSVECTOR_BYTES:
+        terms = dict.fromkeys(chain(_written(text), lines.split("\n")))
         sizes = accumulate(len(term.encode()) for term in terms)
-        terms = [term for term, size in zip(terms, sizes, strict=True) if size <= TSVECTOR_BYTES]
-    if terms and "'" not in "".join(terms):
-        return "'" + "' '".join(terms) + "'"
-    return " ".join(map(_lexeme, terms))
+        kept = [term for term, size in zip(terms, sizes, strict=True) if size <= TSVECTOR_BYTES]
+        lines = "\n".join(kept)
+    return _lexeme(lines).replace("\n", "' '") if found.keys else ""
 
 
 def all_of(text: str) -> str:
@@ -346,8 +423,8 @@ def has_unspaced(text: str) -> bool:
 def clear_caches() -> None:
     """Clear the caches of words and texts, after memories were erased."""
     cached_key.cache_clear()
-    _piece_terms.cache_clear()
-    _known_terms.cache_clear()
+    _clear_pieces()
+    _recent_terms.clear()
     _long_terms.clear()
     for clear in _cache_clearers:
         clear()
@@ -381,13 +458,14 @@ def _pieces(text: str) -> list[str]:
     return compose(text).lower().replace("’", "'").replace("\\", " ").split()
 
 
-@lru_cache(PIECE_CACHE_SIZE)
-def _piece_terms(piece: str, language: str) -> tuple[tuple[str, ...], int]:
-    """The terms of a piece, each repeated by its weight, and the number of its words."""
-    if piece.isascii() and piece.isalpha() and len(piece) <= MAX_TERM:  # the usual case
-        made = stem(piece, language)
-        return (piece,) * EXACT_WEIGHT + (() if made == piece else (made,) * STEM_WEIGHT), 1
-    words = tuple(_words_of(piece))
+def _piece_terms(piece: str, language: str) -> bytes:
+    """The terms of a piece with their weights, and the number of its words, for a `Tally`."""
+    if piece.isascii() and piece.isalnum() and len(piece) <= MAX_TERM:  # the usual case
+        weighted = [(piece, EXACT_WEIGHT)]
+        if (made := stem(piece, language)) != piece:
+            weighted.append((made, STEM_WEIGHT))
+        return encode_piece(1, weighted, key_of)
+    words = _words_of(piece)
     others: list[str] = []
     for word in words:
         made = stem(word, language)
@@ -396,7 +474,8 @@ def _piece_terms(piece: str, language: str) -> tuple[tuple[str, ...], int]:
         for each in _spellings(word, (language,)):
             if each not in others and each not in words:
                 others.append(each)
-    return words * EXACT_WEIGHT + tuple(others) * STEM_WEIGHT, len(words)
+    weighted = [(word, EXACT_WEIGHT) for word in words] + [(each, STEM_WEIGHT) for each in others]
+    return encode_piece(len(words), weighted, key_of)
 
 
 def _spellings(word: str, languages: Sequence[str], *, shortest: int = 2) -> list[str]:

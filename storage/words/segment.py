@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from storage.kernels import words as kernel
 from storage.model import ID_BYTES
-from storage.text.terms import TextTerms, key_of
+from storage.text.terms import TextTerms
 from storage.words.bm25 import MAX_WEIGHT, impacts
 
 
@@ -145,13 +145,12 @@ class Segment:
 
 def segment_of(label: int, memory_id: bytes, terms: TextTerms, average: float) -> Segment:
     """A segment with one document, by its terms; `average` as in `impacts`."""
-    weights, words = terms.weights, terms.words
-    keys = np.array(terms.keys or [*map(key_of, weights)], np.int64)
-    capped = np.fromiter(weights.values(), np.float32, len(weights)).clip(max=MAX_WEIGHT)
+    keys = np.array(terms.keys, np.int64)
+    capped = np.array(terms.key_weights, np.float32).clip(max=MAX_WEIGHT)
     postings = Postings(
         [1] * len(keys),
         np.zeros(len(keys), np.intp),
-        impacts(capped, np.full(len(keys), words, np.float32), average),
+        impacts(capped, np.full(len(keys), terms.words, np.float32), average),
     )
     return segment_of_postings(keys, postings, np.array([label], np.int64), [memory_id])
 

@@ -8,27 +8,18 @@ evicted, saved and erased with the record.
 
 from __future__ import annotations
 
-from struct import Struct
-from typing import Final
-
 import msgspec
 
+from storage.kernels.tally import pack_terms
 from storage.model import Memory, NodeId, Resident
 from storage.text import terms
 from storage.words.bm25 import MAX_WEIGHT
-
-_TERM: Final = Struct("<IB")
-"""A term's key, cut to 32 bits, and its weight."""
-_KEY_MASK: Final = 0xFFFF_FFFF
 
 
 def packed_terms(text: str) -> bytes:
     """The terms of a text. They follow an entry of weight 0, whose key is the number of words."""
     found = terms.text_terms(text)
-    keys = found.keys or map(terms.cached_key, found.weights)
-    pairs = zip(keys, found.weights.values(), strict=True)
-    entries = [_TERM.pack(key & _KEY_MASK, min(weight, MAX_WEIGHT)) for key, weight in pairs]
-    return b"".join([_TERM.pack(found.words, 0), *entries])
+    return pack_terms(found.words, found.keys, found.key_weights, MAX_WEIGHT)
 
 
 def resident_of(memory: Memory, node_id: NodeId) -> Resident:

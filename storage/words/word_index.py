@@ -17,7 +17,7 @@ from __future__ import annotations
 import threading
 from array import array
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import chain
@@ -76,7 +76,7 @@ class Buffer:
         self._words = np.zeros(BUFFER_ROWS + 1, np.float32)
         self._postings: defaultdict[int, array[int]] = defaultdict(partial(array, "q"))
         self._count = 0
-        self._keys: list[list[int]] = []
+        self._keys: list[array[int]] = []
         self._documents: dict[bytes, list[int]] = {}
         self.postings = kernel.Buffered(self._postings, self.labels, self._words)
 
@@ -85,17 +85,17 @@ class Buffer:
         """Whether the next document belongs in another buffer."""
         return self.size == BUFFER_ROWS or self._count >= BUFFER_POSTINGS
 
-    def add(self, label: int, memory_id: bytes, weights: Mapping[str, int], words: int) -> None:
-        """Add a document by its weighted term frequencies and its length in words."""
+    def add(self, label: int, memory_id: bytes, found: terms.TextTerms) -> None:
+        """Add a document by its terms."""
         document = self.size
-        keys = [terms.cached_key(term) for term in weights]
-        for key, weight in zip(keys, weights.values(), strict=True):
+        keys = found.keys
+        for key, weight in zip(keys, found.key_weights, strict=True):
             self._postings[key].append(document << _WEIGHT_BITS | min(weight, MAX_WEIGHT))
         self._count += len(keys)
         self._keys.append(keys)
         self._documents.setdefault(memory_id, []).append(document)
         self.labels[document] = label
-        self._words[document] = words
+        self._words[document] = found.words
         self.size += 1
 
     def erase(self, ids: Collection[bytes]) -> int:
@@ -109,7 +109,7 @@ class Buffer:
             if left:
                 self._postings[key] = left
         for document in erased:
-            self._keys[document] = []
+            self._keys[document] = array("q")
             self.labels[document] = 0
         return len(erased)
 
@@ -174,12 +174,12 @@ class WordIndex:
                 self._documents += 1
                 self._languages[found.language] += 1
                 average = mean_words or self._words / self._documents
-                if len(found.weights) <= LONG_DOCUMENT:
+                if len(found.keys) <= LONG_DOCUMENT:
                     if self._buffer.is_full:
                         self._parts += (self._buffer,)
                         self._buffer = Buffer()
                     self._buffer.postings.average = average
-                    self._buffer.add(label, memory_id, found.weights, found.words)
+                    self._buffer.add(label, memory_id, found)
                     continue
             made = segment.segment_of(label, memory_id, found, average)
             with self._lock:

@@ -159,7 +159,7 @@ def postings_of(kind, texts, average):
         buffer = Buffer()
         buffer.postings.average = average
         for row, found in reversed([*enumerate(map(text_terms, texts))]):
-            buffer.add(1 << 40 | row, row.to_bytes(16), found.weights, found.words)
+            buffer.add(1 << 40 | row, row.to_bytes(16), found)
         return (buffer if kind == "buffered" else buffer.as_segment()).postings, order
     entries = [Entry(at.to_bytes(16), bytes(16), None, texts[at], None) for at in order]
     segment = segment_of(entries, 8, TextTotals())

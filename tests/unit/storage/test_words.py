@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import struct
 import time
 import weakref
 from collections import Counter
@@ -16,9 +17,11 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from storage.kernels.tables import Part
+from storage.kernels.tally import Tally, encode_piece
 from storage.text.terms import (
     MAX_WORDS,
     SLICE,
+    clear_caches,
     key_of,
     lexemes,
     long_text_terms,
@@ -26,6 +29,7 @@ from storage.text.terms import (
     text_cache,
     text_terms,
 )
+from storage.words.user_words import packed_terms
 from storage.words.word_index import BUFFER_ROWS, LONG_DOCUMENT, Document, WordIndex
 from tests.support.hits import by_words, table_of
 
@@ -122,6 +126,44 @@ def test_a_text_as_lexemes_quotes_what_sql_would_read() -> None:
     assert lexemes("we'd c:\\dir") == "'we''d' 'c' 'dir'"
 
 
+@pytest.mark.parametrize(
+    ("text", "words", "weights"),
+    [
+        ("...", 0, {}),
+        ("Owls, (owls) owl", 3, {"owls": 4, "owl": 4}),
+        ("má 東京", 4, {"東": 2, "京": 2, "東京": 2, "má": 2, "ma": 1}),
+        pytest.param("ab " * 200, 200, {"ab": 400}, id="a weight beyond a byte"),
+    ],
+)
+def test_every_form_of_the_terms_agrees(text: str, words: int, weights: dict[str, int]) -> None:
+    found = text_terms(text)
+    keyed = [(key_of(term), weight) for term, weight in weights.items()]
+    packed = [(key % 2**32, min(weight, 255)) for key, weight in keyed]
+    assert found.weights == weights
+    assert [*zip(found.keys, found.key_weights, strict=True)] == keyed
+    assert [*struct.iter_unpack("<IB", packed_terms(text))] == [(words, 0), *packed]
+    assert lexemes(text) == " ".join(f"'{term}'" for term in weights)
+
+
+@pytest.mark.parametrize("length", [0, 10, -1])
+def test_a_tally_does_not_read_beyond_a_piece(length: int) -> None:
+    with pytest.raises(ValueError, match="cut short"):
+        Tally().add([encode_piece(1, [("owl", 2)], key_of)[:length]])
+
+
+def test_the_cache_keeps_the_terms_in_use_until_an_erasure(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("storage.text.terms.TERMS_CACHE_BYTES", 40_000)
+    reply = "an owl " * 600
+    used = weakref.ref(text_terms(reply))
+    others = []
+    for note in notes(100):
+        others.append(weakref.ref(text_terms(note)))
+        assert text_terms(reply) is used()
+    assert 5 < sum(each() is not None for each in others) < 40
+    clear_caches()
+    assert not any(each() for each in (used, *others))
+
+
 def test_a_long_text_has_the_terms_of_its_words() -> None:
     words = [f"word{number}" for number in range(2 * SLICE)]
     found = text_terms(" ".join(words))
@@ -134,7 +176,7 @@ def test_other_threads_run_between_the_slices_of_a_long_text(
     pauses: list[float] = []
     monkeypatch.setattr(time, "sleep", pauses.append)
     found = long_text_terms("ab " * SLICE)
-    assert (len(pauses), list(found.keys)) == (4, [key_of("ab")])  # the last after its keys
+    assert (len(pauses), list(found.keys)) == (3, [key_of("ab")])
 
 
 def test_the_terms_of_a_long_text_are_made_once_and_go_with_their_last_caller() -> None:

@@ -38,6 +38,8 @@ _PREFIXES = (
 )
 _RUN = r"[\w.~+/-]{16,}+=*"
 """Text without a gap that is long enough to be a key."""
+_RUN_MASK = bytes(chr(code).isalnum() or chr(code) in "_.~+/-" for code in range(256))
+"""Translates ASCII to 1 for the characters of a run, and to 0 for others."""
 _SHAPES = (
     r"(?<![A-Za-z0-9])(?:"
     r"(?:AKIA|ASIA|ABIA|ACCA|A3T[A-Z0-9])[A-Z0-9]{16}\b"  # AWS
@@ -77,7 +79,8 @@ _IN_CONTEXT = {
     "identified": r"(?i)\bidentified (?:with \w+ )?by (?P<value>'[^'\n]+'|\"[^\"\n]+\")",
 }
 """Patterns whose `value` is a credential, each after a text that it needs."""
-_BEFORE_NAME = r"(?i)(?<!\S)(\S+) (?:as|is) (?:the|my|your|our|a) (?:\w+ ){0,2}\Z"
+_AS_THE = r" (?i:(?:as|is) (?:the|my|your|our|a)) (?:\w+ ){0,2}\Z"
+_BEFORE_NAME = rf"(?<!\S)(\S+){_AS_THE}"
 _COOKIES = r"(?i)(?:\bcookies?[\"']?\s?[:=]|--cookie|\s-b)\s{0,3}[\"']?([^\n\"']{1,8000})"
 _NOT_SECRET = (
     r"(?i)(?:sha-?\d+|md5|h1|hash|digest|checksum|integrity|etag|base64|nonce|cursor|fingerprint"
@@ -115,9 +118,11 @@ _ABOUT = frozenset(
 )
 """After a telling word, these make a name one about a secret: `TOKEN_URL`, `password_file`."""
 _TELLING = (
-    r"(?i)pass|pw|psk|token|secret|cred|cookie|salt|key|auth|sig\b|sess|pat\b"
+    r"pass|pw|psk|token|secret|cred|cookie|salt|key|auth|sig\b|sess|pat\b"
     r"|kennwort|contraseña|senha|wachtwoord|пароль|パスワード|密码"
 )
+_ODD_CASES = "\u0130\u0131\u017f\u1c82"
+"""Forms of i, s and the Cyrillic o that `re.IGNORECASE` takes for these letters, unlike `lower`."""
 _WORDS = r"[A-Z]?[a-zñ]+|[A-Z]+(?![a-z])|\d+"
 _VALUE = (
     r"""(?P<value>(?P<quote>\\?["'`])(?:(?!(?P=quote)).){1,500}(?P=quote)"""
@@ -156,7 +161,7 @@ _PREDICATE = (
 def without_credentials(text: str) -> str:
     """The text with each credential replaced by REDACTED."""
     lower = text.lower()
-    spans = sorted([*_by_format(text), *_by_context(text, lower), *_by_name(text)])
+    spans = sorted([*_by_format(text), *_by_context(text, lower), *_by_name(text, lower)])
     kept, done = [], 0
     for start, end in spans:
         if start >= done:
@@ -167,7 +172,7 @@ def without_credentials(text: str) -> str:
 
 def _by_format(text: str) -> Iterator[Span]:
     """Keys with a vendor's prefix or shape, and long random texts."""
-    runs = [run for run in re.finditer(_RUN, text, re.ASCII) if not _is_plain(run[0])]
+    runs = [run for run in _runs(text) if not _is_plain(run[0])]
     if runs:
         yield from (found.span() for found in re.finditer(_SHAPES, text, re.ASCII))
     for run in runs:
@@ -181,6 +186,17 @@ def _by_format(text: str) -> Iterator[Span]:
         else:
             if _is_unlabelled_key(word, text, run.start()):
                 yield run.start(), run.start() + len(word)
+
+
+def _runs(text: str) -> Iterator[re.Match[str]]:
+    """The matches of `_RUN`. A search in bytes skips prose ten times as fast as the pattern."""
+    mask = text.encode("ascii", "replace").translate(_RUN_MASK)
+    done = 0
+    while (start := mask.find(b"\1" * 16, done)) >= 0:
+        run = re.compile(_RUN, re.ASCII).match(text, start)
+        assert run is not None
+        yield run
+        done = run.end()
 
 
 def _is_plain(run: str) -> bool:
@@ -237,10 +253,14 @@ def _by_context(text: str, lower: str) -> Iterator[Span]:
                     yield pair.span(1)
 
 
-def _by_name(text: str) -> Iterator[Span]:
+def _by_name(text: str, lower: str) -> Iterator[Span]:
     """Values after a name such as `DB_PASSWORD`, in code, markup, commands and sentences."""
+    if text.isascii() or not any(each in text for each in _ODD_CASES):
+        tellings = re.finditer(_TELLING, lower)  # the same places, and much faster
+    else:
+        tellings = re.finditer(_TELLING, text, re.IGNORECASE)
     done = 0
-    for telling in re.finditer(_TELLING, text):
+    for telling in tellings:
         if telling.start() < done:
             continue
         start, done = _name_around(text, *telling.span())
@@ -252,7 +272,7 @@ def _by_name(text: str) -> Iterator[Span]:
             yield span
             done = span[1]
         elif " as " in (near := text[max(start - 200, 0) : start]) or " is " in near:
-            found = re.search(_BEFORE_NAME, near)
+            found = re.search(_AS_THE, near) and re.search(_BEFORE_NAME, near)
             if (
                 found
                 and len(found[1]) >= 8

@@ -19,6 +19,7 @@ from typing import Any, Final
 import pytest
 
 from mnemesh.credentials import REDACTED, without_credentials
+from node.sessions.secret_texts import has_secret
 
 SAMPLES: Final = 20
 PACKAGES: Final = ("httpx", "starlette", "uvicorn", "asyncpg", "mcp", "huggingface_hub", "rich")
@@ -169,3 +170,14 @@ def _logs(rng: random.Random) -> Iterator[str]:
             "b62": invent(f"{_URL}{{44}}", rng),
         }
         yield line.format(n=rng.randrange(9_999), d=rng.randrange(1, 10), **values) + "\n"
+
+
+@pytest.mark.parametrize("before", ["é😀", "İ" * 30])
+def test_other_scripts_do_not_shift_what_is_removed(before: str) -> None:
+    text = f"{before} PASSWORD=hunter2 and ghp_{'a1B' * 12} end"
+    assert without_credentials(text) == f"{before} PASSWORD={REDACTED} and {REDACTED} end"
+
+
+def test_a_short_code_is_found_as_far_from_its_label_as_it_may_stand() -> None:
+    assert has_secret(f"Here is my security code{' ' * 25}123")
+    assert not has_secret(f"Here is my security code{' ' * 26}123")

@@ -8,8 +8,9 @@ longer than the rest of a recall, returns moments instead of periods, and reads 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime, timedelta
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from storage.model import EPOCH, to_ms
@@ -24,11 +25,16 @@ _NUMERIC: Final = (
     r"(?<![\w./-])(?:\d{4}[-/.]\d\d?[-/.]\d\d?(?:T[\d:.+Z-]+)?|\d{4}-\d\d|\d\d?[./-]\d\d?[./-]\d{4}"
     r"|\d\d?/\d\d?/\d\d|\d\d?/\d{4})(?![\w/-]|\.\d)"
 )
-_TOKEN: Final = re.compile(rf"{_NUMERIC}|\w+(?:(?<=\d)[-./:,]\w+|[-./:]\d\w*)*")
+_TOKEN: Final = re.compile(
+    r"([A-Za-z]++(?![\w./:-])"  # a short cut for a plain word
+    rf"|(?=\d){_NUMERIC}|\w+(?:(?<=\d)[-./:,]\w+|[-./:]\d\w*)*)"
+)
 _NUMBER: Final = re.compile(r"(\d{1,3})(st|nd|rd|th|er|o|º)?")
 _YEAR: Final = re.compile(r"(?:19|20)\d\d")
 _DATE: Final = re.compile(_NUMERIC)
 _DIGITS: Final = re.compile(r"\d+")
+_MAY_BE_DATE: Final = re.compile(r"\d(?:\d{3}|/\d)")
+"""Every year and numeric date has this."""
 TIME_IN_DIGITS: Final = re.compile(r"\d(?:(?<=19|20)\d\d\b|:\d\d| ?[ap]m\b)")
 HAS_YEAR: Final = re.compile(r"(?:19|20)\d\d|\d/\d\d?/\d\d")
 
@@ -51,6 +57,8 @@ _GRAMMAR: Final = re.compile(
     r"|(?P<near>D)"
     r"|(?P<year>(?:(?<=[psabuerB])|(?<=[psabue]o))Y|(?<=[po])UY|^Y$)"
 )
+_RUN_WITH_TIME: Final = re.compile(r"(?<![^.])[^.IYQMmWSDU]*+[^.]+")
+"""Known words in a row, among them one of the classes without which no rule matches."""
 _LEAD: Final = re.compile(r"[psabuBo]*(?:eo{0,2})?$")
 _RANGE: Final = re.compile(r"[ru]o?p?|po?")
 
@@ -91,6 +99,9 @@ class _Word(NamedTuple):
     text: str = ""
     start: int = 0
     end: int = 0
+
+
+_OTHER: Final = _Word(".", 0)
 
 
 class _Lexicon:
@@ -178,9 +189,15 @@ def find_periods(text: str, now: datetime, words: Sequence[str] | None = None) -
     if TRIGGERS.isdisjoint(words) and not HAS_YEAR.search(text):
         return []
     lexicon = _lexicon_of(words)
-    tokens = list(_tokens(text, lexicon))
+    if lexicon.triggers.isdisjoint(words) and text.isascii() and not _MAY_BE_DATE.search(text):
+        return []  # the trigger is one of another language, as "an" is in French
+    tokens = _tokens(text, lexicon)
     kinds = "".join(token.kind for token in tokens)
-    matches = list(_GRAMMAR.finditer(kinds))
+    matches = [
+        match
+        for run in _RUN_WITH_TIME.finditer(kinds)
+        for match in _GRAMMAR.finditer(kinds, run.start(), run.end() + 1)
+    ]
     found: list[Mention] = []
     after = 0
     for at, match in enumerate(matches):
@@ -225,19 +242,33 @@ def _joined(earlier: Mention, later: Period, earlier_text: str) -> Period | None
     return None
 
 
-def _tokens(text: str, lexicon: _Lexicon) -> Iterator[_Word]:
-    matches = list(_TOKEN.finditer(text))
-    words = [fold(match[0]) for match in matches]
-    entries, at = lexicon.entries, 0
-    while at < len(words):
-        word, size = words[at], 1
+def _tokens(text: str, lexicon: _Lexicon) -> list[_Word]:
+    """The words and phrases that the grammar knows, with one `_OTHER` for each run of the rest."""
+    parts = _TOKEN.split(text)  # a gap, a word, a gap, and so on
+    ends = list(accumulate(map(len, parts)))
+    words = list(map(str.lower if text.isascii() else fold, parts[1::2]))
+    entries = lexicon.entries
+    known = lexicon.words
+    tokens: list[_Word] = []
+    done = 0
+    for at, word in enumerate(words):
+        if not (word in known or word[:1].isdigit()) or at < done:
+            continue
+        size = 1
         if word in lexicon.openers:
             size = next((n for n in (3, 2) if " ".join(words[at : at + n]) in entries), 1)
             size = min(size, len(words) - at)
             word = " ".join(words[at : at + size])
         kind, value = entries.get(word) or _numeral(word)
-        yield _Word(kind, value, word, matches[at].start(), matches[at + size - 1].end())
-        at += size
+        if kind == _OTHER.kind:
+            continue
+        if at > done:
+            tokens.append(_OTHER)
+        done = at + size
+        tokens.append(_Word(kind, value, word, ends[2 * at], ends[2 * done - 1]))
+    if done < len(words):
+        tokens.append(_OTHER)
+    return tokens
 
 
 def _numeral(word: str) -> tuple[str, int]:

@@ -18,6 +18,9 @@ _WORD: Final = re.compile(r"[^\W_]+")
 _PLAIN: Final = {
     code: unicodedata.normalize("NFD", chr(code).lower())[0] for code in range(0x41, 0x180)
 } | {0x2019: "'", 0xB4: "'", 0xA0: " "}
+_BEYOND_ASCII: Final = re.compile("[\x80-\u017f\u2019]")
+"""The other characters of `_PLAIN`."""
+_WORDS_AND_SPACES: Final = bytes(code if chr(code).isalnum() else 0x20 for code in range(256))
 
 
 def fold(word: str) -> str:
@@ -29,17 +32,29 @@ def fold(word: str) -> str:
 
 def plain(text: str) -> str:
     """A text in lower case and without accents, with every character in its place."""
-    return text.lower() if text.isascii() else text.translate(_PLAIN)
+    if text.isascii():
+        return text.lower()
+    # `str.translate` would look up every character. Bytes change their case in ASCII alone.
+    text = text.encode("utf-8", "surrogatepass").lower().decode("utf-8", "surrogatepass")
+    for character in set(_BEYOND_ASCII.findall(text)):
+        text = text.replace(character, _PLAIN[ord(character)])
+    return text
 
 
 def words_of(text: str) -> list[str]:
     """The folded words of a text."""
-    return _WORD.findall(fold(text))
+    return _split_words(fold(text))
 
 
 def name_words(text: str) -> list[str]:
     """The words by which speakers are looked up; accents tell two names apart."""
-    return _WORD.findall(text.casefold())
+    return _split_words(text.casefold())
+
+
+def _split_words(text: str) -> list[str]:
+    if text.isascii():  # several times as fast as the pattern
+        return text.encode().translate(_WORDS_AND_SPACES).decode().split()
+    return _WORD.findall(text)
 
 
 def word_set(words: str) -> frozenset[str]:

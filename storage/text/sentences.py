@@ -24,11 +24,14 @@ _AFTER_FULL_STOP: Final = (
     r"(?!(?:(?<=\b\d\.)|(?<=\b\d\d\.)) [A-Za-z]+ \d)"  # the day in "3. Mai 2020"
     rf"(?:{_not_after(CLOSING_ABBREVIATIONS)}|(?! [a-z]))\s+"
 )
-_BREAK: Final = re.compile(
-    rf"[\n\0]\s*|(?<=[.!?؟。！？])(?:{_AFTER_FULL_STOP}|(?<=[!?؟])\s+|(?<=[。！？])\s*"
-    r"|(?<=[.!?]{2})(?=[^\W\d]))"
+_CLOSING_MARKS: Final = ".!?؟。！？"
+_MARK_AND_GAP: Final = re.compile(
+    rf"[\n\0{_CLOSING_MARKS}](?:(?<=[\n\0])\s*|(?![\n\0])"
+    rf"({_AFTER_FULL_STOP}|(?<=[!?؟])\s+|(?<=[。！？])\s*|(?<=[.!?]{{2}})(?=[^\W\d])))"
 )
-"""What stands between two sentences. A line break ends one, and so does a masking NUL."""
+"""What stands between two sentences: group 1 after a closing mark, or else the whole match. A line
+break ends a sentence, and so does a masking NUL. The pattern begins with a set of characters,
+because `re` skips to one of those several times as fast as it tries each place."""
 
 
 class Span(NamedTuple):
@@ -40,9 +43,18 @@ class Span(NamedTuple):
 
 def split_sentences(text: str) -> list[str]:
     """The sentences of a text, each with its closing mark."""
-    return [*filter(None, map(str.strip, _BREAK.split(text)))]
+    sentences = []
+    start = 0
+    for found in _MARK_AND_GAP.finditer(text):
+        sentences.append(text[start : found.start(found.lastindex or 0)].strip())
+        start = found.end()
+    sentences.append(text[start:].strip())
+    return [*filter(None, sentences)]
 
 
 def sentence_breaks(text: str, start: int, end: int) -> list[Span]:
     """The gaps between the sentences in a part of a text; a gap may be empty."""
-    return [Span(*each.span()) for each in _BREAK.finditer(text, start, end)]
+    if 0 < start <= len(text) and text[start - 1] in _CLOSING_MARKS:
+        start -= 1  # the part may begin with a gap
+    matches = _MARK_AND_GAP.finditer(text, start, end)
+    return [Span(*found.span(found.lastindex or 0)) for found in matches]

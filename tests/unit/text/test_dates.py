@@ -107,3 +107,9 @@ WORDS = """
 def test_any_sequence_of_date_words_is_read_without_an_error(words, now):
     text = " ".join(words)
     assert all(0 <= each.start < each.end <= len(text) for each in find_periods(text, now))
+
+
+def test_other_words_keep_the_parts_of_a_date_apart():
+    text = "An owl sang its last sad old week song the day before yesterday, 2020 times."
+    (found,) = find_periods(text, NOW)
+    assert text[found.start : found.end] == "the day before yesterday"

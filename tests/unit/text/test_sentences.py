@@ -32,3 +32,7 @@ def test_a_text_without_words_has_no_sentence():
 def test_breaks_in_a_part_depend_on_the_text_before_it():
     text = "Ask Dr. Ito. She knows. Really."
     assert sentence_breaks(text, text.index(" Ito"), text.index("knows")) == [(12, 13)]
+
+
+def test_a_part_may_begin_with_a_break():
+    assert sentence_breaks("Yes. No.", 4, 8) == [(4, 5)]

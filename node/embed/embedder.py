@@ -10,6 +10,7 @@ limits ingestion. It is pinned to 0.3.9, since 0.4.0 fetches its tokenizer at ru
 from __future__ import annotations
 
 import re
+from array import array
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from hashlib import blake2b
@@ -42,7 +43,7 @@ _MODEL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:+-]{0,127}")
 
 BUNDLED: Final = "wordllama-l2-supercat"
 BUNDLED_DIMENSION: Final = 256
-INLINE_CHARACTERS: Final = 2_000
+INLINE_CHARACTERS: Final = 6_000
 """Maximum characters to embed on the event loop, which is faster than starting a thread."""
 LONG_CHARACTERS: Final = 1 << 16
 """Characters above which a text is sampled (see PARTS), and above which a call shares one thread
@@ -50,11 +51,13 @@ with other such calls."""
 PARTS: Final = 32
 """Evenly spaced samples of a long text, LONG_CHARACTERS in total. Their mean vector has a cosine
 of 0.99 with that of the whole text, and takes a fifteenth of the time for 1 MB."""
-WORD_CACHE_SIZE: Final = 1 << 14
+WORD_CACHE_SIZE: Final = 40_000
 """Words whose tokens are kept, in about 5 MB. An erasure clears them."""
+MAX_CACHED_WORD_CHARS: Final = 64
 _SPACE: Final = "\u2581"
-_NOT_BY_WORDS: Final = re.compile(f"^ |  | $|[<{_SPACE}]")
-"""No token spans a single space. A text with a run of them or a special token is read whole."""
+"""How the tokenizer writes a space."""
+_RUN_OF_SPACES: Final = re.compile("  +")
+_SPECIAL_TOKEN: Final = re.compile("<(?:unk|/?s)>")
 _WEIGHTS = Path("weights", "l2_supercat_256.safetensors")
 _TOKENIZER = Path("tokenizers", "l2_supercat_tokenizer_config.json")
 _TENSOR = "embedding.weight"
@@ -266,10 +269,10 @@ class BundledEmbedder:
         return np.array(vectors)
 
     def _tokens(self, text: str) -> list[int]:
-        if _NOT_BY_WORDS.search(text):
+        if not is_tokenized_by_words(text):
             return self._tokenizer.encode(text, add_special_tokens=False).ids
-        tokenizer = self._tokenizer
-        return [token for word in text.split(" ") for token in _word_tokens(tokenizer, word)]
+        known = _known_words(self._tokenizer)
+        return array("I", b"".join(map(known.__getitem__, tokenizer_words(text)))).tolist()
 
     def _encode(self, texts: list[str]) -> npt.NDArray[np.floating]:
         shortened = [sample(text) for text in texts]
@@ -278,9 +281,42 @@ class BundledEmbedder:
         return np.array([mean_of_rows(self._table, each.ids) for each in encodings])
 
 
-@partial(text_cache, size=WORD_CACHE_SIZE)
-def _word_tokens(tokenizer: Tokenizer, word: str) -> list[int]:
+def is_tokenized_by_words(text: str) -> bool:
+    """Whether the bundled tokenizer gives a text the `word_tokens` of its `tokenizer_words`."""
+    return _SPACE not in text and not _SPECIAL_TOKEN.search(text)
+
+
+def tokenizer_words(text: str) -> list[str]:
+    """A text cut at the first space of each run, where no token of the bundled tokenizer goes on.
+
+    The other spaces belong to the next word: "a   b c" gives "a", "▁▁b" and "c".
+    """
+    marked = _RUN_OF_SPACES.sub(lambda run: " ".ljust(len(run[0]), _SPACE), f" {text}")
+    return marked[1:].split(" ")
+
+
+def word_tokens(tokenizer: Tokenizer, word: str) -> list[int]:
+    """The tokens of a word after a space."""
     return [each.id for each in tokenizer.model.tokenize(f"{_SPACE}{word}")]
+
+
+class _KnownWords(dict[str, bytes]):
+    """The tokens of words, packed as uint32; computes those it lacks."""
+
+    def __init__(self, tokenizer: Tokenizer) -> None:
+        self._tokenizer = tokenizer
+
+    def __missing__(self, word: str) -> bytes:
+        packed = array("I", word_tokens(self._tokenizer, word)).tobytes()
+        if len(self) >= WORD_CACHE_SIZE:
+            self.clear()
+        if len(word) <= MAX_CACHED_WORD_CHARS:
+            self[word] = packed
+        return packed
+
+
+_known_words: Final = text_cache(_KnownWords)
+"""The one `_KnownWords` of a tokenizer, until an erasure drops it."""
 
 
 def sample(text: str, characters: int = LONG_CHARACTERS) -> str:

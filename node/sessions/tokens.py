@@ -15,7 +15,12 @@ from typing import Final
 
 from tokenizers import Tokenizer
 
-from node.embed.embedder import bundled_tokenizer
+from node.embed.embedder import (
+    bundled_tokenizer,
+    is_tokenized_by_words,
+    tokenizer_words,
+    word_tokens,
+)
 
 CHARACTERS: Final = 4
 OTHER_LANGUAGE: Final = 1.1
@@ -61,17 +66,21 @@ def count_tokens(text: str) -> int:
 
 
 def _count(text: str) -> int:
-    # No token spans a single space, and counting cached words is ten times as fast as encoding.
-    words = [text] if "  " in text else text.split(" ")
-    counted = sum([_counts.get(hash(word)) or _encoded(word) for word in words])
+    if is_tokenized_by_words(text):  # counting cached words is ten times as fast as encoding
+        words = tokenizer_words(text) if "  " in text else text.split(" ")
+        counted = sum([_counts.get(hash(word)) or _count_word(word) for word in words])
+    else:
+        parts = [text] if "  " in text else text.split(" ")
+        encodings = (tokenizer().encode(each, add_special_tokens=False) for each in parts)
+        counted = sum(len(each) or 1 for each in encodings)
     tokens = counted * (1.0 if _ENGLISH.search(text) else OTHER_LANGUAGE)
     if not text.isascii():
         tokens += sum(extra * len(pattern.findall(text)) for pattern, extra in SURCHARGES)
     return max(math.ceil(tokens), at_least(text))
 
 
-def _encoded(word: str) -> int:
+def _count_word(word: str) -> int:
     if len(_counts) >= CACHED:
         _counts.clear()
-    found = _counts[hash(word)] = len(tokenizer().encode(word, add_special_tokens=False)) or 1
+    found = _counts[hash(word)] = len(word_tokens(tokenizer(), word))
     return found

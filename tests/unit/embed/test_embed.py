@@ -29,6 +29,7 @@ from node.embed.embedder import (
     EmbeddingFailed,
     EmbeddingUnavailable,
     batches,
+    bundled_tokenizer,
     check_texts,
     client_vector,
     load_bundled,
@@ -485,3 +486,10 @@ def test_no_text_stays_in_the_tokenizer() -> None:
     for start in range(0, len(texts), 100):
         embedder._encode(texts[start : start + 100])
     assert heap_bytes() - before < 1 << 20
+
+
+@given(st.lists(st.sampled_from([*" \n\t<>▁é東.", "  ", " " * 17, "owl", "<s>"]), min_size=1))
+def test_the_tokens_of_cached_words_are_those_of_the_whole_text(parts: list[str]) -> None:
+    text = "".join(parts)
+    whole = bundled_tokenizer().encode(text, add_special_tokens=False)
+    assert load_bundled()._tokens(text) == whole.ids

@@ -19,7 +19,9 @@ _PRIVATE = r"(?i)<\s{0,8}(/?)\s{0,8}private(?:\s[^<>]{0,200})?>"
 
 def without_context(text: str) -> str:
     """The text without the contexts that were injected into it."""
-    return re.sub(_BLOCK, "", text) if TAG in text else text
+    if "<" not in text or TAG not in text:  # a single character is ten times faster to rule out
+        return text
+    return re.sub(_BLOCK, "", text)
 
 
 def without_private(text: str) -> str:

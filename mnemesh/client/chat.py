@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from enum import Enum
 from itertools import groupby
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeGuard
 
 TOOL: Final = "tool"
 DOCUMENT: Final = "document"
@@ -28,6 +28,9 @@ SHORTENED_BYTES: Final = 32 << 10
 """What is kept of a text beyond those limits."""
 SHORTENED: Final = "\n[shortened by mnemesh]"
 
+_MAX_BYTES_PER_CHAR: Final = 4
+_PLAIN_FIELDS: Final = frozenset(("role", "content", "name", "created_at"))
+_USUAL_ROLES: Final = frozenset(("user", "assistant", "system", TOOL))
 _ASSISTANTS: Final = ("assistant", "ai", "model")
 _ROLES_BY_TYPE: Final = {
     "human": "user",
@@ -84,6 +87,21 @@ class Part(NamedTuple):
     text: str
 
 
+def is_plain(given: object) -> TypeGuard[dict[str, Any]]:
+    """Whether a message is a dict with a usual `role` and a `content` that needs no conversion.
+
+    It may also have `name` and `created_at`, which are not checked. Most messages are like this,
+    and a chat sends all of them again with each new one.
+    """
+    if type(given) is not dict or not _PLAIN_FIELDS.issuperset(given):
+        return False
+    role = given.get("role")
+    text = given.get("content")
+    if type(role) is not str or role not in _USUAL_ROLES or type(text) is not str:
+        return False
+    return bool(text.strip()) and _is_storable(text) and not _may_have_thoughts(text)
+
+
 def plain_messages(given: object) -> list[dict[str, Any]]:
     """A message as one or more, each with `role`, `name`, `created_at` and one text as `content`.
 
@@ -93,6 +111,8 @@ def plain_messages(given: object) -> list[dict[str, Any]]:
 
     Raises ValueError, with a message that continues the name of the message.
     """
+    if is_plain(given):
+        return [{"name": None, **given, "created_at": _moment(given.get("created_at"))}]
     message = _unwrapped(_plain(given))
     role = _role(message)
     parts = [part for part in _parts_of_message(message, role) if part.text.strip()]
@@ -106,7 +126,7 @@ def plain_messages(given: object) -> list[dict[str, Any]]:
         found.append(
             {
                 "role": speaker or role,
-                "content": _UNSTORABLE.sub("\ufffd", text),
+                "content": text if _is_storable(text) else _UNSTORABLE.sub("\ufffd", text),
                 "name": None if speaker else message.get("name"),
                 "created_at": _moment(message.get("created_at")),
             }
@@ -128,6 +148,8 @@ def shortened(text: str, role: str, max_bytes: int = MAX_TEXT_BYTES) -> str:
     """The text, or its beginning with the note SHORTENED if it is too long for a turn."""
     if role in (TOOL, DOCUMENT):
         max_bytes = min(max_bytes, MAX_OUTPUT_BYTES)
+    if len(text) * _MAX_BYTES_PER_CHAR <= max_bytes:
+        return text
     encoded = text.encode()
     if len(encoded) <= max_bytes:
         return text
@@ -138,6 +160,16 @@ def shortened(text: str, role: str, max_bytes: int = MAX_TEXT_BYTES) -> str:
 def is_shortened(text: str) -> bool:
     """Whether a text is a result of `shortened`."""
     return text.endswith(SHORTENED)
+
+
+def _is_storable(text: str) -> bool:
+    """Whether a text has no match of _UNSTORABLE; many times faster than a search for it."""
+    if not text.isascii():
+        try:
+            text.encode()
+        except UnicodeEncodeError:
+            return False
+    return "\x00" not in text
 
 
 def _plain(given: Any) -> Any:
@@ -311,9 +343,13 @@ def _is_part(value: object) -> bool:
     return has_text or has_media or is_result or is_fetched or {"stdout", "outcome"} <= value.keys()
 
 
+def _may_have_thoughts(text: str) -> bool:
+    return "<" in text and "think" in text  # a single character is ten times faster to rule out
+
+
 def _without_thoughts(text: str) -> str:
     """An answer without the reasoning that some models put into it. Quoted tags stay."""
-    if "think" not in text:
+    if not _may_have_thoughts(text):
         return text
     # Some chat templates put the opening tag into the prompt.
     before, tag, after = text.partition("\n</think>\n")
@@ -329,5 +365,7 @@ def _without_thoughts(text: str) -> str:
 
 def _moment(given: Any) -> Any:
     """A time; OpenAI gives Unix seconds."""
+    if given is None:
+        return None
     is_number = isinstance(given, int | float) and not isinstance(given, bool)
     return datetime.fromtimestamp(given, UTC) if is_number and 0 <= given < MAX_UNIX_S else given

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence, Set
 from datetime import datetime
+from itertools import chain
 from typing import Any, Final
 from uuid import UUID
 
@@ -59,14 +60,28 @@ def _encode(fields: Mapping[str, Any]) -> bytes:
     for name, value in fields.items():
         if value is None:
             continue
-        try:  # not msgspec, which turns NaN into null
-            text = json.dumps(
-                value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain
-            )
-            parts.append(f'"{name}":{text}'.encode())
+        try:
+            parts.append(f'"{name}":'.encode() + _json(value))
         except (TypeError, ValueError, RecursionError) as error:
             raise InvalidArgument(f"{name}: {error}") from error
     return b"{" + b",".join(parts) + b"}"
+
+
+def _json(value: Any) -> bytes:
+    """msgspec is ten times faster, but it accepts too much: it turns NaN into null, for example."""
+    if type(value) in (str, int, bool) or _are_text_objects(value):
+        return msgspec.json.encode(value)
+    return json.dumps(
+        value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain
+    ).encode()
+
+
+def _are_text_objects(value: Any) -> bool:
+    """Whether it is a sequence of dicts with only texts as keys and values, like most messages."""
+    if type(value) not in (list, tuple) or not all(type(each) is dict for each in value):
+        return False
+    keys_and_values = chain(*value, *map(dict.values, value))
+    return set(map(type, keys_and_values)) <= {str}
 
 
 def _plain(value: Any) -> Any:

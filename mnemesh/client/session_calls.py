@@ -26,7 +26,7 @@ from mnemesh.client.arguments import (
     query_text,
 )
 from mnemesh.client.chat import shortened
-from mnemesh.client.wire.values import RecallFilters
+from mnemesh.client.wire.values import ChatMessage, RecallFilters
 from mnemesh.generated.operations import Api
 
 if TYPE_CHECKING:
@@ -121,18 +121,9 @@ class SessionCalls(ABC):
         the first one; without it, the node compares the texts. `scrub` removes credentials and
         `<private>` text, as the hooks do.
         """
-        plain: list[Any] = [
-            {
-                "role": each.role,
-                "content": shortened(each.content, each.role),
-                "name": each.name,
-                "created_at": None if each.created_ms is None else _time_text(each.created_ms),
-            }
-            for each in chat_messages(messages)
-        ]
         return await self.api.append_turns(
             session=session,
-            messages=plain,
+            messages=[_message_fields(each) for each in chat_messages(messages)],
             user_id=user_id,
             position=position,
             tags=as_tuple(tags),
@@ -145,6 +136,16 @@ class SessionCalls(ABC):
     ) -> types.SessionInfo:
         """End a session; without a `summary` it gets an extractive one."""
         return await self.api.end_session(session=session, user_id=user_id, summary=summary)
+
+
+def _message_fields(message: ChatMessage) -> Any:
+    """A message in the form of the HTTP API."""
+    fields = {"role": message.role, "content": shortened(message.content, message.role)}
+    if message.name is not None:
+        fields["name"] = message.name
+    if message.created_ms is not None:
+        fields["created_at"] = _time_text(message.created_ms)
+    return fields
 
 
 def _time_text(since_1970_ms: int) -> str:

@@ -453,6 +453,11 @@ def parse_query(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 def exceeds_elements(texts: Iterable[bytes], limit: int = MAX_ELEMENTS) -> bool:
     """Whether JSON texts together have more objects, arrays and strings; does not parse them."""
+    texts = list(texts)
+    if sum(map(len, texts)) <= limit:
+        return False
+    if sum(raw.count(opening) for raw in texts for opening in b'"[{') <= limit:
+        return False  # even with those inside strings, which take longer to tell apart
     for raw in texts:
         is_utf8 = b"\x00" not in raw  # in UTF-16 and UTF-32 every such byte is counted
         plain = raw.replace(rb"\\", b"").replace(rb"\"", b"") if is_utf8 else raw

@@ -14,7 +14,7 @@ from msgspec import UNSET
 from pydantic import ConfigDict, Field, ValidationError, WrapValidator
 from pydantic.json_schema import SkipJsonSchema
 
-from mnemesh.client.chat import plain_messages
+from mnemesh.client.chat import is_plain, plain_messages
 from mnemesh.scrub import without_context
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
@@ -146,6 +146,8 @@ class _MixedMessage(MessageInput):
 
 
 def _read_message(given: object, validate: Callable[[object], MessageInput]) -> MessageInput:
+    if is_plain(given) and given.get("name") is None and given.get("created_at") is None:
+        return MessageInput(role=given["role"], content=given["content"])
     try:
         of_each_speaker = plain_messages(given)
     except ValueError as error:

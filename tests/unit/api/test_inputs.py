@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from types import MappingProxyType
 from typing import Any
 
 import pytest
@@ -13,7 +14,7 @@ from pydantic_core import PydanticCustomError
 
 from node.api.inputs import exceeds_elements, parse, parse_json, parse_query
 from node.memory.operations.reads import GetManyInput, ListInput, read_cursor, write_cursor
-from node.memory.operations.writes import BatchInput, MemoryInput
+from node.memory.operations.writes import BatchInput, MemoryInput, RememberInput
 from node.search.operations.recall import SearchQuery
 from storage.errors import InvalidInput
 from storage.model import SortKey
@@ -116,6 +117,32 @@ def test_a_body_without_an_object_is_an_empty_one(raw: bytes) -> None:
 )
 def test_objects_arrays_and_strings_are_counted(texts: list[bytes], count: int) -> None:
     assert [exceeds_elements(texts, limit) for limit in (count - 1, count)] == [True, False]
+
+
+PIECES = ("a", "é", " ", "\n", "\x00", "\ud800", "`", "<think>", "\n</think>\n", "<thinking>")
+
+
+@given(
+    st.fixed_dictionaries(
+        {
+            "role": st.sampled_from(["user", "assistant", "system", "tool", "", None, []]),
+            "content": st.lists(st.sampled_from(PIECES), max_size=3).map("".join),
+        },
+        optional={
+            "name": st.sampled_from([None, "Ann", 7]),
+            "created_at": st.sampled_from([None, 86_400, "2026-08-01", "soon"]),
+            "refusal": st.just("No"),
+        },
+    )
+)
+def test_the_shortcut_for_plain_messages_changes_nothing(message: dict[str, Any]) -> None:
+    def read(one: object) -> object:
+        try:
+            return parse(RememberInput, {"messages": [one]}).messages
+        except InvalidInput as error:
+            return str(error)
+
+    assert read(message) == read(MappingProxyType(message))  # only a dict takes the shortcut
 
 
 def test_a_duplicate_name_is_refused() -> None:

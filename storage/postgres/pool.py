@@ -438,16 +438,20 @@ class Database:
             finally:
                 _terminate(connection)  # the pool opens another one, with its limits
 
+    async def _take_from_pool(self) -> asyncpg.Connection:
+        # The pool's own timeout costs a task before Python 3.12.
+        async with asyncio.timeout(self._settings.acquire_timeout):
+            return await self._pool.acquire()
+
     async def _acquire(self) -> asyncpg.Connection:
-        acquire = partial(_translated, self._pool.acquire, timeout=self._settings.acquire_timeout)
         if self.lock is None:
-            return await acquire()
+            return await _translated(self._take_from_pool)
         self.lock.check()
         if self._term != self.lock.term:  # idle connections may reach the former primary
             self._term = self.lock.term
             await self._pool.expire_connections()
         term = self._term
-        connection = await acquire()
+        connection = await _translated(self._take_from_pool)
         if self.lock.allows_queries and term == self.lock.term:
             return connection
         _terminate(connection)
@@ -476,8 +480,10 @@ class Database:
             raise
         finally:
             self._in_use.discard(connection)
-            with suppress(*DRIVER_ERRORS):  # the pool has dropped the connection by then
-                await _shielded(self._pool.release(connection, timeout=RELEASE_TIMEOUT))
+            # The pool shields the release, and drops the connection if it fails. Neither a failure
+            # nor a cancellation may hide the result of a commit.
+            with suppress(asyncio.CancelledError, *DRIVER_ERRORS):
+                await self._pool.release(connection, timeout=RELEASE_TIMEOUT)
 
 
 async def _roll_back(connection: asyncpg.Connection) -> None:

@@ -353,19 +353,35 @@ async def test_an_import_is_indexed_before_it_is_a_page_ahead(
     assert indexed == [0, 20, 20, 40]
 
 
-@pytest.mark.parametrize(("is_importing", "limit"), [(False, "64kB"), (True, "1MB")])
-async def test_only_an_import_lets_words_wait_longer_for_their_index(
-    world: World, is_importing: bool, limit: str
+@pytest.mark.parametrize(
+    ("is_importing", "sequence", "rows", "limit"),
+    [
+        (False, None, 3_000, "64kB"),
+        (False, "chat", 0, "64kB"),
+        (False, "chat", 3_000, "256kB"),
+        (True, None, 0, "1MB"),
+        (True, "chat", 3_000, "1MB"),
+    ],
+)
+async def test_imports_and_turns_in_a_large_table_let_words_wait_longer_for_their_index(
+    world: World, is_importing: bool, sequence: str | None, rows: int, limit: str
 ) -> None:
+    async def fill(tx: Tx) -> None:
+        wide = replace(stored, normalized_content="x" * 1_500, content_hash=None)
+        copies = [NewMemory(replace(wide, id=(n + 1).to_bytes(16)), None) for n in range(rows)]
+        await new_memories.insert_copies(tx, "model", copies)
+
     async def setting(tx: Tx) -> object:
         return await tx.fetchval(statement("SHOW gin_pending_list_limit"))
 
     async def insert(tx: Tx) -> object:
-        copy = NewMemory(replace(stored, id=bytes(16), content_hash="other"), None)
+        other = replace(stored, id=bytes(16), content_hash="other", sequence=sequence)
+        copy = NewMemory(other, None)
         assert await new_memories.insert(tx, "model", [copy], is_importing=is_importing)
         return await setting(tx)
 
     stored = await world.store(await world.agent("a1"), "a quagga")
+    await world.db.transact(fill)
     assert (await world.db.transact(insert), await world.db.read(setting)) == (limit, "64kB")
 
 

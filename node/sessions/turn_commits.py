@@ -99,7 +99,9 @@ class TurnCommits:
         return [each.guess is None or each.guess.holds_for(next(stored)) for each in appends]
 
     async def _publish(self, committed: _Committed) -> list[_Result]:
-        outcomes = iter(await writer.publish(self._context, committed.written))
+        # Users' turns get no links in the graph, so loading them later would only cost more.
+        may_defer = all(each.activity.key.user_id is None for each in committed.appends)
+        outcomes = iter(await writer.publish(self._context, committed.written, may_defer=may_defer))
         return [
             None if session is None else (session, [*islice(outcomes, len(each.drafts))])
             for each, session in zip(committed.appends, committed.sessions, strict=True)

@@ -6,11 +6,11 @@ that no text can contain. Removing a row's postings therefore removes those fiel
 
 from __future__ import annotations
 
+from array import array
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
-from itertools import chain
 from typing import Final
 
 import msgspec
@@ -174,16 +174,16 @@ def _postings(
 ) -> tuple[NDArray[np.int64], NDArray[np.uint8], list[int]]:
     """The term and impact of each posting, in the order of the entries, and how many each has."""
     found = [terms.text_terms(each.text) for each in entries]
-    keys: list[int] = []
-    weights: list[int] = []
+    keys = array("q")
+    weights = array("I")
     lengths: list[int] = []
     for entry, text in zip(entries, found, strict=True):
         labels = _labels(entry)
-        is_short = len(entry.text) <= terms.MAX_CACHED_TEXT_CHARS
-        keys += text.keys or map(terms.cached_key if is_short else terms.key_of, text.weights)
-        keys += labels
-        weights += chain(text.weights.values(), [1] * len(labels))
-        lengths.append(len(text.weights) + len(labels))
+        keys += text.keys
+        keys.extend(labels)
+        weights += text.key_weights
+        weights.extend([1] * len(labels))
+        lengths.append(len(text.keys) + len(labels))
     totals.words += sum(each.words for each in found)
     totals.documents += len(found)
     totals.languages = dict(Counter(totals.languages) + Counter(each.language for each in found))

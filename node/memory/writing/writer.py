@@ -161,13 +161,18 @@ async def writing(context: WriteContext, batch: Sequence[PreparedDraft]) -> Asyn
         raise
 
 
-async def publish(context: WriteContext, written: CommittedBatch) -> list[Outcome]:
-    """Update the in-memory index, peers and subscribers after a commit; returns its outcomes."""
+async def publish(
+    context: WriteContext, written: CommittedBatch, *, may_defer: bool = True
+) -> list[Outcome]:
+    """Update the in-memory index, peers and subscribers after a commit; returns its outcomes.
+
+    With `may_defer`, a large batch stays cold until its import has ended; see BULK_ROWS.
+    """
     if written.expired:
         await context.residency.hide(written.expired)
     hot = context.residency.graph
     is_slow = len(hot) >= BULK_RESIDENTS or hot.reuses_slots()
-    is_bulk = len(written.inserted) >= BULK_ROWS and is_slow
+    is_bulk = may_defer and len(written.inserted) >= BULK_ROWS and is_slow
     if is_bulk and context.cold.is_built:
         context.residency.defer([memory for memory, _ in written.inserted])
     else:

@@ -39,7 +39,7 @@ class Condition(NamedTuple):
         masked = values & np.uint64(self.mask)
         found = np.zeros(len(values), np.bool_)
         for low, high in self.ranges:
-            found |= (masked >= np.uint64(low)) & (masked <= np.uint64(high))
+            found |= masked - np.uint64(low) <= np.uint64(high - low)  # too low wraps around
         return found
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Container, Mapping, Sequence
-from itertools import compress
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -25,12 +24,23 @@ Mask: TypeAlias = NDArray[np.bool_]
 NONE: Final = -1
 
 
+def places_in(values: NDArray[Any]) -> Places:
+    """The indexes of the values that are set; `np.flatnonzero` takes five times as long."""
+    return values.nonzero()[0]
+
+
+def id_of(memory: Resident | MemoryId) -> MemoryId:
+    """The id of one of `Columns.memories`."""
+    return memory if isinstance(memory, bytes) else memory.id
+
+
 class Columns(NamedTuple):
     """What the indexes know about some memories, in the order of their creation."""
 
-    ids: Sequence[MemoryId]
-    records: Sequence[Resident | None]
-    """None for a memory whose text is only in PostgreSQL."""
+    memories: Sequence[Resident | MemoryId]
+    """A memory whose text is only in PostgreSQL is known by its id."""
+    is_given: Mask
+    """The hits and the claims."""
     rows: Mapping[str, NDArray[Any]]
     """The columns of `storage/row_table.py`, by name."""
     codes: NDArray[np.int8]
@@ -42,8 +52,8 @@ class Columns(NamedTuple):
     def taken(self, places: Places) -> Columns:
         """The columns of the memories at these places."""
         return Columns(
-            [self.ids[at] for at in places],
-            [self.records[at] for at in places],
+            [self.memories[at] for at in places],
+            self.is_given[places],
             {name: values[places] for name, values in self.rows.items()},
             self.codes[places],
             self.scales[places],
@@ -65,7 +75,7 @@ class Candidates:
         repository: str | None,
     ) -> None:
         self.columns = columns
-        self.count = len(columns.ids)
+        self.count = len(columns.memories)
         rows = columns.rows
         traits = rows["traits"]
         of_user = self._meeting(filter_columns.HAS_USER.one_of([viewer.user_id is not None]))
@@ -79,7 +89,7 @@ class Candidates:
         self.weights: Places = row_table.standing_weights(traits).astype(np.intp)
         """The `weight_of` the statements of each, or 0."""
 
-        given_places = [*compress(range(self.count), map(given.__contains__, columns.ids))]
+        given_places = places_in(columns.is_given).tolist()
         self.applies_here = np.ones(self.count, np.bool_)
         """False for the memories of other repositories."""
         if repository is not None:
@@ -97,7 +107,7 @@ class Candidates:
         """The memories that were read, and their indexes."""
         self.is_read = np.zeros(self.count, np.bool_)
         self._questions: dict[int, str | None] = {}
-        self.add_records(given_places, [columns.records[at] for at in given_places])
+        self.add_records(given_places, [given[id_of(columns.memories[at])] for at in given_places])
         self._stated_ms = rows["created"].copy()
         self._stated_ms[given_places] = [self.memories[at].stated_ms for at in given_places]
         self.has_statement = self._newest_statements()
@@ -109,7 +119,7 @@ class Candidates:
     def _neighbours(self) -> tuple[Places, Places]:
         sequences = self.columns.rows["sequences"]
         keys = sequences + self.columns.rows["positions"]  # a label is a hash, and so is that sum
-        turns = np.flatnonzero((sequences != 0) & self.applies_here)
+        turns = places_in((sequences != 0) & self.applies_here)
         turns = turns[keys[turns].argsort(kind="stable")]
         earlier = turns[:-1]
         later = turns[1:]
@@ -127,7 +137,7 @@ class Candidates:
         for weight, most in MOST_STATEMENTS.items():
             if counts[weight] > most:
                 for is_in_group in (self.applies_here, ~self.applies_here):
-                    older = np.flatnonzero(found & is_in_group & (self.weights == weight))[:-most]
+                    older = places_in(found & is_in_group & (self.weights == weight))[:-most]
                     found[older] = self.is_read[older]
         return found
 
@@ -144,7 +154,7 @@ class Candidates:
 
     def read_among(self, mask: Mask) -> list[int]:
         """The indexes of those that were read, in their order."""
-        places: list[int] = (mask & self.is_read).nonzero()[0].tolist()
+        places: list[int] = places_in(mask & self.is_read).tolist()
         return places
 
     def before(self, at: int) -> int:
@@ -184,7 +194,9 @@ class Candidates:
 
     def exchanges_of(self, ids: Container[MemoryId]) -> Mask:
         """The answers among these memories, and their questions, which may ask for a secret."""
-        found = self.is_answer & np.fromiter(map(ids.__contains__, self.columns.ids), np.bool_)
+        found = np.zeros(self.count, np.bool_)
+        for at in places_in(self.is_answer):
+            found[at] = id_of(self.columns.memories[at]) in ids
         found[self.previous[found]] = True
         return found
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from node.sessions.candidates import NONE, Mask, Places
+from node.sessions.candidates import NONE, Mask, Places, places_in
 from node.sessions.entries import Entries
 from node.sessions.offers import ASKED_FOR, UPDATED, Offers
 from node.sessions.packing import Entry, Packing, Section
@@ -123,7 +123,7 @@ class Chooser:
         is_ahead = np.ones(len(order), np.bool_)
         is_kept = np.ones(len(order), np.bool_)
         counted: dict[int, int] = {}  # by candidate, since a whole text replaces its passage
-        for rank in np.flatnonzero(is_general[order]).tolist():
+        for rank in places_in(is_general[order]).tolist():
             at = places.item(order[rank])
             known = counted.get(at, 0)
             own = max(estimate(texts[order[rank]]), known)

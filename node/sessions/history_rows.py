@@ -17,7 +17,7 @@ from node.search.finder import Finder
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.stages import Stages
-from node.sessions.candidates import Candidates, Columns, Floats, Mask
+from node.sessions.candidates import Candidates, Columns, Floats, Mask, id_of
 from storage import filter_columns, row_table
 from storage.cold.entries import quantised
 from storage.cold.segment import Damaged, keys_of_ids
@@ -60,13 +60,17 @@ def resident_turns(
             reach,
             in_shared_parts=viewer.user_id is None,
         )
-        _, records = scope.memories_at(places)
+        records = scope.memories_at(places)
     turns: list[Resident] = [each for each in records if each.project_id == viewer.project]
     return sorted(turns, key=lambda each: (each.details or NO_DETAILS).position or 0)
 
 
 def _column(scope: Scope, name: str, places: ScopePlaces) -> NDArray[np.uint64]:
     return scope.copy_column(name, places, np.empty(len(places), row_table.ROW[name]))
+
+
+def _are_listed(scope: Scope, places: ScopePlaces) -> Mask:
+    return _column(scope, "traits", places) & LISTED > 0
 
 
 def _highest(places: ScopePlaces, values: NDArray[np.generic], count: int) -> ScopePlaces:
@@ -103,9 +107,9 @@ class CandidateReader:
         """The candidates. Only the given ones have been read."""
         columns = await self._columns_of_all_tiers()
         if filter_columns.needs_records(self._filters):
-            records = await self._records(columns, range(len(columns.ids)))
-            columns = columns._replace(records=records)
+            records = await self._records(columns, range(len(columns.memories)))
             columns = columns.taken(np.flatnonzero([each is not None for each in records]))
+            columns = columns._replace(memories=[*filter(None, records)])
         return Candidates(columns, self._viewer, self._given, self._filters.repository)
 
     async def read_texts(self, candidates: Candidates, wanted: Mask) -> None:
@@ -115,14 +119,15 @@ class CandidateReader:
 
     async def _records(self, columns: Columns, places: Sequence[int]) -> list[Resident | None]:
         context = self._context
-        found = {columns.ids[at]: columns.records[at] for at in places}
-        if cold := [memory_id for memory_id, record in found.items() if record is None]:
+        wanted = [columns.memories[at] for at in places]
+        found = self._given
+        if cold := [each for each in wanted if isinstance(each, bytes) and each not in found]:
             unscored = np.zeros(1, np.float32)
             rows = await context.db.read_committed(
                 cold_rows.records, cold, context.node.node_id, unscored, "", scored=False
             )
-            found |= {each.id: each for each, _ in rows if self._passes_anywhere(each)}
-        records = [found[columns.ids[at]] for at in places]
+            found = found | {each.id: each for each, _ in rows if self._passes_anywhere(each)}
+        records = [found.get(each) if isinstance(each, bytes) else each for each in wanted]
         return [each if each and self._is_allowed(each) else None for each in records]
 
     def _is_allowed(self, memory: Resident) -> bool:
@@ -171,19 +176,21 @@ class CandidateReader:
             given = self._places_of_given(scope)
 
             others = {key: x for key, x in unindexed.items() if not searcher.is_resident(key)}
-            located = {*scope.memories_at(given)[0], *others}
+            located = {*map(id_of, scope.memories_at(given)), *others}
             no_vector = np.zeros(self._context.embedder.dimension, np.float32)
             others |= {key: (x, no_vector) for key, x in self._given.items() if key not in located}
             if others:
                 part = _part_of([*others.values()])
                 scope = self._finder.scope([*scope.parts, part])
-                given = np.append(given, scope.places_of(part.table, range(len(others))))
+                added = scope.places_of(part.table, range(len(others)))
+                given = np.append(given, added[[key in self._given for key in others]])
+                history = np.append(history, added)
 
             neighbours = self._neighbours(scope, given if is_whole else np.append(given, history))
             places = np.sort(np.concatenate([history, pinned, given, neighbours]))
-            is_kept = _column(scope, "traits", places) & LISTED > 0
+            is_kept = _are_listed(scope, places)
             is_kept[1:] &= places[1:] != places[:-1]
-            return self._copied(scope, places[is_kept])
+            return self._copied(scope, places[is_kept], given)
 
     def _history(self, scope: Scope) -> tuple[ScopePlaces, bool]:
         """The candidates from the viewer's history, and whether they are all of that history."""
@@ -229,16 +236,18 @@ class CandidateReader:
         positions = scope.copy_column("positions", places, np.empty(len(places), np.int32))
         return scope.around(sequences, positions, 1, in_shared_parts=has_general)
 
-    def _copied(self, scope: Scope, places: ScopePlaces) -> Columns:
-        """The columns at these places, in the order in which the memories were created."""
+    def _copied(self, scope: Scope, places: ScopePlaces, given: ScopePlaces) -> Columns:
+        """The columns at ascending places, in the order in which the memories were created."""
+        is_given = np.zeros(len(places), np.bool_)
+        is_given[places.searchsorted(given[_are_listed(scope, given)])] = True
         keys = [_column(scope, name, places) for name in ("positions", "sequences", "created")]
-        places = places[np.lexsort(keys)]
-        ids, records = scope.memories_at(places)
+        order = np.lexsort(keys)
+        places = places[order]
         codes = np.empty((len(places), self._context.embedder.dimension), np.int8)
         questions = dict.fromkeys(searched_words(x.question.topic_words) for x in self._searches)
         return Columns(
-            ids,
-            [*map(self._given.get, ids, records)],
+            scope.memories_at(places),
+            is_given[order],
             {name: _column(scope, name, places) for name in _READ_COLUMNS},
             scope.copy_column("codes", places, codes),
             scope.copy_column("scales", places, np.empty(len(places), np.float32)),

@@ -15,7 +15,7 @@ import msgspec
 import numpy as np
 
 from node.search.recall import RecallResult
-from node.sessions.candidates import NONE, Candidates, Mask
+from node.sessions.candidates import NONE, Candidates, Mask, places_in
 from node.sessions.packing import Section
 from node.sessions.small_talk import is_pleasantry, is_trace
 from node.sessions.values import Values
@@ -106,7 +106,7 @@ class Offers:
         self.wanted = wanted
         self.is_hidden = candidates.of_session(hidden)
         self.is_history = candidates.is_history & (not wanted.is_for_assistant)
-        turns = np.flatnonzero(self.is_history & candidates.is_turn & ~self.is_hidden)
+        turns = places_in(self.is_history & candidates.is_turn & ~self.is_hidden)
         newest = turns[::-1][:NEWEST_TURNS]
         self.ending_turns: list[int] = newest[:ENDING_TURNS].tolist() if is_early else []
         """The last turns of the last session, starting with the very last."""
@@ -164,7 +164,7 @@ class Offers:
         rarities = np.log((is_searched.sum() + 1) / np.maximum(counts, 1)) * (counts > 0)
         word_shares = rarities / (rarities.sum() or 1.0)
         shares = np.einsum("i,ij->j", word_shares, held)
-        matching = np.flatnonzero(shares)[::-1]
+        matching = places_in(shares)[::-1]
         ranked = matching[np.lexsort((candidates.lengths[matching], -shares[matching]))]
         best: dict[int, float] = {}
         seen = set()

@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from node.sessions.candidates import NONE, Mask, Places
+from node.sessions.candidates import NONE, Mask, Places, places_in
 from node.sessions.offers import ASKED_FOR, UPDATED, Offers
 from node.sessions.tokens import CHARACTERS
 from node.sessions.values import LABEL
@@ -67,7 +67,7 @@ class Shortlist:
         weights = candidates.weights * (candidates.has_statement & candidates.by_user)
         weights[weights == HALF_EXCHANGE] = Weight.POSSIBLE
         if self._offers.wanted.filters.repository is None:
-            answers = np.flatnonzero(candidates.is_answer & candidates.is_own)
+            answers = places_in(candidates.is_answer & candidates.is_own)
             of_both = candidates.weights[answers] + candidates.weights[candidates.previous[answers]]
             weights[answers] = np.where(of_both > 0, Weight.VITAL, Weight.POSSIBLE)
         return weights
@@ -75,9 +75,9 @@ class Shortlist:
     def _add_best(self, budget_chars: int, list_chars: int) -> None:
         candidates = self._candidates
         offers = self._offers
-        quoted = np.flatnonzero(self._weights)
+        quoted = places_in(self._weights)
         passages = np.array([*offers.word_shares], np.intp)
-        whole = np.flatnonzero(offers.is_offered & (candidates.lengths <= budget_chars))
+        whole = places_in(offers.is_offered & (candidates.lengths <= budget_chars))
         places = np.concatenate([passages, quoted, whole])
         of_passages = slice(len(passages))
         of_profile = slice(len(passages), len(passages) + len(quoted))

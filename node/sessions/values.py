@@ -13,7 +13,7 @@ from typing import Final
 import numpy as np
 
 from node.search.recall import RecallResult
-from node.sessions.candidates import Candidates, Floats, Places
+from node.sessions.candidates import Candidates, Floats, Places, places_in
 from storage.filter_columns import speaker_label
 from storage.kernels.vectors import code_products, code_sum
 from storage.model import to_ms
@@ -144,7 +144,7 @@ class Values:
             return np.empty(0, np.intp)
         vector = self._codes[at] * self._code_scales[at]
         cosines = self._centred_products(vector) * self._scales[at]
-        alike = np.flatnonzero((cosines >= ALIKE) & (speakers == speakers[at]))
+        alike = places_in((cosines >= ALIKE) & (speakers == speakers[at]))
         alike = alike[candidates.are_later(alike, at)]
         return alike[np.argsort(-cosines[alike], kind="stable")]
 

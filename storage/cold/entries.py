@@ -58,6 +58,8 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     metadata: str | None = None
     user_id: str | None = None
     position: int | None = None
+    original: str | None = None
+    """The text as it was given, with its line breaks, if that differs from the searched `text`."""
 
 
 @dataclass(slots=True)
@@ -154,7 +156,7 @@ def _record(entry: Entry) -> Resident:
         entry.agent_id,
         entry.project_id,
         Visibility.GLOBAL if entry.is_global else Visibility.PRIVATE,
-        entry.text,
+        entry.original or entry.text,
         entry.created_ms,
         entry.type,
         tuple(entry.tags),

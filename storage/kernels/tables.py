@@ -295,26 +295,26 @@ class Scope:
             number: cython.Py_ssize_t = self.number_of(wanted[at])
             row: cython.Py_ssize_t = wanted[at] - self.firsts[number]
             source = cython.cast(cython.p_const_char, sources[number]) + row * strides[number]
-            memcpy(target + at * row_bytes, source, row_bytes)
+            if row_bytes == 8:  # with a constant size, the copy is one instruction
+                memcpy(target + at * 8, source, 8)
+            else:
+                memcpy(target + at * row_bytes, source, row_bytes)
         return into
 
-    def memories_at(self, places) -> tuple:
-        """The memory id at each place, and the record, which is None for a cold row."""
+    def memories_at(self, places) -> list:
+        """The record at each place; for a cold row, the memory's id."""
         wanted = checked_rows(places, self.size)
-        ids = []
-        records = []
+        found = []
         at: cython.Py_ssize_t
         for at in range(len(places)):
             number: cython.Py_ssize_t = self.number_of(wanted[at])
             row: cython.Py_ssize_t = wanted[at] - self.firsts[number]
             part: Part = self.parts[number]
             if part.records is None:
-                ids.append(part.id_bytes[ID_BYTES * row : ID_BYTES * (row + 1)])
-                records.append(None)
+                found.append(part.id_bytes[ID_BYTES * row : ID_BYTES * (row + 1)])
             else:
-                ids.append(part.records[row].id)
-                records.append(part.records[row])
-        return ids, records
+                found.append(part.records[row])
+        return found
 
 
 class BestFirst:

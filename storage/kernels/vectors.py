@@ -348,9 +348,15 @@ def mean_of_rows(matrix, rows: list):
     sums.resize(width)
     row: cython.Py_ssize_t
     at: cython.Py_ssize_t
-    for row in rows:
+    wanted: vector[cython.Py_ssize_t] = rows
+    number: cython.size_t
+    for number in range(wanted.size()):
+        row = wanted[number]
         if not 0 <= row < size:
             raise IndexError("no such row")
+        if number + 2 < wanted.size():
+            for at in range(0, width, 16):  # the floats of a cache line
+                prefetch(values + wanted[number + 2] * width + at)
         for at in range(width):
             sums[at] += values[row * width + at]
     square: cython.double = 0

@@ -8,8 +8,11 @@ length of those lists, and adds them up by row.
 import cython
 import numpy as np
 from cython.cimports.cpython.buffer import PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
+from cython.cimports.cpython.list import PyList_GET_ITEM
 from cython.cimports.libc.math import rint
+from cython.cimports.libc.stdint import uint16_t
 from cython.cimports.libcpp.algorithm import lower_bound
+from cython.cimports.storage.kernels.loops import prefetch
 from cython.cimports.storage.kernels.tables import (
     address,
     as_array,
@@ -31,6 +34,7 @@ SCALE = cython.declare(cython.float, bm25.SCALE)
 ONCE = cython.declare(cython.float, EXACT_WEIGHT)
 PACKED_BYTES = cython.declare(cython.Py_ssize_t, 5)  # of a term in a record: its key and weight
 AHEAD = cython.declare(int64_t, 24)  # postings between a row's prefetch and its use
+PREFETCHED_LINES = cython.declare(cython.int, 12)  # of 64 bytes; the terms of a usual turn
 DENSE = cython.declare(cython.size_t, 32)  # up to this many rows per posting, each has a slot
 SIEVE = cython.declare(uint32_t, 8191)
 
@@ -285,28 +289,49 @@ class Packed(Postings):
     def collect(self, matches: Matches, part: Part, first: cython.int) -> cython.int:
         if part.rows == cython.NULL:
             raise IndexError("the part lists no rows")
-        sieve = cython.declare(vector[uint8_t])  # rules out nearly all terms in one step
-        sieve.resize(SIEVE + 1)
+        # A hash table of the wanted terms, which are counted from 1. Nearly all slots are empty.
+        slots = cython.declare(vector[uint16_t])
+        next_in_slot = cython.declare(vector[uint16_t])
+        slots.resize(SIEVE + 1)
         term: cython.size_t
         for term in range(matches.keys.size()):
-            sieve[matches.keys[term] & SIEVE] = True
+            next_in_slot.push_back(slots[matches.keys[term] & SIEVE])
+            slots[matches.keys[term] & SIEVE] = term + 1
+        first_in_slot: cython.pointer[uint16_t] = slots.data()
+        slot_mask: uint32_t = SIEVE
         average: cython.float = self.average or self.mean_words(part)
         number: cython.Py_ssize_t
-        at: cython.Py_ssize_t
+        _: cython.Py_ssize_t
         for number in range(part.count):
+            self.prefetch_terms(part, number + 2, PREFETCHED_LINES)
             row: cython.Py_ssize_t = part.rows[number]
             packed: bytes = self.terms[row]
             if packed is None or not is_visible(part, row):
                 continue
             entries: cython.p_const_uchar = packed
-            for at in range(1, len(packed) // PACKED_BYTES):
-                key: uint32_t = _key_at(entries + at * PACKED_BYTES)
-                for term in range(matches.keys.size() if sieve[key & SIEVE] else 0):
-                    if cython.cast(uint32_t, matches.keys[term]) == key:
-                        weight: cython.float = entries[at * PACKED_BYTES + 4]
-                        impact = _impact(weight, _key_at(entries), average)
-                        matches.postings[term].push_back(Posting(first + row, impact))
+            entry: cython.p_const_uchar = entries
+            for _ in range(len(packed) // PACKED_BYTES - 1):
+                entry += PACKED_BYTES
+                key: uint32_t = _key_at(entry)
+                term = first_in_slot[key & slot_mask]
+                while term:
+                    if cython.cast(uint32_t, matches.keys[term - 1]) == key:
+                        impact = _impact(entry[4], _key_at(entries), average)
+                        matches.postings[term - 1].push_back(Posting(first + row, impact))
+                    term = next_in_slot[term - 1]
         return 0
+
+    @cython.cfunc
+    @cython.exceptval(check=False)
+    def prefetch_terms(
+        self, part: Part, number: cython.Py_ssize_t, cache_lines: cython.int
+    ) -> cython.void:
+        """Have the processor load the terms of a part's row, which lie anywhere in the heap."""
+        line: cython.int
+        if number < part.count and part.rows[number] < len(self.terms):
+            start = cython.cast(cython.p_char, PyList_GET_ITEM(self.terms, part.rows[number]))
+            for line in range(cache_lines):
+                prefetch(start + 64 * line)
 
     @cython.cfunc
     def mean_words(self, part: Part) -> cython.float:
@@ -314,6 +339,7 @@ class Packed(Postings):
         count: cython.Py_ssize_t = 0
         number: cython.Py_ssize_t
         for number in range(part.count):
+            self.prefetch_terms(part, number + AHEAD, 1)
             packed: bytes = self.terms[part.rows[number]]
             if packed and len(packed) >= PACKED_BYTES and is_visible(part, part.rows[number]):
                 total += _key_at(packed)

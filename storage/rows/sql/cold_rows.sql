@@ -34,12 +34,13 @@ SELECT coalesce(string_agg(id, ''::bytea ORDER BY id), ''::bytea) FROM (
 -- One row for each of the first ids, until their texts have `characters`. Its columns are NULL
 -- unless the memory can be a hit.
 WITH asked AS MATERIALIZED (
-    SELECT a.place, m.*, sum(m.indexed_chars) OVER (ORDER BY a.place) - m.indexed_chars AS before
+    SELECT a.place, m.*, sum(m.size) OVER (ORDER BY a.place) - m.size AS before
     FROM unnest((SELECT :ids::bytea[])) WITH ORDINALITY AS a (id, place)
     LEFT JOIN LATERAL (
         SELECT w.id, w.agent_id, w.project_id, w.content, w.indexed_chars, w.visibility, w.superseded_by,
                w.created_at, w.expires_at, w.importance, w.kind, w.type, w.tags, w.who, w.pinned,
-               w.scope_label, w.source_type, w.source_id, w.sequence, w.metadata, w.user_id, w.position
+               w.scope_label, w.source_type, w.source_id, w.sequence, w.metadata, w.user_id, w.position,
+               w.original, greatest(w.indexed_chars, octet_length(w.original)) AS size
         FROM memories w
         WHERE w.id = a.id AND w.kind <> 'agent' AND w.visibility <> 'archived'
           AND EXISTS (SELECT FROM live_rows l WHERE l.id = a.id OFFSET 0)
@@ -51,7 +52,7 @@ SELECT id, agent_id, project_id, left(content, indexed_chars),
        visibility = 'global', superseded_by IS NOT NULL,
        floor(extract(epoch FROM created_at) * 1000)::bigint, ceil(extract(epoch FROM expires_at) * 1000)::bigint,
        importance, kind, type, tags, who, pinned, scope_label, source_type, source_id, sequence,
-       metadata::text, user_id, position
+       metadata::text, user_id, position, original
 FROM asked
 WHERE place < coalesce((SELECT min(place) FROM asked WHERE before >= :characters::bigint), 2147483647)
 ORDER BY place;

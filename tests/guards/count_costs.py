@@ -22,6 +22,7 @@ import time
 from collections import Counter
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from inspect import CO_OPTIMIZED
 from opcode import opmap
 from pathlib import Path
@@ -35,6 +36,7 @@ import node.serving.run  # what `mnemesh up` imports
 from mnemesh.client import MemoryDraft, filters, open_client
 from node.agentport import listener
 from node.asgi import server
+from ops.chat_texts import ChatTexts
 from storage.settings import DatabaseSettings
 from tests.guards.quiet_node import SlowClock, quiet_node
 
@@ -51,6 +53,8 @@ SIZES = (200, 1_200)
 """Memories in the store. Half are notes, and a tenth are the turns of the user who asks."""
 ROUNDS = 4
 """Calls of each operation, with different texts, after one that warms up."""
+PAST_SESSIONS = 10
+"""Of a user whose messages have real sizes. Each has five exchanges."""
 NOW = datetime(2025, 6, 30, 12, tzinfo=UTC)
 
 WORDS = {
@@ -189,7 +193,8 @@ def operations(client, over_http, texts):
         assert (await ann.recall(asked, now=NOW)).hits
 
     async def recall_http():
-        assert (await over_http("/api/memory/recall", {"query": question()}))["results"]
+        asked = {"query": question(), "now": NOW.isoformat()}
+        assert (await over_http("/api/memory/recall", asked))["results"]
 
     async def append_turns():
         await ann.append_turns("today", texts.chat(1))
@@ -211,6 +216,72 @@ def operations(client, over_http, texts):
     reads = recall, recall_fast, recall_filtered, recall_user, recall_http, list_page
     writes = remember, remember_batch, modify, forget, append_turns
     return {each.__name__: each for each in (*reads, *writes, context)}
+
+
+class Chat:
+    """A user with messages of real sizes. Give each another seed, or caches will do their work."""
+
+    def __init__(self, client, over_http, seed):
+        self.user_id = f"talker {seed}"
+        self.user = client.for_user(self.user_id)
+        self.over_http = over_http
+        self.texts = ChatTexts(seed)
+        self.moment = NOW - timedelta(days=PAST_SESSIONS, hours=2)
+        self.conversation = []
+
+    def go_on(self):
+        """Add an exchange to the conversation, and return its prompt."""
+        prompt, reply = self.texts.exchange()
+        for role, content in (("user", prompt), ("assistant", reply)):
+            self.moment += timedelta(seconds=30)
+            message = {"role": role, "content": content, "created_at": self.moment.isoformat()}
+            self.conversation.append(message)
+        return prompt
+
+    async def store_past_sessions(self):
+        for day in range(PAST_SESSIONS):
+            for _ in range(5):
+                self.go_on()
+            await self.user.append_turns(f"day {day}", self.conversation)
+            await self.user.end_session(f"day {day}")
+            self.conversation = []
+            self.moment += timedelta(days=1)
+
+    async def exchange(self):
+        context = await self.user.context(self.go_on(), session="today", own_turns=False, now=NOW)
+        assert context.parts
+        assert not context.degraded
+        appended = await self.user.append_turns("today", self.conversation)
+        assert len(appended.ids) == 2
+
+    async def exchange_over_http(self):
+        session = {"user_id": self.user_id, "session": "today"}
+        asked = {"query": self.go_on(), "own_turns": False, "now": NOW.isoformat()}
+        context = await self.over_http("/api/context", session | asked)
+        assert context["parts"]
+        assert not context["degraded"]
+        said = {"messages": self.conversation}
+        appended = await self.over_http("/api/sessions/append", session | said)
+        assert len(appended["ids"]) == 2
+
+
+async def make_all_cold(index):
+    """They stay cold, because the worker that would load them again does not run."""
+    assert index.residency.evict([each.id for each in index.residency.graph.residents()])
+    await index.cold.tick()
+    await index.cold.save()
+    assert await index.cold.catch_up()
+
+
+def count_http_handlers(asyncio_thread):
+    """An HTTP request crosses to trio without its context variables, so carry ours across."""
+    to_trio = asyncio_thread.to_trio
+
+    async def handle(is_in_request, function, *arguments):
+        IN_REQUEST.set(is_in_request)
+        return await function(*arguments)
+
+    asyncio_thread.to_trio = lambda *call: to_trio(handle, IN_REQUEST.get(), *call)
 
 
 async def open_all_connections(db):
@@ -247,8 +318,21 @@ async def measure(folder, dsn):
         sys.settrace(None)
         return {name: counts[name] / ROUNDS for name in ("calls", "statements")}
 
+    async def count_exchanges():
+        chats = [Chat(client, over_http, seed) for seed in range(3)]
+        for chat in chats:
+            await chat.store_past_sessions()
+        resident, remote, returning = chats
+        by_name = {"exchange": await cost_of(resident.exchange)}
+        by_name["exchange_http"] = await cost_of(remote.exchange_over_http)
+        await make_all_cold(services.index)
+        by_name["exchange_cold"] = await cost_of(returning.exchange)
+        for name, cost in by_name.items():
+            costs.update({f"{name}: {unit}": count for unit, count in cost.items()})
+
     async with quiet_node(folder, dsn) as (services, listeners):
         await open_all_connections(services.db)
+        count_http_handlers(services.asyncio_thread)
         requests = IN_REQUEST.set(True)  # the listeners' tasks and threads inherit it
         port = services.reloader.current.agent_port.settings()
         await listeners.start(listener.serve, services, port)
@@ -256,12 +340,14 @@ async def measure(folder, dsn):
         credential = services.workspace.credential.read_text(encoding="ascii").strip()
         async with open_client(folder, connect_timeout_s=60) as client:
             IN_REQUEST.reset(requests)
-            calls = operations(client, lambda *given: post(url, credential, *given), texts)
+            over_http = partial(post, url, credential)
+            calls = operations(client, over_http, texts)
             for start, size in zip((0, *SIZES), SIZES, strict=False):
                 await fill(client, texts, start, size)
                 for name, operation in calls.items():
                     for unit, count in (await cost_of(operation)).items():
                         costs[f"{name}: {unit} at {size} memories"] = count
+            await count_exchanges()
     return costs
 
 

@@ -31,11 +31,14 @@ def on_a_node(
     ceiling: int,
     measure: Callable[[Node, Result, Console], None],
     console: Console,
+    *,
+    keep_if_failed: bool = False,
     **sections: Any,
 ) -> int:
     """Run `measure` on a new node and print the result; returns the exit code.
 
     `peer` names the baseline that the node is compared with, for the column titles.
+    `keep_if_failed` leaves the workspace and the log also after a missed limit.
     """
     root = Path(tempfile.mkdtemp(prefix="mnb-"))
     root.chmod(0o755)
@@ -57,7 +60,10 @@ def on_a_node(
     finally:
         node.kill()
         left = await_exit(root)
-    shutil.rmtree(root, ignore_errors=True)
+    if keep_if_failed and not result.ok:
+        console.print(f"the workspace and the log are in {root}", style="bold red")
+    else:
+        shutil.rmtree(root, ignore_errors=True)
     result.check("processes_left", "processes of the node after its end", len(left), "==", 0)
     result.show(console, peer)
     return 0 if result.ok else 1

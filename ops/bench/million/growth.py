@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from rich.console import Console
 
@@ -78,7 +78,7 @@ def run(
         result.figures |= churned.figures
         _Run(corpus, node, result, console, folders[0], without, begun).measure()
 
-    sections = {"search": {"min_score": 0.0}, "eviction": {"ceiling": size // 10}}
+    sections: dict[str, Any] = {"search": {"min_score": 0.0}, "eviction": {"ceiling": size // 10}}
     return on_a_node("million", "pgvector", size, measure, console, **sections)
 
 

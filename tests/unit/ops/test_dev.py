@@ -24,6 +24,7 @@ COMMANDS = (
     "mesh",
     "chaos",
     "cluster",
+    "soak",
     "test",
     "check",
     "bench",

@@ -1,0 +1,1 @@
+"""`ops/dev soak`: a chat service that runs for long, with every answer checked."""

@@ -14,6 +14,7 @@ from typing import Any, Final
 from rich.console import Console
 
 NAMES: Final = {
+    "chat": "a chat's contexts and appends under load, next to pgvector: [FOLDER] (8 minutes)",
     "quality": "recall and contexts on public data in FOLDER, next to BM25 and cosine",
     "peers": "recalling and storing next to pgvector, LanceDB, mem0 and Chroma (7 minutes)",
     "against": "storing, recalls and contexts next to the last release: FOLDER [COMMIT]",
@@ -30,6 +31,7 @@ NAMES: Final = {
 MODULES: Final = {
     "import": "import_growth",
     "ask": "ask_parts",
+    "chat": "chat.measure",
     "gossip": "gossip.parts",
     "million": "million.growth",
     "peers": "peers.measure",
@@ -55,8 +57,8 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         "folders",
         nargs="*",
         metavar="FOLDER",
-        help="the data of `quality` and `against`; the commit that `against` and `sessions` compare"
-        " with, or the commit or checkout for `million`",
+        help="the data of `chat`, `quality` and `against`; the commit that `against` and `sessions`"
+        " compare with, or the commit or checkout for `million`",
     )
     parser.add_argument(
         "--texts",
@@ -69,11 +71,14 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         "--without",
         action="append",
         metavar="PART",
-        help="leave out release, pgvector, hot or churn (million), or cold or contexts (quality)",
+        help="leave out release, pgvector, hot or churn (million), cold or contexts (quality),"
+        " or any part of chat",
     )
     parser.add_argument(
         "--part",
         help="gossip, ask: run only this part; quality: bundled, minilm or signals;"
+        " chat: any of pgvector, history, session, tokens, http, returning, reader, minilm and"
+        " release, with commas between them;"
         " peers: ambitions, for only the recalls next to pgvector;"
         " against: users, index for --size general memories,"
         " or laptop for the start and idling (3 minutes)",

@@ -103,11 +103,16 @@ MEASURES: Final = {
 }
 
 
+def read_corpora(file: Path) -> list[Corpus]:
+    """The corpora of one data set."""
+    return msgspec.json.decode(gzip.decompress(file.read_bytes()), type=list[Corpus])
+
+
 def load(folder: Path) -> list[Task]:
     """A task for each file, judged as MEASURES says, else by R@10 with sessions or by nDCG@10."""
     tasks = []
     for file in sorted(folder.glob("*.json.gz")):
-        corpora = msgspec.json.decode(gzip.decompress(file.read_bytes()), type=list[Corpus])
+        corpora = read_corpora(file)
         has_sessions = corpora[0].turns[0].session is not None
         name = file.name.removesuffix(".json.gz")
         usual = recall_at_10 if has_sessions else ndcg_at_10

@@ -26,6 +26,7 @@ from ops.mesh.nodes import ROOT
 DATA: Final = "DATA"
 """Stands for a folder with a generated data set."""
 SMALLEST: Final = {
+    "chat": ["--size 200 --without minilm"],
     "quality": [f"{DATA} --part bundled"],
     "peers": ["--size 300"],
     "against": [f"{DATA} --size 600", "--part laptop --size 100", "--part index --size 200"],

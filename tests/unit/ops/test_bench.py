@@ -15,6 +15,8 @@ from rich.console import Console
 from ops.bench import quality_tasks, smoke
 from ops.bench.__main__ import NAMES, main, parse
 from ops.bench.ask_mesh import Corpus, SimulatedMesh
+from ops.bench.chat.report import report
+from ops.bench.chat.rounds import Round
 from ops.bench.million.notes import notes
 from ops.bench.real_corpus import RealCorpus
 from ops.bench.request_load import by_tasks
@@ -64,6 +66,19 @@ def test_a_missed_ambition_is_printed_and_fails_nothing() -> None:
     assert answer["ambitions"] == [{"name": "lead", "value": 0.46, "bar": ">= 1.800", "ok": False}]
     assert "not yet" in out.getvalue()
     assert result.ok
+
+
+def test_a_chat_run_has_the_ambitions_of_its_loads_and_fails_on_a_failed_exchange() -> None:
+    def one_exchange(seconds: float, cpu_ms: float, *faults: str) -> list[Round]:
+        used = {"node": 0, "postgres": cpu_ms, "client": 0, "all": cpu_ms}
+        return [Round([0.01], [0.01], seconds, used, faults=[*faults])]
+
+    loads = {"usual_16": one_exchange(4, 12, "refused"), "by_hand_16": one_exchange(1, 10)}
+    result = Result("chat")
+    report(loads, result, Console(file=io.StringIO()))
+    ambitions = [(each.name, each.value, each.ok) for each in result.ambitions]
+    assert ambitions == [("usual_16_rate", 0.25, False), ("usual_16_cpu", 1.2, True)]
+    assert not result.ok
 
 
 def test_an_unknown_benchmark_is_refused(capsys: pytest.CaptureFixture[str]) -> None:

@@ -122,23 +122,23 @@ class ColdTier:
         for _ in range(START_PAGES):
             await self._step(self._read_page)
 
-    async def catch_up(self, *, only_cold: bool = False) -> bool:
+    async def catch_up(self, *, only_cold: bool = False, writes: int | None = None) -> bool:
         """Index what this process has committed so far; False if the index cannot be searched.
 
         A search of `only_cold` rows finds new residents in the hot graph. Those wait for the next
         `tick`, since indexing many rows at once takes a fraction of the time.
+        With `writes`, commits after that value of `Database.writes` may be left out, too.
         Raises what the database raises.
         """
         if not self.is_built or len(self._pending) > MOST_BEHIND:
             return False
         try:
-            return await self._catch_up(only_cold)
+            return await self._catch_up(only_cold, self._db.writes if writes is None else writes)
         except OSError as error:  # `tick` meets it again, and reports it
             self._damage = error
             return False
 
-    async def _catch_up(self, only_cold: bool) -> bool:
-        writes = self._db.writes
+    async def _catch_up(self, only_cold: bool, writes: int) -> bool:
         if self._polled_writes < writes:
             await self._step(self._poll, lambda: self._polled_writes < writes)
         until = self._done + self._count_needed(only_cold)
@@ -168,18 +168,20 @@ class ColdTier:
         assert self.cold_marks is not None
         await trio.to_thread.run_sync(self.cold_marks.catch_up)
 
-    def _is_current(self, only_cold: bool) -> bool:
+    def _is_current(self, only_cold: bool, writes: int) -> bool:
         """Whether `catch_up` has nothing to do."""
-        is_polled = self._polled_writes >= self._db.writes and self.is_built
+        is_polled = self._polled_writes >= writes and self.is_built
         return is_polled and not (self._count_needed(only_cold) or self._has_rows_to_mark())
 
-    async def try_catch_up(self, seconds: float, *, only_cold: bool = False) -> bool:
+    async def try_catch_up(
+        self, seconds: float, *, only_cold: bool = False, writes: int | None = None
+    ) -> bool:
         """`catch_up` that gives False after a time, or if the database fails."""
-        if self._is_current(only_cold):
+        if self._is_current(only_cold, self._db.writes if writes is None else writes):
             return True
         try:
             with trio.move_on_after(seconds):
-                return await self.catch_up(only_cold=only_cold)
+                return await self.catch_up(only_cold=only_cold, writes=writes)
         except MnemeshError as error:
             log.debug("the cold index is behind: %s", error)
         return False

@@ -111,7 +111,9 @@ class Finder:
         lacks_words = with_words and bool(self.search.question.words) and not has_words
         if not (residency.has_cold or lacks_words):
             return True
-        self.uses_index = await self.context.cold.try_catch_up(seconds, only_cold=not lacks_words)
+        self.uses_index = await self.context.cold.try_catch_up(
+            seconds, only_cold=not lacks_words, writes=self.search.writes
+        )
         self.uses_residents = not (self.uses_index and lacks_words)
         return self.uses_index
 

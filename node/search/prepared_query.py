@@ -49,6 +49,8 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     """See `RecallQuery`, also for the next two."""
     hidden_turns: HiddenTurns | None = None
     is_for_chat: bool = False
+    writes: int | None = None
+    """`Database.writes` when the query arrived, if known. It need not see later commits."""
 
     @property
     def text(self) -> str:

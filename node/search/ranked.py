@@ -17,10 +17,9 @@ from node.search.hits import RecallHit, Source, scored_hit
 from node.search.prepared_query import PreparedQuery
 from node.search.ranking.reader import Reader, Weigh, candidates_for
 from node.search.stages import Stages
-from storage.cold.entries import speaker_terms
 from storage.errors import ungrouped
 from storage.hot.searcher import SPARE
-from storage.kernels.search import Ranking, named_cold_speakers, rank
+from storage.kernels.search import Ranking, rank
 from storage.kernels.tables import Scope
 from storage.kernels.vectors import nearest
 from storage.model import Resident
@@ -64,10 +63,9 @@ class Search:
         self._is_prepared = False
 
     @property
-    def cold_speakers(self) -> set[str]:
-        """The speakers of the cold memories that were read."""
-        finder = self._finder
-        read = [*finder.cold.values(), *(finder.rows.records or () if finder.rows else ())]
+    def speakers_in_rows(self) -> set[str]:
+        """The speakers of the cold memories that PostgreSQL found in place of the cold index."""
+        read = () if self._finder.rows is None else self._finder.rows.records
         return {x.details.who for x in read if x and x.details and x.details.who}
 
     async def ranked(self, limit: int, depth: int) -> SearchResult:
@@ -91,10 +89,8 @@ class Search:
             reader = Reader(search, finder.record_of)
             query = reader.query(context.settings, limit, depth, scope.visible, self._weigh)
             ranking = rank(scope, query)
-            others = ranking.seeds if with_seeds else ranking.voices
-            if finder.uses_index and not with_seeds:
-                others = others + named_cold_speakers(scope, speaker_terms(search.text))
-            return (ranking, reader.question), [*(hit[:2] for hit in ranking.hits), *others]
+            seeds = ranking.seeds if with_seeds else []
+            return (ranking, reader.question), [*(hit[:2] for hit in ranking.hits), *seeds]
 
         if (found := await finder.find(call)) is None:
             return SearchResult([], search.question)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
 from typing import Final
 
 import trio
 
 from gossip.questions.ask_driver import MeshAnswer
+from node.search.cold_speakers import speakers_in_index
 from node.search.context import SearchContext
 from node.search.degraded import CATCHING_UP
 from node.search.final_order import FinalHits, current_first, final_hits
@@ -27,8 +27,7 @@ from storage.model import NO_DETAILS, Resident
 from storage.row_table import is_ordered
 from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memory import memory_lists
-from storage.text.languages import name_words
-from storage.text.question import USERS, Question
+from storage.text.question import Question
 
 DEEPER: Final = 40
 """Further hits that are ranked when rewordings took the places of other facts."""
@@ -147,10 +146,15 @@ async def _hits(
     context: SearchContext, query: RecallQuery, search: PreparedQuery, stages: Stages, limit: int
 ) -> tuple[PreparedQuery, SearchResult, list[RecallHit]]:
     """The best `limit` hits. The query is read again if it names a speaker of cold memories."""
+    if context.residency.has_cold and search.text:
+        speakers = await speakers_in_index(context, search, stages)
+        search = await _with_speakers(context, query, search, speakers) or search
     searching = Search(context, search, stages)
     found, hits = await _final(context, search, searching, limit)
-    if context.residency.has_cold and _names_another(context, search, query.now, searching):
-        search = await prepare(context, query, searching.cold_speakers)
+    if (speakers := searching.speakers_in_rows) and search.text:
+        if (reread := await _with_speakers(context, query, search, speakers)) is None:
+            return search, found, hits
+        search = reread
         again = Stages(stages.deadline)
         better = await _final(context, search, Search(context, search, again), limit)
         if not again.degraded:
@@ -216,19 +220,19 @@ def _catching_up(context: SearchContext, hits: Sequence[RecallHit]) -> tuple[str
     return (CATCHING_UP,) if any(map(context.is_unconfirmed, copies)) else ()
 
 
-def _names_another(
-    context: SearchContext, search: PreparedQuery, now: datetime | None, searching: Search
-) -> bool:
-    """Whether the question names a speaker of whom only cold memories were found."""
-    speakers = searching.cold_speakers
-    if not ((others := speakers - search.question.speakers) and search.text):
-        return False
-    words = {*name_words(search.text), *USERS}
-    others -= context.residency.graph.searcher.speakers(words, context.masks.of(search))
-    if all(words.isdisjoint(name_words(who)) for who in others):
-        return False
-    question = read_question(context, search, search.text, now, speakers).question
-    return question.speakers != search.question.speakers
+async def _with_speakers(
+    context: SearchContext, query: RecallQuery, search: PreparedQuery, speakers: set[str]
+) -> PreparedQuery | None:
+    """The query as it reads if these speakers are known too; None if it names none of them."""
+    if speakers <= search.question.speakers:
+        return None
+    speakers = speakers | search.question.speakers
+    reread = read_question(context, search, search.text, query.now, speakers)
+    if reread.question.speakers == search.question.speakers:
+        return None
+    if reread.question.topic == search.question.topic:  # which is what the vector stands for
+        return reread
+    return await prepare(context, query, speakers)
 
 
 async def with_neighbours(

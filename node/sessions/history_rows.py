@@ -98,8 +98,11 @@ class CandidateReader:
         self._given = {each.id: each for each in given}
         # What people say about themselves holds in every repository.
         anywhere = filters if filters.repository is None else replace(filters, repository=None)
+        writes = searches[0].writes if searches else None
         question = searches[-1].question if searches else NO_QUESTION
-        search = PreparedQuery(_NO_VECTOR, 0, viewer, anywhere, filters.as_of is not None, question)
+        search = PreparedQuery(
+            _NO_VECTOR, 0, viewer, anywhere, filters.as_of is not None, question, writes=writes
+        )
         self._finder = Finder(context, search, Stages(np.inf), 0)
         self._passes_anywhere = ResidentFilter(search, now_ms(context))
 
@@ -122,11 +125,10 @@ class CandidateReader:
         wanted = [columns.memories[at] for at in places]
         found = self._given
         if cold := [each for each in wanted if isinstance(each, bytes) and each not in found]:
-            unscored = np.zeros(1, np.float32)
             rows = await context.db.read_committed(
-                cold_rows.records, cold, context.node.node_id, unscored, "", scored=False
+                cold_rows.plain_records, cold, context.node.node_id
             )
-            found = found | {each.id: each for each, _ in rows if self._passes_anywhere(each)}
+            found = found | {each.id: each for each in rows if self._passes_anywhere(each)}
         records = [found.get(each) if isinstance(each, bytes) else each for each in wanted]
         return [each if each and self._is_allowed(each) else None for each in records]
 

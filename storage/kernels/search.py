@@ -5,7 +5,6 @@
 into Python, through the query's `reader`.
 """
 
-from collections import Counter
 from time import perf_counter
 
 import cython
@@ -18,6 +17,8 @@ from cython.cimports.storage.kernels.tables import (
     Part,
     Scope,
     Turn,
+    as_array,
+    is_visible,
     passes,
     row_at,
     sort_key,
@@ -37,7 +38,6 @@ MOST_COMPARED = cython.declare(cython.size_t, 4_000)
 IN_SEQUENCES = cython.declare(cython.Py_ssize_t, 2)
 LINKED = cython.declare(cython.Py_ssize_t, 10)  # the most rows that the best one's names lead to
 MOST_NAMED = cython.declare(cython.Py_ssize_t, 100)  # cold speakers whom one question can name
-VOICES = cython.declare(cython.Py_ssize_t, 8)
 
 
 @cython.cclass
@@ -47,7 +47,6 @@ class Ranking:
     hits = cython.declare(list, visibility="readonly")
     weights = cython.declare(list, visibility="readonly")
     seeds = cython.declare(list, visibility="readonly")
-    voices = cython.declare(list, visibility="readonly")
     may_fold = cython.declare(cython.bint, visibility="readonly")
     near = cython.declare(cython.Py_ssize_t, visibility="readonly")
     matched = cython.declare(cython.Py_ssize_t, visibility="readonly")
@@ -69,7 +68,7 @@ def rank(scope: Scope, query: Query) -> Ranking:
         pool.add(each.place)
     result.near, result.matched = near.size(), _add_matches(pool)
     result.word_seconds = perf_counter() - started - result.near_seconds
-    _note_cold_rows(pool, result)
+    result.cold = _count_cold(pool)
 
     if query.words:
         _add_periods(pool)
@@ -166,46 +165,13 @@ def _add_cosines(
 
 
 @cython.cfunc
-def _note_cold_rows(pool: Pool, result: Ranking) -> cython.int:
-    """Count the cold candidates, and pick one of each speaker whom only they have."""
-    rows, known = {}, {0}
-    counts = None
+def _count_cold(pool: Pool) -> cython.Py_ssize_t:
+    count: cython.Py_ssize_t = 0
     at: cython.size_t
     for at in range(pool.candidates.size()):
-        each: cython.pointer[Candidate] = cython.address(pool.candidates[at])
-        part: Part = pool.scope.parts[each.part]
-        result.cold += part.ids is not None
-        if each.speaker and part.ids is None:
-            known.add(each.speaker)
-        elif each.speaker:
-            counts = Counter() if counts is None else counts
-            counts[each.speaker] += 1
-            rows.setdefault(each.speaker, (part, each.row))
-    frequent = () if counts is None else counts.most_common()
-    result.voices = [rows[speaker] for speaker, _ in frequent if speaker not in known][:VOICES]
-    return 0
-
-
-def named_cold_speakers(scope: Scope, terms) -> list:
-    """Part and row of one cold memory of each speaker who has any of the `speaker_terms`.
-
-    Those with the most of the terms come first, so that "Ann Lee" is found among many Anns.
-    """
-    numbers = [number for number, each in enumerate(scope.parts) if each.ids is not None]
-    cold: Scope = Scope([scope.parts[number] for number in numbers], scope.now)
-    matches: Matches = Matches(cold, [(term,) for term in terms], weigh_equally)
-    by_speaker = {}
-    at: cython.size_t
-    for at in range(matches.tallies.size()):
-        cold_number: cython.Py_ssize_t = cold.number_of(matches.tallies[at].place)
-        row: cython.int = matches.tallies[at].place - cold.firsts[cold_number]
-        part: Part = cold.parts[cold_number]
-        speaker = part.table.speakers[row]
-        if speaker in by_speaker or not passes(scope, part, row):
-            continue
-        if scope.accepts(scope.firsts[numbers[cold_number]] + row):
-            by_speaker[speaker] = (-bit_count(matches.tallies[at].held), speaker, part, row)
-    return [each[2:] for each in sorted(by_speaker.values())[:MOST_NAMED]]
+        part: Part = pool.scope.parts[pool.candidates[at].part]
+        count += part.ids is not None
+    return count
 
 
 @cython.cfunc
@@ -344,3 +310,36 @@ def _follow_names(pool: Pool) -> cython.int:
             pool.candidates[index].link = query.link * found[at].score / highest
             linked += 1
     return 0
+
+
+def named_speakers(scope: Scope, terms, known: set):
+    """The place of one row of each speaker with any of the `speaker_terms`, unless it is `known`.
+
+    Those with the most of the terms come first, so that "Ann Lee" is found among many Anns.
+    """
+    matches: Matches = Matches(scope, [(term,) for term in terms], weigh_equally)
+    by_speaker = {}
+    at: cython.size_t
+    for at in range(matches.tallies.size()):
+        place: cython.int = matches.tallies[at].place
+        number: cython.Py_ssize_t = scope.number_of(place)
+        part: Part = scope.parts[number]
+        speaker = part.table.speakers[place - scope.firsts[number]]
+        if speaker not in by_speaker and speaker not in known:
+            by_speaker[speaker] = (-bit_count(matches.tallies[at].held), place)
+    places: vector[cython.int] = [each[1] for each in sorted(by_speaker.values())[:MOST_NAMED]]
+    return as_array(places)
+
+
+def has_speaker(scope: Scope, labels: vector[int64_t]) -> bool:
+    """Whether a visible row has one of these speakers."""
+    part: Part
+    at: cython.Py_ssize_t
+    for part in scope.parts:
+        for at in range(part.count):
+            row: cython.Py_ssize_t = row_at(part, at)
+            if part.table.speakers[row]:
+                for label in labels:
+                    if part.table.speakers[row] == label and is_visible(part, row):
+                        return True
+    return False

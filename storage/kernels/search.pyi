@@ -1,5 +1,8 @@
 from typing import TypeAlias
 
+import numpy as np
+from numpy.typing import NDArray
+
 from storage.kernels.scores import Query
 from storage.kernels.tables import Part, Scope
 
@@ -15,8 +18,6 @@ class Ranking:
     """Of each term of each word."""
     seeds: list[tuple[Part, int]]
     """The candidates whose neighbours were looked for."""
-    voices: list[tuple[Part, int]]
-    """A cold candidate of each speaker whom no resident candidate has."""
     may_fold: bool
     """False if no hit can be a rewording of another."""
     near: int
@@ -28,4 +29,5 @@ class Ranking:
 
 def rank(scope: Scope, query: Query) -> Ranking: ...
 def rank_given(scope: Scope, query: Query) -> Ranking: ...
-def named_cold_speakers(scope: Scope, terms: list[str]) -> list[tuple[Part, int]]: ...
+def named_speakers(scope: Scope, terms: list[str], known: set[int]) -> NDArray[np.int32]: ...
+def has_speaker(scope: Scope, labels: list[int]) -> bool: ...

@@ -147,6 +147,16 @@ class Lists(Postings):
                 found.push_back(Posting(first + row, self.impacts[at]))
         return 0
 
+    def has_any(self, terms) -> bool:
+        """Whether one of these terms has a list."""
+        start: int64_t
+        stop: int64_t
+        for term in terms:
+            start, stop = self.span(cached_key(term))
+            if start < stop:
+                return True
+        return False
+
     def holders(self, key: int64_t):
         """The documents that have a key, as int32; None if there is none."""
         found = cython.declare(vector[cython.int])

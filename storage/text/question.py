@@ -273,6 +273,12 @@ def _named(text: str, known: Collection[str]) -> tuple[Collection[str], list[tup
     return named, [matches[at].span() for at in sorted(frozenset[int]().union(*found.values()))]
 
 
+def names_role(question: Question) -> bool:
+    """Whether it would name the user or the assistant, if the memories had such speakers."""
+    asked = question.topic if question.background else question.text
+    return bool(_role(words_of(asked), question.language))
+
+
 def _role(words: Sequence[str], language: Language) -> frozenset[str]:
     """In a chat with an assistant, "you said" names the assistant and "I" the user."""
     if (

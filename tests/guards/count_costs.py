@@ -233,15 +233,16 @@ class Chat:
         """Add an exchange to the conversation, and return its prompt."""
         prompt, reply = self.texts.exchange()
         for role, content in (("user", prompt), ("assistant", reply)):
-            self.moment += timedelta(seconds=30)
-            message = {"role": role, "content": content, "created_at": self.moment.isoformat()}
-            self.conversation.append(message)
+            self.conversation.append({"role": role, "content": content})
         return prompt
 
     async def store_past_sessions(self):
         for day in range(PAST_SESSIONS):
             for _ in range(5):
                 self.go_on()
+            for message in self.conversation:
+                self.moment += timedelta(seconds=30)
+                message["created_at"] = self.moment.isoformat()
             await self.user.append_turns(f"day {day}", self.conversation)
             await self.user.end_session(f"day {day}")
             self.conversation = []

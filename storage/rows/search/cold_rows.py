@@ -104,6 +104,12 @@ async def records(
     return [(_record(row, node_id), row["score"]) for row in rows]
 
 
+async def plain_records(tx: Tx, ids: Sequence[MemoryId], node_id: NodeId) -> list[Resident]:
+    """`records` without any cosines."""
+    rows = await tx.fetch(SQL.records, ids=ids, vector=None, model=None, scored=False)
+    return [_record(row, node_id) for row in rows]
+
+
 def _record(row: Record, node_id: NodeId) -> Resident:
     """`Resident.of(from_row(row))`."""
     fields = tuple(row)

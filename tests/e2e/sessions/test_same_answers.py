@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import itertools
 import random
-import re
 from collections import defaultdict
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
@@ -36,8 +35,6 @@ MIN_SCORE = 0.1
 NEAR_TIE = 0.03
 """The scores of a memory differ a little between RAM and the cold index."""
 LEAST_OVERLAP = 0.9
-NAMES_A_SPEAKER = re.compile(r"(did|will) (I|Greta|Farid)\b")
-"""With a filter, such a question scores cold memories differently, so only the overlap applies."""
 
 ERASED = ("shop", "bob")
 VIEWERS = (("shop", "ann"), ERASED, ("shop", None), ("clinic", "ann"))
@@ -280,9 +277,8 @@ def assert_agree(live, other):
     assert overlap(live.contexts, other.contexts) >= LEAST_OVERLAP
     assert overlap(live.recalls, other.recalls) >= LEAST_OVERLAP
     for (question, fast), live_hits in live.recalls.items():
-        if fast or not NAMES_A_SPEAKER.search(question):
-            assert_has_hits_of(live_hits, other.recalls[question, fast], question)
-            assert_has_hits_of(other.recalls[question, fast], live_hits, question)
+        assert_has_hits_of(live_hits, other.recalls[question, fast], question)
+        assert_has_hits_of(other.recalls[question, fast], live_hits, question)
 
 
 def connect(node, stack):

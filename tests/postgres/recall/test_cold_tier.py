@@ -382,6 +382,7 @@ async def test_imports_and_turns_in_a_large_table_let_words_wait_longer_for_thei
 
     stored = await world.store(await world.agent("a1"), "a quagga")
     await world.db.transact(fill)
+    await world.change("ANALYZE memories")
     assert (await world.db.transact(insert), await world.db.read(setting)) == (limit, "64kB")
 
 

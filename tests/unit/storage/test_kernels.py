@@ -104,15 +104,17 @@ def test_every_kind_of_search_finds_exactly_the_rows_that_pass(seed):
     found = nearest(scope, units(rng, 1, 16)[0], size)
     assert sorted(row for _, row, _ in found) == listed(passes & accepted).tolist()
     has_trait = columns["traits"] & np.uint64(2) > 0
-    assert scope.with_traits(part, 2).tolist() == listed(passes & has_trait).tolist()
+    assert scope.with_traits(2).tolist() == listed(passes & has_trait).tolist()
     turns, beside = (
         [(1 << 20, 0), (1 << 20, 3), (-(1 << 40), 20), (2**63 - 2, 9)],
         np.zeros(size, bool),
     )
     for sequence, position in turns:
         beside |= (columns["sequences"] == sequence) & (abs(columns["positions"] - position) <= 2)
-    assert [row for _, row in scope.around(turns, 2)] == listed(passes & accepted & beside).tolist()
-    assert scope.around(turns, 2, in_shared_parts=False) == []
+    sequences, positions = zip(*turns, strict=True)
+    turns = np.array(sequences, np.int64), np.array(positions, np.int32)
+    assert scope.around(*turns, 2).tolist() == listed(passes & accepted & beside).tolist()
+    assert scope.around(*turns, 2, in_shared_parts=False).tolist() == []
     assert asked == dict.fromkeys(listed(passes).tolist(), 1)
     assert count_seen(seen, [1, 2, 4, 8]) == 13
 

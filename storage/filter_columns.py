@@ -97,8 +97,11 @@ def columns_of(memory: Resident) -> tuple[int, int, int, int]:
         has_user,
     )
     authors = _authors(memory.agent_id, memory.project_id, _repository(memory))
-    sources = SOURCE_ID.packed(details.source_id) | SEQUENCE.packed(details.sequence)
-    return kinds, authors, _tag_bits(memory.tags), sources
+    tags = _tag_bits(memory.tags) if memory.tags else 0
+    sources = 0
+    if details is not NO_DETAILS:
+        sources = SOURCE_ID.packed(details.source_id) | SEQUENCE.packed(details.sequence)
+    return kinds, authors, tags, sources
 
 
 @text_cache

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-import trio
-
 from node.search.context import SearchContext
 from node.search.prepared_query import PreparedQuery
 from node.search.query import now_ms
@@ -26,7 +24,7 @@ async def speakers_in_index(
     context: SearchContext, search: PreparedQuery, stages: Stages
 ) -> set[str]:
     """Those that the viewer sees in the cold index, whatever the filters; none if it is behind."""
-    seconds = (stages.deadline - trio.current_time()) / 4
+    seconds = stages.seconds_left / 4
     if not await context.cold.try_catch_up(seconds, only_cold=True, writes=search.writes):
         return set()
     try:

@@ -96,7 +96,7 @@ async def prepare(
         all_matches=query.all_matches,
         hidden_turns=query.hidden_turns,
         is_for_chat=query.is_for_chat,
-        writes=context.db.writes,
+        writes=None if query.fast else context.db.writes,
     )
     if text and not query.fast:
         search = read_question(context, search, text, query.now, speakers)

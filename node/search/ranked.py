@@ -71,16 +71,13 @@ class Search:
     async def ranked(self, limit: int, depth: int) -> SearchResult:
         """The best `depth` hits, for an answer of `limit`."""
         finder = self._finder
-        if self._is_prepared or await finder.use_index(self._seconds_left() / 2):
+        if self._is_prepared or await finder.use_index(self._stages.seconds_left / 2):
             self._is_prepared = True
             with suppress(IndexFailed):
                 return await self._ranked(limit, depth)
         finder.leave_index()
         self._is_prepared = True
         return await self._with_rows(limit, depth)
-
-    def _seconds_left(self) -> float:
-        return self._stages.deadline - trio.current_time()
 
     async def _ranked(self, limit: int, depth: int, *, with_seeds: bool = False) -> SearchResult:
         context, search, finder = self._context, self._search, self._finder

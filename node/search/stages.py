@@ -36,6 +36,11 @@ class Stages:
         self.degraded: list[str] = []
         """`name: reason` for each step that failed or was late."""
 
+    @property
+    def seconds_left(self) -> float:
+        """0 once the deadline has passed, as it may have before the first step on a busy node."""
+        return max(self.deadline - trio.current_time(), 0.0)
+
     def note(self, name: str, seconds: float, count: int) -> None:
         """Record a step; a repeated one adds to the time, and replaces the count."""
         earlier = self.done.get(name)

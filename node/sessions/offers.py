@@ -111,11 +111,11 @@ class Offers:
         self.ending_turns: list[int] = newest[:ENDING_TURNS].tolist() if is_early else []
         """The last turns of the last session, starting with the very last."""
         self.values = Values(candidates, recalls, wanted.now, newest)
+        distinct_hits = {hit.memory.id: hit for found in reversed(recalls) for hit in found.hits}
         self.hits = {
             at: hit
-            for found in reversed(recalls)
-            for hit in found.hits
-            if (at := candidates.index.get(hit.memory.id)) is not None
+            for memory_id, hit in distinct_hits.items()
+            if (at := candidates.index.get(memory_id)) is not None
             and not (self.is_hidden[at] or self._is_left_out(hit.memory))
         }
         self._relevance = {at: hit.relevance for at, hit in self.hits.items()}

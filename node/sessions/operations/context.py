@@ -382,10 +382,11 @@ async def _recall(call: Call, asked: RecallInput, query: RecallQuery) -> RecallR
 
 async def _of_user_alone(call: Call, query: RecallQuery, found: RecallResult) -> list[RecallResult]:
     """A recall without the general memories, if these took most of the hits."""
-    general = sum(hit.memory.user_id != call.user_id for hit in found.hits)
+    user_id = query.agent.user_id
+    general = sum(hit.memory.user_id != user_id for hit in found.hits)
     if len(found.hits) < query.limit or 2 * general <= query.limit:
         return []
-    narrower = structs.replace(query, agent=query.agent.for_user(call.user_id))
+    narrower = structs.replace(query, agent=query.agent.for_user(user_id))
     return [await searching.recall(call.services.search, narrower)]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -11,14 +12,17 @@ import pytest
 import trio
 
 from node.search import finder
-from node.search.prepared_query import ResidentFilter, SearchAbandoned
-from node.search.query import RecallQuery, prepare
+from storage.filter_columns import conditions_of
 from storage.filters import Filters, passes
+from storage.kernels.tables import Part, Scope, matching_rows
 from storage.metadata import conditions_text, metadata_text
 from storage.model import Memory, MemoryKind, ReadPolicy, Resident, Viewer, Visibility
 from storage.postgres.pool import Tx
+from storage.row_table import small_part
 from storage.rows.memory import memories
 from storage.rows.search import full_text
+from storage.text.question import USERS
+from storage.text.traits import LENGTH
 from tests.support.memory import START, World
 from tests.support.seeds import each_seed
 from tests.support.services import Edge, edge
@@ -136,16 +140,96 @@ async def test_a_caller_has_one_slow_search_at_a_time(world: World, monkeypatch)
     assert len((await world.recall(ann, "harbour", filters=recent)).hits) == 1
 
 
-async def test_a_search_that_nothing_waits_for_ends(world: World) -> None:
+async def test_a_search_that_was_too_late_is_not_repeated(world: World, monkeypatch) -> None:
+    """Without the cold index, a recall searches the residents again beside the rows."""
+    monkeypatch.setattr(finder, "INLINE_S", -1.0)
     ann = await world.agent("ann")
-    memory = await world.store(ann, "the harbour opens")
-    search = await prepare(world.searching, RecallQuery(query="harbour", agent=ann))
-    (resident,) = [r for r in world.context.residency.graph.residents() if r.id == memory.id]
-    accept = ResidentFilter(search, 0)
-    assert accept(resident)
-    accept.is_needed = False
-    with pytest.raises(SearchAbandoned):
-        accept(resident)
+    await world.store(ann, "the harbour opens", metadata=metadata_text({"year": 2024}))
+    recent = Filters(metadata=conditions_text({"year": {"$gte": 2024}}))
+    world.context.residency.state.mark_cold()
+    world.context.cold.report_damage(OSError())
+    late = await world.recall(ann, "harbour", filters=recent, deadline_s=1e-9)
+    assert "hot: deadline" in late.degraded
+
+
+@each_seed([1, 2])
+def test_the_columns_reject_what_the_records_do(seed: int) -> None:
+    rng = random.Random(seed)
+    records = [Resident.of(a_row(rng, number), bytes(16)) for number in range(300)]
+    table = small_part(records, [0.0] * len(records), 0.0).table
+    all_rows = np.arange(len(records), dtype=np.int32)
+    for _ in range(200):
+        filters = replace(a_filter(rng), agents=frozenset(), metadata=None, scope_label=None)
+        rows = matching_rows(table, table.size, all_rows, conditions_of(filters))
+        part = Part(table, table.size, np.ones(1, np.int8), len(rows), rows=rows)
+        found = Scope([part], 0, *filters.period_ms).with_traits(LENGTH)
+        assert found.tolist() == [at for at, each in enumerate(records) if passes(each, filters)]
+
+
+async def test_only_the_hits_of_a_rare_tag_are_checked(world: World, monkeypatch) -> None:
+    ann = await world.agent("ann")
+    for number in range(20):
+        await world.store(ann, f"harbour note {number}", tags=("usual",))
+    rare = await world.store(ann, "the harbour opens", tags=("rare",))
+    checked = set()
+
+    def noting(memory: Resident, filters: Filters) -> bool:
+        if filters.tags:
+            checked.add(memory.id)
+        return passes(memory, filters)
+
+    monkeypatch.setattr("node.search.prepared_query.passes", noting)
+    found = await world.found(ann, "harbour", filters=Filters(tags=frozenset(["rare"])))
+    assert found == checked == {rare.id}
+
+
+async def test_a_tag_that_passes_the_column_by_chance_is_no_hit(world: World) -> None:
+    ann = await world.agent("ann")
+    await world.store(ann, "the harbour", tags=tuple(f"tag {n}" for n in range(64)))
+    rare = await world.store(ann, "the harbour opens", tags=("rare",))
+    found = await world.found(
+        ann, "the harbour", filters=Filters(tags=frozenset(["rare"])), limit=1
+    )
+    assert found == {rare.id}
+
+
+@pytest.mark.parametrize("user", [None, "eve"])
+@pytest.mark.slow
+async def test_a_question_names_the_same_speakers_in_ram_and_cold(world: World, user) -> None:
+    ann = (await world.agent("ann")).for_user(user)
+    names = [
+        f"{first} {last}"
+        for first in ("Jo", "Émile", "Иван")
+        for last in ("Ash", "Elm", "Fir", "Oak")
+    ]
+    for who in (*names, "user"):
+        await world.store(ann, "The budget looks fine", who=who, user_id=user)
+    untagged = Filters(tags=frozenset(["none has it"]))
+
+    async def named() -> list[frozenset[str]]:
+        asked = [f"What did {who} say about the budget?" for who in (*names, "I")]
+        found = [await world.recall(ann, each, filters=untagged) for each in asked]
+        return [each.search.question.speakers for each in found]
+
+    in_ram = await named()
+    assert in_ram == [*({who} for who in names), USERS]
+    residency = world.context.residency
+    residency.evict([each.id for each in residency.graph.residents()])
+    assert await world.context.cold.catch_up()
+    assert await named() == in_ram
+
+
+@pytest.mark.slow
+async def test_cold_rows_exactly_on_until_hide_no_earlier_one(world: World) -> None:
+    ann = await world.agent("ann")
+    early = await world.store(ann, "blue paint", created_at=START - timedelta(milliseconds=1))
+    for number in range(60):
+        await world.store(ann, f"Order {number} of blue paint was shipped", created_at=START)
+    residency = world.context.residency
+    residency.evict([each.id for each in residency.graph.residents()])
+    assert await world.context.cold.catch_up()
+    options = {"filters": Filters(until=START), "fast": True, "limit": 1}
+    assert await world.found(ann, "order of blue paint shipped", **options) == {early.id}
 
 
 @pytest.mark.slow

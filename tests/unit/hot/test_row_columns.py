@@ -26,12 +26,16 @@ def turn(resident):
         details = Details(
             sequence=f"talk {number}",
             position=7,
+            source_type="turn",
+            source_id=f"turn {number}",
+            metadata=f'{{"repository":"zoo {number}"}}',
             who=who,
             expires_ms=NOW + 1 + number,
             user_id=user_id,
             terms=user_id and packed_terms(text),
         )
         made = resident(number, agent, content=text)
+        made = msgspec.structs.replace(made, type=f"t{number}", tags=("zoo", "food", f"t{number}"))
         return msgspec.structs.replace(made, created_ms=NOW - 1 - number, details=details)
 
     return make

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Sequence
+from functools import reduce
+from operator import or_
 from typing import Final, NamedTuple
 from zlib import crc32
 
@@ -37,10 +39,9 @@ class Condition(NamedTuple):
     def among(self, values: NDArray[np.uint64]) -> NDArray[np.bool_]:
         """Which of these values of the column pass."""
         masked = values & np.uint64(self.mask)
-        found = np.zeros(len(values), np.bool_)
-        for low, high in self.ranges:
-            found |= masked - np.uint64(low) <= np.uint64(high - low)  # too low wraps around
-        return found
+        # A value that is too low wraps around.
+        within = [masked - np.uint64(low) <= np.uint64(high - low) for low, high in self.ranges]
+        return reduce(or_, within)
 
 
 class Field:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+COLD_NOT_SEARCHED: Final = "cold: not searched"
 CATCHING_UP: Final = "copies: catching up"
 """Some hits are copies, and this node may not have received all deletions of its peers."""
 MESH_PARTIAL: Final = "mesh: partial"

@@ -12,7 +12,7 @@ import trio
 from gossip.questions.ask_driver import MeshAnswer
 from node.search.cold_speakers import speakers_in_index
 from node.search.context import SearchContext
-from node.search.degraded import CATCHING_UP
+from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED
 from node.search.final_order import FinalHits, current_first, final_hits
 from node.search.hits import RecallHit
 from node.search.prepared_query import PreparedQuery
@@ -89,7 +89,7 @@ async def _nearest(context: SearchContext, search: PreparedQuery, started: float
     """The answer of a `fast` recall."""
     hits, is_complete = await by_vector(context, search)
     good = tuple([hit for hit in hits if hit.score >= context.settings.min_score])
-    degraded = () if is_complete else degraded_searches(context) or ("cold: not searched",)
+    degraded = () if is_complete else degraded_searches(context) or (COLD_NOT_SEARCHED,)
     return RecallResult(
         good,
         (*degraded, *_catching_up(context, good)),

@@ -108,8 +108,13 @@ class Candidates:
         self.is_read = np.zeros(self.count, np.bool_)
         self._questions: dict[int, str | None] = {}
         self.add_records(given_places, [given[id_of(columns.memories[at])] for at in given_places])
-        self._stated_ms = rows["created"].copy()
-        self._stated_ms[given_places] = [self.memories[at].stated_ms for at in given_places]
+        self.stated_order = np.arange(self.count, dtype=np.float32)
+        """Sorts the memories by time. A given one that was stated again counts from then on."""
+        for at, memory in self.memories.items():
+            if memory.details is not None and memory.details.restated_ms is not None:
+                self.stated_order[at] = (
+                    rows["created"].searchsorted(memory.stated_ms, "right") - 0.5
+                )
         self.has_statement = self._newest_statements()
         """Those that are in the profile if their statements say so."""
 
@@ -166,13 +171,6 @@ class Candidates:
         """The index of the next turn if that was read; else NONE."""
         other: int = self.following.item(at)
         return other if other in self.memories else NONE
-
-    def are_later(self, places: Places, at: int) -> Mask:
-        """Which of these memories were stated after the one `at`."""
-        stated_ms = self._stated_ms[places]
-        return np.where(
-            stated_ms == self._stated_ms[at], places > at, stated_ms > self._stated_ms[at]
-        )
 
     def beside(self, values: Floats) -> Floats:
         """For each memory the value of the better neighbouring turn, or 0 if that is more."""

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from node.search.degraded import COLD_NOT_SEARCHED
 from node.search.recall import RecallResult
 from node.sessions.candidates import Candidates
 from node.sessions.chooser import Chooser
@@ -56,6 +57,7 @@ class Filled(NamedTuple):
     """The number of constraints, profile entries and hits that did not fit."""
     profile: Profile
     candidates: Candidates
+    degraded: Sequence[str]
 
 
 async def read_background(
@@ -147,7 +149,8 @@ async def fill(
     if "profile" in wanted.sections:
         omitted += shortlist.count_unlisted_statements()
     packing.remove(wanted.exclude)  # they were packed too, so that no weaker entry takes their room
-    return Filled(packing, omitted, profile, candidates)
+    degraded = [COLD_NOT_SEARCHED] if reader.lacks_older_history else []
+    return Filled(packing, omitted, profile, candidates, degraded)
 
 
 def _add_rules_and_pinned(

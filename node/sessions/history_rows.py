@@ -105,6 +105,8 @@ class CandidateReader:
         )
         self._finder = Finder(context, search, Stages(np.inf), 0)
         self._passes_anywhere = ResidentFilter(search, now_ms(context))
+        self.lacks_older_history = False
+        """Whether the cold index was not usable, and the history is longer than NEWEST."""
 
     async def read_columns(self) -> Candidates:
         """The candidates. Only the given ones have been read."""
@@ -149,7 +151,7 @@ class CandidateReader:
 
     async def _columns_of_all_tiers(self) -> Columns:
         context = self._context
-        if await self._finder.use_index(context.settings.recall_deadline_s / 2):
+        if await self._finder.use_index(context.settings.recall_deadline_s):
             try:
                 return self._columns({})
             except (Damaged, IndexError) as error:
@@ -265,7 +267,9 @@ class CandidateReader:
         await standing.reuse_plans(tx)
         ids = [*self._given, *await standing.pinned(tx, viewer, now, filters.as_of)]
         if filters.repository is None:
-            ids += await standing.history(tx, viewer, NEWEST)
+            newest = await standing.history(tx, viewer, NEWEST)
+            self.lacks_older_history = len(newest) == NEWEST
+            ids += newest
         stating = await standing.with_statements(tx, viewer, now, filters.as_of, filters.repository)
         await standing.allow_all_plans(tx)
         said = await memory_lists.visible_by_ids(tx, stating, viewer, now, superseded=True)

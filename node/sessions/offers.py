@@ -22,6 +22,7 @@ from node.sessions.values import Values
 from storage.filters import Filters
 from storage.model import NO_DETAILS, Resident
 from storage.rows.memory.sessions import Session
+from storage.text.passages import PASSAGE_BYTES, begin_words_of
 from storage.text.question import Words
 
 CLEAR: Final = 0.3
@@ -40,6 +41,8 @@ ENDING_TURNS: Final = 4
 them that says much loses no value by the length of its passage."""
 MATCHING_TEXTS: Final = 8
 """So many texts with the prompt's rarest words are offered as a passage too."""
+COMPOUND_TEXTS: Final = 4
+"""So many long hits are also read for longer words that begin with one of the prompt's."""
 ASKED_FOR: Final = 0.3
 """The share of the prompt's words from which a text is shown although it has a secret."""
 
@@ -160,6 +163,7 @@ class Offers:
         candidates = self.candidates
         is_searched = self.is_offered | (candidates.has_statement & candidates.applies_here)
         held = held & is_searched
+        self._add_compounds(words, held)
         counts = held.sum(axis=1)
         rarities = np.log((is_searched.sum() + 1) / np.maximum(counts, 1)) * (counts > 0)
         word_shares = rarities / (rarities.sum() or 1.0)
@@ -176,6 +180,19 @@ class Offers:
                 seen.add(text_key)
                 best[at] = shares.item(at)
         return WordMatches(words, word_shares.tolist(), best)
+
+    def _add_compounds(self, words: Words, held: Mask) -> None:
+        """Look in the best long hits for the words that no text has as a term of its own."""
+        candidates = self.candidates
+        long_hits = [at for at in self.hits if candidates.lengths.item(at) > PASSAGE_BYTES]
+        missing = places_in(~held.any(axis=1)).tolist() if long_hits else []
+        if missing:
+            missing_words = [words[number] for number in missing]
+            for at in long_hits[:COMPOUND_TEXTS]:
+                if self.is_offered[at]:
+                    held[missing, at] = begin_words_of(
+                        candidates.memories[at].content, missing_words
+                    )
 
     def _highest_shares(self) -> dict[int, float]:
         """A user's turn passes its share on to the reply, and an answer also to its question."""

@@ -6,6 +6,7 @@ could fill the budget twice, since some turn out to be small talk, secrets or re
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from typing import Final
 
 import numpy as np
@@ -19,12 +20,12 @@ from storage.text.passages import PASSAGE_BYTES
 from storage.text.quotes import ANSWER, WHOLE
 from storage.text.standing import HALF_EXCHANGE
 
+FEW_CANDIDATES: Final = 40
+"""Up to so many are all listed, which is faster than choosing among them."""
 BUDGETS: Final = 2
 """The listed options could fill so many budgets."""
 LEAST_CHARS: Final = 4_000
 """The size of the list for a small budget."""
-MOST_PER_BUDGET: Final = 4
-"""Repetitions take no room, but the list has at most one option for so many of its tokens."""
 FILLERS: Final = 10
 """The best short texts beyond the list, for the room that longer ones leave."""
 REMARKS: Final = 3
@@ -37,10 +38,15 @@ class Shortlist:
     def __init__(self, offers: Offers, depth: int = 1) -> None:
         self._offers = offers
         self._candidates = candidates = offers.candidates
-        self._weights = self._likely_weights()
-        self.is_listed: Mask = candidates.is_pinned & candidates.applies_here
         self.with_passage: set[int] = set()
         """The candidates whose passage has a chance of being chosen."""
+        self._is_complete = candidates.count <= FEW_CANDIDATES
+        if self._is_complete:
+            self.is_listed: Mask = candidates.applies_here | candidates.has_statement
+            self.with_passage.update(offers.word_shares)
+            return
+        self._weights = self._likely_weights()
+        self.is_listed = candidates.is_pinned & candidates.applies_here
         if "memories" in offers.wanted.sections:
             budget_chars = offers.wanted.max_tokens * CHARACTERS
             self._add_best(budget_chars, depth * max(BUDGETS * budget_chars, LEAST_CHARS))
@@ -50,6 +56,8 @@ class Shortlist:
 
     def has_left_out(self, most_chars: int) -> bool:
         """Whether an option of up to this length is not listed."""
+        if self._is_complete:
+            return False
         candidates = self._candidates
         is_option = (self._weights > 0) | self._offers.is_offered
         fits = (self._weights > 0) | (candidates.lengths <= most_chars)
@@ -57,6 +65,8 @@ class Shortlist:
 
     def count_unlisted_statements(self) -> int:
         """The entries of the profile that were not even read."""
+        if self._is_complete:
+            return 0
         candidates = self._candidates
         is_entry = candidates.has_statement & candidates.by_user & candidates.applies_here
         return int((is_entry & ~self.is_listed & ~candidates.is_read).sum())
@@ -92,15 +102,15 @@ class Shortlist:
         values = offers.values.of(places, weights, lengths, shares, is_clear=offers.is_clear)
         order = np.lexsort((-places, -values))  # of equal ones, the newest first
 
-        best = order[: list_chars // CHARACTERS // MOST_PER_BUDGET]
-        chars_before = self._chars_before(places[best], lengths[best])
-        count = int(chars_before.searchsorted(list_chars))
+        best = order[: list_chars // LABEL]  # a limit for repetitions, which take no room
+        chars_before = self._chars_before(places[best], lengths[best], list_chars)
+        count = len(chars_before)
         rest = order[count:]
         self.is_listed[places[order[:count]]] = True
         self.is_listed[places[rest[lengths[rest] <= ANSWER][:FILLERS]]] = True
 
         # Finding a passage takes long, so it needs a place within the first budget.
-        likely = best[chars_before < list_chars / BUDGETS]
+        likely = best[: bisect_left(chars_before, list_chars / BUDGETS)]
         self.with_passage.update(places[likely[likely < len(passages)]].tolist())
         self.with_passage.update(passages[~offers.is_history[passages]].tolist())
         is_option = offers.is_offered | (self._weights > 0)
@@ -108,17 +118,24 @@ class Shortlist:
             later = offers.values.successors(at)
             self.is_listed[later[is_option[later]][:2]] = True
 
-    def _chars_before(self, places: Places, lengths: Places) -> Places:
-        """For each of these options, the room that those before it are sure to take.
+    def _chars_before(self, places: Places, lengths: Places, list_chars: int) -> list[int]:
+        """For each option within `list_chars`, the room that those before it are sure to take.
 
         A long text may not fit, and general memories have only a share of the budget.
         """
-        chars = np.minimum(lengths, PASSAGE_BYTES) + LABEL
-        _, firsts = np.unique(self._candidates.likenesses(places), return_index=True)
-        counted = np.zeros_like(chars)
-        counted[firsts] = chars[firsts]
-        counted *= self._offers.is_history[places] | (self._weights[places] > 0)
-        before: Places = counted.cumsum() - counted
+        has_room = self._offers.is_history[places] | (self._weights[places] > 0)
+        chars = (np.minimum(lengths, PASSAGE_BYTES) + LABEL) * has_room
+        seen = set()
+        before = []
+        total = 0
+        likenesses = self._candidates.likenesses(places).tolist()
+        for likeness, own_chars in zip(likenesses, chars.tolist(), strict=True):
+            if total >= list_chars:
+                break
+            before.append(total)
+            if likeness not in seen:
+                seen.add(likeness)
+                total += own_chars
         return before
 
     def _add_neighbours(self) -> None:
@@ -130,10 +147,15 @@ class Shortlist:
         quoted = np.array([*offers.word_shares], np.intp)
         self.is_listed[quoted[candidates.by_user[quoted]]] = True
         self.is_listed[[*self.with_passage]] = True
-        later = np.array([*asked_for, *self.with_passage], np.intp)
-        for _ in range(REMARKS):
-            later = candidates.following[later]
-            later = later[later != NONE]
-            self.is_listed[later[candidates.lengths[later] <= ANSWER]] = True
+        for at in (*asked_for, *self.with_passage):
+            self._add_remarks_after(at)
         answers = candidates.is_answer & (self.is_listed | candidates.is_read)
         self.is_listed[candidates.previous[answers]] = True
+
+    def _add_remarks_after(self, at: int) -> None:
+        for _ in range(REMARKS):
+            at = self._candidates.following.item(at)
+            if at == NONE:
+                return
+            if self._candidates.lengths.item(at) <= ANSWER:
+                self.is_listed[at] = True

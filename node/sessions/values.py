@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 from datetime import datetime
+from functools import reduce
 from typing import Final
 
 import numpy as np
@@ -15,7 +16,7 @@ import numpy as np
 from node.search.recall import RecallResult
 from node.sessions.candidates import Candidates, Floats, Places, places_in
 from storage.filter_columns import speaker_label
-from storage.kernels.vectors import code_products, code_sum
+from storage.kernels.vectors import Centred
 from storage.model import to_ms
 from storage.text.question import ASSISTANTS, Question
 
@@ -44,8 +45,6 @@ LONG_CHARS: Final = 600
 """The length above which a text can lose its bonus for being recent. Most passages are shorter."""
 ALIKE: Final = 0.2
 """The cosine from which a later text may update an earlier one."""
-LEAST_SQUARE: Final = 1e-3
-"""A smaller squared distance from the mean is within the rounding of the codes."""
 FEW: Final = 10
 """The mean of a few vectors says little, so it is taken as if so many more were zero."""
 
@@ -62,13 +61,8 @@ class Values:
     ) -> None:
         """`newest` are the last turns, starting with the very last."""
         self._candidates = candidates
-        self._codes = candidates.columns.codes
-        self._code_scales = candidates.columns.scales
-        total = code_sum(self._codes, self._code_scales)
-        self._mean = mean = total / np.float32(candidates.count + FEW)
-        # For a unit vector v, the square of |v - mean| is 1 - 2 v.mean + mean.mean.
-        lengths = np.sqrt(np.maximum(1 - 2 * self._products(mean) + mean @ mean, LEAST_SQUARE))
-        self._scales = (self._code_scales > 0) / lengths
+        self._vectors = Centred(candidates.columns.codes, candidates.columns.scales, FEW)
+        self._speakers = candidates.columns.rows["speakers"] * ~candidates.by_user
         self._successors: dict[int, Places] = {}
         meanings = []
         recalled = np.zeros(candidates.count, np.float32)
@@ -76,28 +70,18 @@ class Values:
             if (search := found.search) is None or not candidates.count:
                 continue
             if search.has_vector:
-                cosines = self._centred_products(search.vector)
-                meanings.append((cosines - cosines.mean()) / (cosines.std() + 1e-9))
+                meanings.append(self._vectors.standard_scores(search.vector))
             weight = RECALL_IF_NAMED if _names_its_source(search.question, now) else RECALL
             best = max((hit.score for hit in found.hits), default=0.0) or 1.0
             for hit in found.hits:
                 if (at := candidates.index.get(hit.memory.id)) is not None:
-                    recalled[at] = max(recalled[at], weight * hit.score / best)
-        meaning = np.max(meanings, axis=0) if meanings else np.zeros_like(recalled)
+                    recalled[at] = max(recalled.item(at), weight * hit.score / best)
+        meaning = reduce(np.maximum, meanings) if meanings else np.zeros_like(recalled)
         self._unlikeness = np.maximum(-meaning, 0)
         match = meaning + recalled
         self._worth = match + NEIGHBOUR * candidates.beside(match) + BY_USER * candidates.by_user
-        self._recency = np.zeros_like(recalled)
+        self._recency = np.zeros(candidates.count, np.float32)
         self._recency[newest] = NEWEST * NEWEST_DECAY ** np.arange(len(newest))
-
-    def _products(self, vector: Floats) -> Floats:
-        return code_products(self._codes, vector) * self._code_scales
-
-    def _centred_products(self, vector: Floats) -> Floats:
-        """The product of a centred vector with each candidate's centred unit vector."""
-        centred = vector - self._mean
-        products = self._products(centred) - self._mean @ centred
-        return np.asarray(products * self._scales, np.float32)
 
     def of(
         self, places: Places, weights: Places, lengths: Places, shares: Floats, *, is_clear: bool
@@ -113,7 +97,7 @@ class Values:
             recency[lengths > LONG_CHARS] = 0
         cost = LENGTH * np.log(np.maximum(lengths, LEAST_CHARS).astype(np.float32) + LABEL)
         # A passage with the prompt's words must not suffer from the subject of the text around it.
-        for_words = (KEYWORDS + self._unlikeness[places]) * shares**3
+        for_words = (KEYWORDS + self._unlikeness[places]) * shares * shares * shares
         bonus = STATEMENT[weights] + for_words + recency
         return np.asarray(self._worth[places] + bonus - cost, np.float32)
 
@@ -138,15 +122,13 @@ class Values:
         return self._successors[at]
 
     def _later_and_alike(self, at: int) -> Places:
-        candidates = self._candidates
-        speakers = candidates.columns.rows["speakers"] * ~candidates.by_user
-        if speakers.item(at) in map(speaker_label, ASSISTANTS):
+        speaker = self._speakers.item(at)
+        if speaker and speaker in map(speaker_label, ASSISTANTS):
             return np.empty(0, np.intp)
-        vector = self._codes[at] * self._code_scales[at]
-        cosines = self._centred_products(vector) * self._scales[at]
-        alike = places_in((cosines >= ALIKE) & (speakers == speakers[at]))
-        alike = alike[candidates.are_later(alike, at)]
-        return alike[np.argsort(-cosines[alike], kind="stable")]
+        cosines = self._vectors.cosines_to_row(at)
+        is_later = self._candidates.stated_order > self._candidates.stated_order[at]
+        alike = places_in((cosines >= ALIKE) & (self._speakers == speaker) & is_later)
+        return alike[(-cosines[alike]).argsort(kind="stable")]
 
 
 def _names_its_source(question: Question, now: datetime) -> bool:

@@ -31,6 +31,7 @@ SAMPLED = cython.declare(cython.Py_ssize_t, 48)  # rows of a short list that est
 GROWTH = cython.declare(cython.Py_ssize_t, 4)  # of a short list of which too few pass
 AHEAD = cython.declare(cython.Py_ssize_t, 12)  # rows between a prefetch and its use
 ALMOST_SAME = cython.declare(cython.double, 0.98)
+LEAST_SQUARE = cython.declare(cython.double, 1e-3)  # of a distance; less is lost in the rounding
 ROUNDING = cython.declare(cython.double, 1e-5)
 
 
@@ -260,44 +261,98 @@ def cosines(table: Table, rows, unit):
     return found
 
 
-def code_products(codes, other):
-    """The inner product of each row of an int8 matrix with a vector of any length."""
-    count: cython.Py_ssize_t = codes.shape[0]
-    width: cython.Py_ssize_t = codes.shape[1]
-    found = np.zeros(count, np.float32)
-    probe: Probe = Probe(other)
-    if probe.dimension > width:
-        raise IndexError("the codes have another dimension")
-    rows = np.arange(count, dtype=np.int32)
-    products(
-        cython.cast(cython.p_const_schar, address(codes, 1, count * width)),
-        width,
-        cython.cast(cython.p_const_int, address(rows, 4, count)),
-        count,
-        probe.steps.data(),
-        probe.dimension,
-        cython.cast(cython.p_float, address(found, 4, count)),
-    )
-    found *= probe.step
-    return found
+@cython.final
+@cython.cclass
+class Centred:
+    """Unit vectors, given as int8 `codes` with `scales`, after their mean is subtracted.
 
+    The mean is taken as if there were `zeros` more vectors of length 0. No centred vector is
+    built: (v - mean) . x is v . x - mean . x, and |v - mean|^2 is 1 - 2 v . mean + mean . mean.
+    """
 
-def code_sum(codes, scales):
-    """The sum of the vectors that the rows of an int8 matrix and their scales stand for."""
-    count: cython.Py_ssize_t = codes.shape[0]
-    width: cython.Py_ssize_t = codes.shape[1]
-    values = cython.cast(cython.p_const_schar, address(codes, 1, count * width))
-    factors = cython.cast(cython.p_const_float, address(scales, 4, count))
-    found = np.zeros(width, np.float32)
-    sums = cython.cast(cython.p_float, address(found, 4, width))
-    row: cython.Py_ssize_t
-    at: cython.Py_ssize_t
-    for row in range(count):
-        scale: cython.float = factors[row]
-        code: cython.p_const_schar = values + row * width
-        for at in range(width):
-            sums[at] += scale * code[at]
-    return found
+    arrays: object
+    codes: cython.p_const_schar
+    scales: cython.p_const_float
+    count: cython.Py_ssize_t
+    width: cython.Py_ssize_t
+    rows: vector[cython.int]
+    mean: object
+    inverse_lengths: vector[cython.float]  # 0 for a row without a vector
+
+    def __init__(self, codes, scales, zeros: cython.Py_ssize_t):
+        self.arrays = codes, scales
+        self.count, self.width = codes.shape
+        self.codes = cython.cast(cython.p_const_schar, address(codes, 1, self.count * self.width))
+        self.scales = cython.cast(cython.p_const_float, address(scales, 4, self.count))
+        self.mean = np.zeros(self.width, np.float32)
+        mean = cython.cast(cython.p_float, address(self.mean, 4, self.width))
+        row: cython.Py_ssize_t
+        at: cython.Py_ssize_t
+        for row in range(self.count):
+            self.rows.push_back(row)
+            weight: cython.float = self.scales[row] / (self.count + zeros)
+            code: cython.p_const_schar = self.codes + row * self.width
+            for at in range(self.width):
+                mean[at] += weight * code[at]
+
+        with_mean = cython.declare(vector[cython.float])
+        with_mean.resize(self.count)
+        mean_square: cython.double = self.multiply(self.mean, with_mean.data())
+        for row in range(self.count):
+            square: cython.double = max(1 - 2 * with_mean[row] + mean_square, LEAST_SQUARE)
+            self.inverse_lengths.push_back(1 / sqrt(square) if self.scales[row] > 0 else 0)
+
+    @cython.cfunc
+    def multiply(self, other, found: cython.p_float) -> cython.double:
+        """Write the product of `other` with each uncentred vector; returns that with the mean."""
+        values = cython.cast(cython.p_const_float, address(other, 4, self.width))
+        mean = cython.cast(cython.p_const_float, address(self.mean, 4, self.width))
+        probe: Probe = Probe(other)
+        steps = probe.steps.data()
+        products(
+            self.codes, self.width, self.rows.data(), self.count, steps, probe.dimension, found
+        )
+        at: cython.Py_ssize_t
+        for at in range(self.count):
+            found[at] *= probe.step * self.scales[at]
+        with_mean: cython.double = 0
+        for at in range(self.width):
+            with_mean += values[at] * mean[at]
+        return with_mean
+
+    @cython.cfunc
+    def project(self, unit, factor: cython.double):
+        """`factor` times the length of the centred `unit` along each centred vector."""
+        found = np.empty(self.count, np.float32)
+        values = cython.cast(cython.p_float, address(found, 4, self.count))
+        with_mean: cython.double = self.multiply(unit - self.mean, values)
+        row: cython.Py_ssize_t
+        for row in range(self.count):
+            values[row] = factor * (values[row] - with_mean) * self.inverse_lengths[row]
+        return found
+
+    def cosines_to_row(self, row: cython.size_t):
+        """The cosine of each centred vector to one of them."""
+        codes, scales = self.arrays
+        unit = codes[row] * scales[row]
+        return self.project(unit, self.inverse_lengths[row])
+
+    def standard_scores(self, unit):
+        """By how many standard deviations each cosine to the centred `unit` exceeds the average."""
+        found = self.project(unit, 1)
+        values = cython.cast(cython.p_float, address(found, 4, self.count))
+        average: cython.double = 0
+        variance: cython.double = 0
+        row: cython.Py_ssize_t
+        for row in range(self.count):
+            average += values[row]
+        average /= self.count
+        for row in range(self.count):
+            variance += (values[row] - average) * (values[row] - average)
+        deviation: cython.double = sqrt(variance / self.count) + 1e-9
+        for row in range(self.count):
+            values[row] = (values[row] - average) / deviation
+        return found
 
 
 def cosines_at(scope: Scope, places, unit):

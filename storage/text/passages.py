@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from storage.text.languages import plain
 from storage.text.quotes import GAP
 from storage.text.sentences import Span, sentence_breaks
-from storage.text.terms import full_text_part, has_unspaced
+from storage.text.terms import full_text_part, has_unspaced, text_cache
 
 PASSAGE_BYTES: Final = 500
 """In UTF-8, which is closer to the cost in tokens: 500 Chinese characters would fill a context."""
@@ -60,7 +60,8 @@ class Passage(NamedTuple):
     share: float
 
 
-def _searched_forms(terms: Sequence[str]) -> tuple[str, ...]:
+@text_cache
+def _searched_forms(terms: tuple[str, ...]) -> tuple[str, ...]:
     """With and without accents, but none that a shorter one finds. "ferri" has to find "ferry"."""
     forms = {term.removesuffix("i") if len(term) > PREFIX_CHARS else term for term in terms}
     forms |= {*map(plain, forms)}
@@ -73,10 +74,16 @@ def searched_words(words: Sequence[tuple[str, ...]]) -> tuple[tuple[str, ...], .
     return tuple(sorted(words, key=lambda terms: -len(terms[0]))[:MOST_KEYWORDS])
 
 
-def keywords_of(words: Sequence[Sequence[str]], shares: Sequence[float]) -> list[Keyword]:
+def keywords_of(words: Sequence[tuple[str, ...]], shares: Sequence[float]) -> list[Keyword]:
     """The keywords for those words that have a share."""
     pairs = zip(words, shares, strict=True)
     return [Keyword(_searched_forms(terms), share) for terms, share in pairs if share]
+
+
+def begin_words_of(text: str, words: Sequence[tuple[str, ...]]) -> list[bool]:
+    """For each word, whether it begins a word of the text, as "ferry" begins "ferryboat"."""
+    searched = plain(full_text_part(text)).lower()
+    return [bool(_places(Keyword(_searched_forms(terms), 0.0), searched)) for terms in words]
 
 
 def is_one_passage(text: str) -> bool:

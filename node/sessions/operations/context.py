@@ -254,6 +254,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         services.sessions.record(logged(session, packing, found, memory.now()))
     parts = [_part(entries, each) for each in packing.entries]
     degraded = [name for each in recalls for name in each.degraded]
+    degraded += filled.degraded
     if any(each.memory and memory.is_unconfirmed(each.memory) for each in packing.entries):
         degraded.append(CATCHING_UP)
     mesh = UNSET if found.mesh is None else mesh_summary(found, found.mesh, explain=False)
@@ -274,7 +275,7 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
     sections: list[Section] = ["constraints", "profile"]
     wanted = Wanted("", given.max_tokens, sections, given.now or memory.now(), filters)
     background = Background(claims=await read_claims(entries, filters))
-    packing, omitted, profile, candidates = await fill(entries, background, (), wanted)
+    packing, omitted, profile, candidates, _ = await fill(entries, background, (), wanted)
     shown = [profile[each.ids[0]] for each in packing.entries if each.ids[0] in profile]
     shown.sort(key=lambda each: (each.kind != "constraint", each.entry(entries).moment))
     sources = [each.source or each.memory.id for each in shown]

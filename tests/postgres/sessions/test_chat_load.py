@@ -185,3 +185,20 @@ async def test_the_own_turns_take_no_places_in_the_recall(edge: Edge) -> None:
     scores = {each["content"]: each["score"] for each in found["parts"]}
     assert scores["the ferry is called Solveig"] is not None
     assert "part" not in found["text"]
+
+
+async def test_a_passage_is_found_by_the_start_of_a_compound(edge: Edge) -> None:
+    filler = "Each day has a walk by the harbour and a boat trip.\n" * 60
+    plan = f"{filler}The ferryboat sails from the north quay.\n{filler}"
+    await say(edge, DAYS[0], "Plan my holiday", plan)
+    assert "north quay" in await text(edge, "Where was the ferry on that trip?")
+
+
+async def test_a_history_that_is_cut_short_is_marked(edge: Edge, monkeypatch) -> None:
+    monkeypatch.setattr("node.sessions.history_rows.NEWEST", 5)
+    await pad(edge, "long")
+    await make_cold(edge)
+    edge.services.index.cold.report_damage(OSError())
+    found = await post(edge, "context", query="Explain the tax brackets", user_id="ann")
+    assert found["parts"]
+    assert "cold: not searched" in found["degraded"]

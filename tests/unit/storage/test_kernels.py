@@ -8,10 +8,10 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from storage.cold.entries import Entry, TextTotals, segment_of
+from storage.cold.entries import Entry, TextTotals, quantised, segment_of
 from storage.hot.columns import Int8Codes
 from storage.kernels.tables import Part, Scope, count_seen
-from storage.kernels.vectors import cosines, mean_of_rows, nearest
+from storage.kernels.vectors import Centred, cosines, mean_of_rows, nearest
 from storage.kernels.words import Forward, Lists, Packed
 from storage.text.terms import key_of, query_words, text_terms
 from storage.words import bm25
@@ -246,3 +246,16 @@ def test_arrays_that_do_not_fit_are_an_error_and_spoil_no_later_search(damage):
     with pytest.raises(IndexError):
         DAMAGE[damage]()
     assert matches(lists()) == [3, 4]
+
+
+def test_centred_vectors_compare_as_if_they_were_built():
+    rng = np.random.default_rng(1)
+    vectors = units(rng, 50, 64) + units(rng, 1, 64)
+    vectors /= np.linalg.norm(vectors, axis=1, keepdims=True)
+    built = vectors - vectors.sum(axis=0) / 60
+    built /= np.linalg.norm(built, axis=1, keepdims=True)
+    expected = built @ built[7]
+    centred = Centred(*quantised(vectors), 10)
+    assert centred.cosines_to_row(7) == pytest.approx(expected, abs=0.01)
+    scores = (expected - expected.mean()) / expected.std()
+    assert centred.standard_scores(vectors[7]) == pytest.approx(scores, abs=0.05)

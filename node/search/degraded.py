@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 COLD_NOT_SEARCHED: Final = "cold: not searched"
+"""The cold index could not be used, so some cold memories were left out."""
 CATCHING_UP: Final = "copies: catching up"
 """Some hits are copies, and this node may not have received all deletions of its peers."""
 MESH_PARTIAL: Final = "mesh: partial"

@@ -185,7 +185,7 @@ class Offers:
         """Look in the best long hits for the words that no text has as a term of its own."""
         candidates = self.candidates
         long_hits = [at for at in self.hits if candidates.lengths.item(at) > PASSAGE_BYTES]
-        missing = places_in(~held.any(axis=1)).tolist() if long_hits else []
+        missing = places_in(held.sum(axis=1) == 0).tolist() if long_hits else []
         if missing:
             missing_words = [words[number] for number in missing]
             for at in long_hits[:COMPOUND_TEXTS]:

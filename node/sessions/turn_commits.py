@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from node.memory.context import WriteContext
+from node.memory.settings import Quotas
 from node.memory.writing import writer
 from node.memory.writing.drafts import Draft, PreparedDraft, prepare
 from node.memory.writing.group_commit import CommitItem, GroupCommit
@@ -52,7 +53,9 @@ class TurnCommits:
         """Store all turns or none; None if the guess is wrong. Raises as `remember` does."""
         context = self._context
         is_large = len(drafts) > MOST_SHARING_TURNS or has_long(drafts)
-        commits = GroupCommit[_Append, _Result]() if is_large else self._shared
+        # A refusal repeats the other appends of its commit, which quotas would count twice.
+        is_alone = is_large or context.settings.quotas != Quotas()
+        commits = GroupCommit[_Append, _Result]() if is_alone else self._shared
         async with long_text_lock(context, drafts):
             prepared, refused = await prepare(context, drafts)
             if refused and guess is not None:

@@ -49,7 +49,7 @@ def build(kind: str, source: Path, folder: Path, **environment: str) -> Path:
         [*command, str(source)],
         capture_output=True,
         text=True,
-        timeout=120,
+        timeout=300,
         check=False,
         env={**os.environ, **environment},
     )

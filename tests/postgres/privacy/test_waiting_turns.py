@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from erasure import driver, requests
-from node.memory.writing import remember
+from node.sessions import turn_commits
 from storage.model import Scope, ScopeKind, iso_time
 from storage.user_scope import UserScope, user_digest
 from tests.support.erasure_nodes import predicate, request
@@ -72,13 +72,13 @@ async def test_a_turn_that_is_being_embedded_during_an_erasure_is_refused(
 ) -> None:
     agent = Scope(ScopeKind.AGENT, (await edge.world.agent("support")).id)
     await call(edge, "append", **WHOSE, messages=[turn(edge, "Hello", 5)])
-    write = remember.write_batch
+    prepare = turn_commits.prepare
 
     async def erase_first(*args: Any, **options: Any) -> Any:
         await requests.erase(edge.services.erasure, request(UserScope.of(agent, ANN)))
-        return await write(*args, **options)
+        return await prepare(*args, **options)
 
-    monkeypatch.setattr(remember, "write_batch", erase_first)
+    monkeypatch.setattr(turn_commits, "prepare", erase_first)
     answer = await edge.post("/api/sessions/append", WHOSE | {"messages": [turn(edge, CANARY, 1)]})
     assert answer.json().get("code") == "scope_erased"
     assert CANARY.encode() not in await stored_bytes(edge.world)

@@ -22,7 +22,7 @@ OPS = ROOT / "ops"
 RULES = OPS / "prometheus" / "rules.yml"
 UNIT = OPS / "systemd" / "mnemesh.service"
 PAGES = sorted((OPS / "runbooks").glob("*.md"))
-LIMIT_S = 90
+LIMIT_S = 300  # one of the programs compiles the kernels, on cores that other tests use too
 
 
 def alerts() -> dict[str, Any]:

@@ -51,7 +51,7 @@ from node.sessions.context import (
     read_background,
 )
 from node.sessions.entries import Entries
-from node.sessions.offers import Wanted
+from node.sessions.offers import Wanted, is_own_turn
 from node.sessions.operations.sessions import Key
 from node.sessions.packing import HEADINGS, Entry, Section
 from node.sessions.profile import Kind, exchanges_of, read_claims
@@ -241,12 +241,15 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     is_writer = services.lifecycle.role is not Role.READER
     background = await read_background(entries, services.sessions, key, wanted, is_writer=is_writer)
     session = background.session
-    query = _query(call, asked, wanted, session)
+    hidden = None if given.own_turns else session
+    query = _query(call, asked, wanted, hidden)
     found = await _recall(call, asked, query)
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
         session = await _start_if_possible(call, key)
     recalls = [found, *await _of_user_alone(call, query, found)]
+    if is_for_assistant:
+        recalls += await _of_other_sessions(call, query, found, hidden)
     recalls += await _following_up(call, query, background.last_turns)
     filled = await fill(entries, background, recalls, wanted)
     packing = filled.packing
@@ -360,13 +363,19 @@ def _searched(prompt: str) -> str:
     return f"{prompt[:PROMPT_END]}\n{prompt[-PROMPT_END:]}"
 
 
-def _query(call: Call, asked: RecallInput, wanted: Wanted, session: Session | None) -> RecallQuery:
-    hidden = None
-    if session is not None and not wanted.own_turns:
-        label = sequence_label(session.agent_id, session.user_id, session.key)
-        hidden = HiddenTurns(label, session.summarised_to)
+def _query(call: Call, asked: RecallInput, wanted: Wanted, hidden: Session | None) -> RecallQuery:
+    """A coding assistant's query also finds the `hidden` turns; see `_of_other_sessions`."""
     query = query_of(call, asked)
-    return structs.replace(query, hidden_turns=hidden, is_for_chat=not wanted.is_for_assistant)
+    if wanted.is_for_assistant:
+        return query
+    return structs.replace(query, hidden_turns=_turns_of(hidden), is_for_chat=True)
+
+
+def _turns_of(session: Session | None) -> HiddenTurns | None:
+    if session is None:
+        return None
+    label = sequence_label(session.agent_id, session.user_id, session.key)
+    return HiddenTurns(label, session.summarised_to)
 
 
 async def _recall(call: Call, asked: RecallInput, query: RecallQuery) -> RecallResult:
@@ -388,6 +397,20 @@ async def _of_user_alone(call: Call, query: RecallQuery, found: RecallResult) ->
     if len(found.hits) < query.limit or 2 * general <= query.limit:
         return []
     narrower = structs.replace(query, agent=query.agent.for_user(user_id))
+    return [await searching.recall(call.services.search, narrower)]
+
+
+async def _of_other_sessions(
+    call: Call, query: RecallQuery, found: RecallResult, hidden: Session | None
+) -> list[RecallResult]:
+    """A recall without the turns of `hidden`, if these took most of the hits.
+
+    Leaving them out of every recall would give their places to weak matches, and the contexts of a
+    coding assistant add up in its conversation.
+    """
+    if 2 * sum(is_own_turn(hit.memory, hidden) for hit in found.hits) <= query.limit:
+        return []
+    narrower = structs.replace(query, hidden_turns=_turns_of(hidden))
     return [await searching.recall(call.services.search, narrower)]
 
 

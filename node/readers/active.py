@@ -27,7 +27,8 @@ ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
 
 async def prepare(services: Services) -> None:
     """Make deletions wait for followers, if there can be any; call it before erasures resume."""
-    config, db = services.reloader.current, services.db
+    config = services.reloader.current
+    db = services.db
     await trio.to_thread.run_sync(remove_unused, services.workspace, config.readers.count)
     known = await db.read(followers.all_followers)
     if not (config.database.dsn or config.readers.count or known):
@@ -42,7 +43,8 @@ async def prepare(services: Services) -> None:
 
 async def serve(services: Services, port: int) -> None:
     """Serve the readers of a node that is ready at this HTTP port, until cancelled."""
-    health, barrier = services.local.health, services.readers.barrier
+    health = services.local.health
+    barrier = services.readers.barrier
 
     async def drop_topics() -> None:
         await services.db.transact(followers.drop_topics)
@@ -60,8 +62,10 @@ async def serve(services: Services, port: int) -> None:
 
 async def _settle_rows(services: Services, barrier: Barrier) -> None:
     """Account for the earlier processes of this workspace."""
-    db, workspace = services.db, services.workspace
-    name, beside = follower_name(workspace.hot.parent), follower_name(readers_folder(workspace))
+    db = services.db
+    workspace = services.workspace
+    name = follower_name(workspace.hot.parent)
+    beside = follower_name(readers_folder(workspace))
     count = services.reloader.current.readers.count
     for row in await barrier.poll():
         folder, _, number = row.name.rpartition("/")
@@ -81,13 +85,17 @@ class _Publisher:
     """Keeps the node's record in the database current, and opens the link for the first reader."""
 
     def __init__(self, services: Services, barrier: Barrier, nursery: trio.Nursery) -> None:
-        self._services, self._barrier, self._nursery = services, barrier, nursery
+        self._services = services
+        self._barrier = barrier
+        self._nursery = nursery
         self._address: tuple[str, int] | None = None
         self._published: tuple[int, bytes] | None = None
         self._history: tuple[int, followers.History] | None = None
 
     async def tick(self) -> None:
-        services, db, barrier = self._services, self._services.db, self._barrier
+        services = self._services
+        db = self._services.db
+        barrier = self._barrier
         if db.is_locked_out:  # which `status` reports
             return
         await _settle_rows(services, barrier)
@@ -116,7 +124,8 @@ class _Publisher:
         from node.readers.link_server import LinkServer  # imports the HTTP application
 
         config = self._services.reloader.current
-        listen, advertise = config.readers.listen, config.readers.advertise
+        listen = config.readers.listen
+        advertise = config.readers.advertise
         host, port = parse_address(listen) if listen else (config.network.address, 0)
         try:
             listeners = await trio.open_tcp_listeners(port, host=host or None)

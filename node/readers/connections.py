@@ -48,7 +48,8 @@ class Session:
     """
 
     def __init__(self, target: Target, woken: Callable[[], object] | None = None) -> None:
-        self._target, self._woken = target, woken
+        self._target = target
+        self._woken = woken
         self._connection: asyncpg.Connection | None = None
         self._lock = asyncio.Lock()
 
@@ -77,7 +78,8 @@ class Session:
 
     def close(self) -> None:
         """Drop the connection; the next `run` opens another."""
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             connection.terminate()
 

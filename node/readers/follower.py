@@ -81,10 +81,8 @@ class Follower:
         self.run_id = secrets.token_bytes(16)
         self.fault: str | None = "starting"
         """Why the last beat failed; names no server."""
-        self._role, self._name = (
-            services.lifecycle.role,
-            follower_name(services.workspace.hot.parent),
-        )
+        self._role = services.lifecycle.role
+        self._name = follower_name(services.workspace.hot.parent)
         self._lease_ms = services.reloader.current.readers.lease
         self._mirror = Mirror(services, self.run_id)
         self._call = services.asyncio_thread.call
@@ -129,7 +127,8 @@ class Follower:
         """`is_current` for the asyncio thread."""
         if self.refusal is not None or self._is_cut_off:
             return self.refusal is None
-        goal, to_trio = await self._ask(), self.services.asyncio_thread.to_trio
+        goal = await self._ask()
+        to_trio = self.services.asyncio_thread.to_trio
         return (self._has_reached(goal) or await to_trio(self._reach_soon, goal)) and self.has_lease
 
     async def _ask_primary(self) -> Goal | None:
@@ -152,7 +151,8 @@ class Follower:
         reached = self._reached
         if goal is None or reached is None:
             return goal is None
-        had, now = reached.position, goal.position
+        had = reached.position
+        now = goal.position
         is_same = had.snapshot == now.snapshot and had.started == now.started
         return is_same or reached.number >= goal.number
 
@@ -210,7 +210,8 @@ class Follower:
     async def run(self) -> None:
         """Follow until cancelled. Raises StartAgain if the indexes may differ from the rows."""
         services = self.services
-        memory, repeat = services.search, partial(every, health=services.local.health)
+        memory = services.search
+        repeat = partial(every, health=services.local.health)
         work = {
             "words": (1.0, memory.residency.keep_words),
             "cold memories": (1.0, self._mirror.fill),
@@ -250,11 +251,13 @@ class Follower:
             except StartAgain:
                 raise
             except (MnemeshError, OSError) as error:
-                self._is_behind, self._wanted = True, None
+                self._is_behind = True
+                self._wanted = None
                 self._failures += 1
                 self._failed(error)
             else:
-                self._is_behind, self._reached = False, goal
+                self._is_behind = False
+                self._reached = goal
                 self._wanted = None if self._wanted is goal else self._wanted
             self._passed.notify()
 
@@ -277,7 +280,8 @@ class Follower:
 
     async def _keep_beating(self) -> None:
         while True:
-            woken, pause = self._woken.event, min(BEAT_S, self._lease_ms / 4_000)
+            woken = self._woken.event
+            pause = min(BEAT_S, self._lease_ms / 4_000)
             try:
                 if not await self._beat_once():
                     continue
@@ -300,7 +304,8 @@ class Follower:
         has_reached = await self._reach_soon(goal)
         if not has_reached or self._seen_beat < self._beat:
             if self._answered != renewal.asked:  # a deletion need not wait if the lease is given up
-                self._lease_end, self._answered = -math.inf, renewal.asked
+                self._lease_end = -math.inf
+                self._answered = renewal.asked
             raise Unavailable(self.fault if self._is_behind else BEHIND)
         if isinstance(db := self.services.db, ReaderDatabase):
             db.last_beat = self.run_id, self._beat
@@ -310,17 +315,21 @@ class Follower:
             raise Unavailable("the active node has yet to check the database for lost deletions")
         if self.fault is not None:
             log.info("following the database")
-        self._lease_end, self.fault = began + self._lease_ms / 1000, None
+        self._lease_end = began + self._lease_ms / 1000
+        self.fault = None
         self._erasing = renewal.erasing
         db.clear_fault(DatabaseUnavailable.code)
         self._renewed.notify()
-        is_answered, self._answered = self._answered == renewal.asked, renewal.asked
+        is_answered = self._answered == renewal.asked
+        self._answered = renewal.asked
         return is_answered
 
     async def _renew(self) -> followers.Renewal:
         """Commit a beat, and deal with a change of the primary."""
         self._beat += 1
-        mark, erased, db = self._mirror.mark, {*self._erased}, self.services.db
+        mark = self._mirror.mark
+        erased = {*self._erased}
+        db = self.services.db
         given = self.run_id, self._beat, self._lease_ms, self._answered, erased
         try:
             renewal = await self._call(self._beats.run, followers.renew, *given)
@@ -342,7 +351,8 @@ class Follower:
             self.services.asyncio_thread.run_soon(self._questions.close)
             await self._call(db.reconnect)
             await self._mirror.rewind()
-        self._server, self._is_cut_off = renewal.started, False
+        self._server = renewal.started
+        self._is_cut_off = False
         return renewal
 
     def _failed(self, error: Exception) -> None:
@@ -353,7 +363,8 @@ class Follower:
 
     async def _clear_erasures(self) -> None:
         """Clear what the active node asks for, and what earlier processes here were asked for."""
-        health, inherited_at = self.services.local.health, -math.inf
+        health = self.services.local.health
+        inherited_at = -math.inf
         while True:
             await self._renewed.event.wait()
             with health.attempt("erasures"):

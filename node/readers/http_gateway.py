@@ -36,7 +36,8 @@ class ReaderApplication(Application):
 
     def __init__(self, follower: Follower, port: int, *, is_beside: bool) -> None:
         super().__init__(follower.services, follower.services.authority, port)
-        self._follower, self._is_beside = follower, is_beside
+        self._follower = follower
+        self._is_beside = is_beside
         self._idle: list[Connection] = []
 
     async def _route(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -52,7 +53,8 @@ class ReaderApplication(Application):
 
     async def _serve(self, request: Request, send: Send) -> None:
         """Raises MnemeshError only before the response has begun."""
-        scope, route = request.scope, self._find(request.scope)
+        scope = request.scope
+        route = self._find(request.scope)
         try:
             credential = identify(self._services.authority, request)
         except Unauthenticated:  # the body is not read for a stranger
@@ -114,7 +116,8 @@ class ReaderApplication(Application):
             scope["state"]["request_id"],
             is_local,
         )
-        connection, is_done = await self._connection(), False
+        connection = await self._connection()
+        is_done = False
         try:
             is_done = await until_gone(request.receive, self._exchange(connection, message, send))
         finally:
@@ -143,7 +146,8 @@ class ReaderApplication(Application):
                     if not has_begun:
                         start = {"status": part.status, "headers": part.headers}
                         await send({"type": "http.response.start", **start})
-                    has_begun, is_done = True, not part.has_more
+                    has_begun = True
+                    is_done = not part.has_more
                     rest = {"body": part.body, "more_body": part.has_more}
                     await send({"type": "http.response.body", **rest})
         if not has_begun:

@@ -125,7 +125,8 @@ class Connection:
     """A reader's connection to one run of the active node; for one event loop of any kind."""
 
     def __init__(self, stream: ByteStream, run: bytes) -> None:
-        self.stream, self.run = stream, run
+        self.stream = stream
+        self.run = run
         self._buffer = bytearray()
 
     async def receive_frame(self) -> bytes:

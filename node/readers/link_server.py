@@ -31,7 +31,8 @@ class LinkServer:
     """Serves the connections of readers to one run of the node."""
 
     def __init__(self, services: Services, run: bytes) -> None:
-        self._services, self._run = services, run
+        self._services = services
+        self._run = run
         self._tls = open_context(services.local.identity)
         self._application = Application(services, services.authority, 0)
 
@@ -87,7 +88,8 @@ class LinkServer:
 
     async def _respond(self, stream: trio.abc.Stream, request: HttpRequest) -> HttpPart:
         """Run a request in the asyncio thread; sends all parts but the last."""
-        services, headers = self._services, request.headers
+        services = self._services
+        headers = request.headers
         if request.is_local:
             own = f"Bearer {services.authority.local_credential}".encode()
             headers = [(name, own if name == b"authorization" else text) for name, text in headers]

@@ -50,7 +50,8 @@ class Mirror:
     """Follows the rows into the hot graph, the cold index and the caches of access rights."""
 
     def __init__(self, services: Services, run: bytes) -> None:
-        self._services, self._run = services, run
+        self._services = services
+        self._run = run
         self._residency = services.index.residency
         self.lock = trio.StrictFIFOLock()
         """Held from reading rows until they are in the graph."""
@@ -90,7 +91,8 @@ class Mirror:
     async def rewind(self) -> None:
         """Follow from the settled state again, since a new primary reuses later transaction ids."""
         async with self.lock:
-            self._snapshot, self._topics_snapshot = self._settled, None
+            self._snapshot = self._settled
+            self._topics_snapshot = None
             self._again, self._stale = [*self._unsettled], set(TOPICS)
 
     async def advance(self) -> int:
@@ -113,7 +115,8 @@ class Mirror:
                 services.db.writes += 1  # makes the cold index catch up before its next search
                 self._unsettled |= dict.fromkeys(written, self._passes + 1)
                 await self._apply(written, found.deleted)
-            self._snapshot, self._again = found.snapshot, []
+            self._snapshot = found.snapshot
+            self._again = []
             self._passes += 1
         return state.beat or 0
 
@@ -123,7 +126,8 @@ class Mirror:
         return state, await cold_rows.changes(tx, self._snapshot, self._generation, state.snapshot)
 
     async def _reload_topics(self) -> None:
-        services, stale = self._services, self._stale
+        services = self._services
+        stale = self._stale
         db = services.db
         if "tokens" in stale:
             services.authority.revoke(await db.read(issued_tokens.revoked, services.local.wall()))
@@ -158,13 +162,15 @@ class Mirror:
 
     def _differs(self, row: memories.StoredMemory) -> bool:
         """False if only columns have changed that the graph does not hold."""
-        graph, node_id = self._residency.graph, self._services.local.node_id
+        graph = self._residency.graph
+        node_id = self._services.local.node_id
         if row.memory.id not in graph or not row.vector.any():
             return True
         return not graph.holds(resident_of(row.memory, node_id), row.vector)
 
     async def _live_rows(self, ids: Sequence[MemoryId]) -> list[memories.StoredMemory]:
-        db, model = self._services.db, self._residency.model
+        db = self._services.db
+        model = self._residency.model
         rows = await db.read_committed(memories.with_vectors, ids, model)
         return [row for row in rows if row.memory.id not in self._hidden]
 
@@ -186,13 +192,18 @@ class Mirror:
 
     async def fill(self) -> None:
         """Load cold rows while the graph has room, and those that recalls have asked for."""
-        services, residency = self._services, self._residency
-        db, graph, model = services.db, residency.graph, residency.model
+        services = self._services
+        residency = self._residency
+        db = services.db
+        graph = residency.graph
+        model = residency.model
         async with self.lock:
             await residency.load_wanted(db)
         if not residency.can_fill or self._is_importing() or time.monotonic() < self._fill_at:
             return
-        marks, ceiling, now = residency.state.marks, graph.stats().ceiling, services.local.wall()
+        marks = residency.state.marks
+        ceiling = graph.stats().ceiling
+        now = services.local.wall()
         ids = await db.read(memories.load_order, model, now, ceiling + 1)
         cold = [each for each in ids if each not in graph and each not in self._hidden]
         cold = cold[: max(ceiling - len(graph), 0)]
@@ -230,8 +241,10 @@ async def clear_erasure(services: Services, erasure_id: str) -> None:
     Uses the tiers of the active node's own erasures. Raises ResidueFound and OSError.
     """
     target, rebuilds = await services.db.read(_target, erasure_id)
-    residency, snapshots = services.index.residency, services.workers.snapshots
-    graph, check = residency.graph, trio.from_thread.check_cancelled
+    residency = services.index.residency
+    snapshots = services.workers.snapshots
+    graph = residency.graph
+    check = trio.from_thread.check_cancelled
 
     def clear() -> None:
         if snapshots.has_forgotten:  # a late follower may no longer learn the ids

@@ -36,10 +36,13 @@ SILENT_S: Final = 2.0
 """Seconds without a report after which a reader gets no connections."""
 HUNG_S: Final = 60.0
 """Seconds without a report after which a reader that has served is replaced."""
-FIRST_RETRY_S, LAST_RETRY_S = 1.0, 60.0
+FIRST_RETRY_S = 1.0
+LAST_RETRY_S = 60.0
 STOP_S: Final = 3.0
-READY, BEHIND = b"r", b"b"
-UNIX, TLS = b"u", b"t"
+READY = b"r"
+BEHIND = b"b"
+UNIX = b"u"
+TLS = b"t"
 
 
 class Orders(msgspec.Struct, frozen=True):
@@ -53,7 +56,8 @@ class Orders(msgspec.Struct, frozen=True):
 
 def remove_unused(workspace: Workspace, count: int) -> None:
     """Delete the files of readers beyond `count`, which no erasure would clear. Blocking."""
-    folder, used = readers_folder(workspace), {str(number + 1) for number in range(count)}
+    folder = readers_folder(workspace)
+    used = {str(number + 1) for number in range(count)}
     for each in folder.iterdir() if folder.is_dir() else ():
         if each.name not in used:
             shutil.rmtree(each)
@@ -65,7 +69,8 @@ class ReaderPool:
     def __init__(self, services: Services, port: int) -> None:
         self._services = services
         assert services.database_target is not None
-        target, credential = services.database_target, services.authority.local_credential
+        target = services.database_target
+        credential = services.authority.local_credential
         database = target if isinstance(target, str) else {**target}
         self._orders = Orders(database, port, credential, os.getpid())
         self._ready: dict[socket.socket, float] = {}
@@ -105,7 +110,9 @@ class ReaderPool:
         return True
 
     async def _keep(self, number: int) -> None:
-        health, name, pause = self._services.local.health, f"reader {number}", FIRST_RETRY_S
+        health = self._services.local.health
+        name = f"reader {number}"
+        pause = FIRST_RETRY_S
         while True:
             started = trio.current_time()
             try:

@@ -69,7 +69,8 @@ class Parent(NamedTuple):
     def on_standard_input(cls) -> Parent:
         """Read its orders. Raises StartRefused."""
         try:
-            control, line = socket.socket(fileno=os.dup(0)), b""
+            control = socket.socket(fileno=os.dup(0))
+            line = b""
             while not line.endswith(b"\n") and (part := control.recv(4096)):
                 line += part
             control.setblocking(False)
@@ -111,8 +112,10 @@ async def open_reader(
         models: list[Embedder] = []
         await app.open_model(stack, config, workspace, models.append)
         configured = await follow_switch(db, workspace, reloader, models[0], is_alone=False)
-        config, embedder = reloader.current, await db.read(app.check_model, configured)
-        keys, mesh_id = KeyStore(workspace.keys, shared), await db.read(_mesh_id)
+        config = reloader.current
+        embedder = await db.read(app.check_model, configured)
+        keys = KeyStore(workspace.keys, shared)
+        mesh_id = await db.read(_mesh_id)
         if mesh_id is None:
             raise StartAgain("the active node has not finished its first start")
         reserve = await db.read(node_state.stored_reserve)
@@ -214,7 +217,8 @@ async def _flush(services: Services, accesses: _Accesses) -> None:
 
 async def _restart_when_outdated(services: Services) -> None:
     """Raise StartAgain once something has changed that a process reads only when it starts."""
-    node, model = services.local, services.index.embedder.model_id
+    node = services.local
+    model = services.index.embedder.model_id
     while True:
         await trio.sleep(CHECK_S)
         with suppress(Unavailable):  # which the follower reports
@@ -245,10 +249,12 @@ class _Accesses:
                 self._connection = self._connection or await self._follower.active.connect()
                 await self._connection.stream.send(link.frame(link.Accesses(self._waiting)))
                 await self._connection.receive_frame()
-                self._waiting, is_sent = Counter(), True
+                self._waiting = Counter()
+                is_sent = True
         finally:
             if not is_sent and self._connection is not None:
-                connection, self._connection = self._connection, None
+                connection = self._connection
+                self._connection = None
                 await connection.close()
 
     async def store(self) -> None:

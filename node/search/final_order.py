@@ -83,7 +83,8 @@ def _words_held(texts: Iterable[str], question: Question) -> list[list[bool]]:
 def _folded(hits: Sequence[RecallHit], into: dict[int, int]) -> list[RecallHit]:
     kept = dict(enumerate(hits))
     for at in sorted(into, reverse=True):  # a hit folds into an earlier one
-        hit, better = kept.pop(at), kept[into[at]]
+        hit = kept.pop(at)
+        better = kept[into[at]]
         ids = (hit.memory.id, *hit.rewordings, *better.rewordings)
         kept[into[at]] = replace(better, rewordings=ids)
     return [*kept.values()]

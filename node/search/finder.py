@@ -83,7 +83,9 @@ class Finder:
         *,
         scored: bool = False,
     ) -> None:
-        self.context, self.search, self.stages = context, search, stages
+        self.context = context
+        self.search = search
+        self.stages = stages
         self.has_vector = search.has_vector
         self.uses_index = False
         self.uses_residents = True
@@ -93,7 +95,8 @@ class Finder:
         self.cold: dict[MemoryId, Resident | None] = {}
         """The records of the index's rows that were read; None for one that may not be a hit."""
         self.cosines: dict[MemoryId, float] = {}
-        self._wanted, self._scored = wanted, scored
+        self._wanted = wanted
+        self._scored = scored
         self._now_ms = now_ms(context)
         self._passes = ResidentFilter(search, self._now_ms)
         self._is_filtered = search.filters.has_other_filters
@@ -119,7 +122,8 @@ class Finder:
 
     def leave_index(self) -> None:
         """Search only the residents from now on."""
-        self.uses_index, self.uses_residents = False, True
+        self.uses_index = False
+        self.uses_residents = True
 
     def record_of(self, part: Part, row: int) -> Resident | None:
         """The record of a row; None for a cold one that is rejected, or yet to be read."""
@@ -212,10 +216,13 @@ class Finder:
 
     def parts(self, words: Sequence[Postings] = ()) -> list[Part]:
         """What the viewer sees of each table. Needs the graph's lock; raises Damaged."""
-        context, search = self.context, self.search
-        parts, mean_words = [] if self.rows is None else [self.rows], 0.0
+        context = self.context
+        search = self.search
+        parts = [] if self.rows is None else [self.rows]
+        mean_words = 0.0
         if self.uses_index:
-            marks, only_cold = context.cold.cold_marks, self.uses_residents
+            marks = context.cold.cold_marks
+            only_cold = self.uses_residents
             assert marks is not None
             segments = marks.segments() if only_cold else context.cold.index.readable()
             selection = Selection(search.viewer, search.filters, search.superseded, only_cold)
@@ -250,7 +257,8 @@ class Finder:
 
     async def _read(self) -> list[Resident]:
         """Read and check the unread records; returns all that have passed so far."""
-        context, ids = self.context, self._unread
+        context = self.context
+        ids = self._unread
         graph = context.residency.graph
         found = {} if self._scored else {x: graph.get(x) for x in ids if x in graph}
         if missing := [each for each in ids if found.get(each) is None]:

@@ -135,7 +135,9 @@ def read_question(
     speakers: Collection[str] = (),
 ) -> PreparedQuery:
     """The query with its `question`; it can name only speakers whose memories the viewer sees."""
-    residency, mask, others = context.residency, context.masks.of(search), among(speakers)
+    residency = context.residency
+    mask = context.masks.of(search)
+    others = among(speakers)
     question = understand(
         text,
         now or search.as_of or context.now(),

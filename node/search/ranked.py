@@ -57,7 +57,9 @@ class Search:
     """The search of one query by meaning and words. It can be repeated for more hits."""
 
     def __init__(self, context: SearchContext, search: PreparedQuery, stages: Stages) -> None:
-        self._context, self._search, self._stages = context, search, stages
+        self._context = context
+        self._search = search
+        self._stages = stages
         self._finder = Finder(context, search, stages, candidates_for(search, context.settings))
         self._weigh: Weigh | None = None
         self._is_prepared = False
@@ -80,7 +82,9 @@ class Search:
         return await self._with_rows(limit, depth)
 
     async def _ranked(self, limit: int, depth: int, *, with_seeds: bool = False) -> SearchResult:
-        context, search, finder = self._context, self._search, self._finder
+        context = self._context
+        search = self._search
+        finder = self._finder
 
         def call(scope: Scope) -> tuple[tuple[Ranking, Question], list[Row]]:
             reader = Reader(search, finder.record_of)
@@ -93,7 +97,8 @@ class Search:
             return SearchResult([], search.question)
         (ranking, question), records = found
         self._note(ranking)
-        graph, hits = context.residency.graph, {}
+        graph = context.residency.graph
+        hits = {}
         for scored, memory in zip(ranking.hits, records, strict=False):
             if memory is not None and memory.id not in hits:  # rows may repeat residents
                 hits[memory.id] = scored_hit(
@@ -114,16 +119,20 @@ class Search:
 
     async def _with_rows(self, limit: int, depth: int) -> SearchResult:
         """Search PostgreSQL for the cold memories, and rank its rows in a table of their own."""
-        context, search, stages = self._context, self._search, self._stages
+        context = self._context
+        search = self._search
+        stages = self._stages
         residents = await self._ranked(limit, depth)
         found = rows.FoundRows(
             context, search, [x.memory for x in residents.hits], residents.weights
         )
 
         async def ranked(*, with_seeds: bool = False) -> SearchResult:
-            memories, cosines = [*found.memories.values()], [*found.cosines.values()]
+            memories = [*found.memories.values()]
+            cosines = [*found.cosines.values()]
             part = small_part(memories, cosines, context.residency.words.mean_words)
-            self._finder.rows, self._weigh = part, found.weigh
+            self._finder.rows = part
+            self._weigh = found.weigh
             # While the graph is being filled, a memory may take two places: as resident and as row.
             twice = sum(each.id in context.residency.graph for each in memories)
             result = await self._ranked(limit, depth + min(twice, depth), with_seeds=with_seeds)
@@ -151,7 +160,8 @@ async def by_vector(context: SearchContext, search: PreparedQuery) -> tuple[list
 
     Cold memories are found through the cold index, but never by a slow search of the rows.
     """
-    started, searcher = time.perf_counter(), context.residency.graph.searcher
+    started = time.perf_counter()
+    searcher = context.residency.graph.searcher
     stages = Stages(trio.current_time() + context.settings.recall_deadline_s)
     finder = Finder(context, search, stages, search.wanted + SPARE, scored=True)
 
@@ -168,13 +178,16 @@ async def by_vector(context: SearchContext, search: PreparedQuery) -> tuple[list
         found = await finder.find(call)
     except IndexFailed:
         finder.leave_index()
-        found, is_complete = await finder.find(call), False
+        found = await finder.find(call)
+        is_complete = False
     searcher.note_duration(time.perf_counter() - started)
-    hits, alpha = [], context.settings.alpha
+    hits = []
+    alpha = context.settings.alpha
     for known, memory in zip(*found, strict=True) if found else ():
         if memory is not None:
             cosine = max(finder.cosines[memory.id] if known is None else known, 0.0)
-            tier, signals = "cold" if known is None else "hot", {"meaning": alpha * cosine}
+            tier = "cold" if known is None else "hot"
+            signals = {"meaning": alpha * cosine}
             hits.append(
                 RecallHit(memory, alpha * cosine, Source.VECTOR, tier, cosine, 0.0, signals=signals)
             )

@@ -80,7 +80,8 @@ class RecallLog:
         """Store the buffer, except for erased agents or projects and agents now on other nodes."""
         if not self._waiting:
             return
-        waiting, self._waiting = self._waiting, deque(maxlen=MAX_WAITING)
+        waiting = self._waiting
+        self._waiting = deque(maxlen=MAX_WAITING)
         known = [each for each in waiting if self._agents.get(each.agent_id) is not None]
         try:
             await self._db.transact(self._insert, known)

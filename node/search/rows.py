@@ -43,15 +43,18 @@ class FoundRows:
     ) -> None:
         self.memories: dict[MemoryId, Resident] = {}
         self.cosines: dict[MemoryId, float] = {}
-        self._context, self._search = context, search
-        self._residents, self._weights = residents, weights
+        self._context = context
+        self._search = search
+        self._residents = residents
+        self._weights = weights
         self._has_words = context.residency.has_words and not search.viewer.users.all_users
         """Whether RAM has the words of all residents that the viewer may see."""
         self._counts: Mapping[str, int] = {}
         self._total = 0
 
     def _add(self, rows: Iterable[FoundRow]) -> list[MemoryId]:
-        context, added = self._context, []
+        context = self._context
+        added = []
         for row in rows:
             if not (self._has_words and row.memory.id in context.residency.graph):
                 self.memories[row.memory.id] = Resident.of(row.memory, context.node.node_id)
@@ -78,11 +81,14 @@ class FoundRows:
     async def _nearest_general(
         self, viewer: Viewer, filters: Filters, limit: int
     ) -> Sequence[FoundRow]:
-        context, search = self._context, self._search
+        context = self._context
+        search = self._search
         if not filters.has_other_filters:  # a scan of the vectors alone is several times as fast
             general = msgspec.structs.replace(search, viewer=viewer, filters=filters)
-            accept, node_id = ResidentFilter(general, now_ms(context)), context.node.node_id
-            agents, model = readable_agents(viewer, filters.agents), context.embedder.model_id
+            accept = ResidentFilter(general, now_ms(context))
+            node_id = context.node.node_id
+            agents = readable_agents(viewer, filters.agents)
+            model = context.embedder.model_id
             rows, is_all = await context.db.read(
                 cold_rows.nearest, search.vector, model, agents, 2 * limit
             )
@@ -92,7 +98,8 @@ class FoundRows:
         return await self._compared(viewer, filters, limit)
 
     async def _compared(self, viewer: Viewer, filters: Filters, limit: int) -> Sequence[FoundRow]:
-        context, search = self._context, self._search
+        context = self._context
+        search = self._search
         return await context.db.read(
             memories.search_vectors,
             search.vector,
@@ -106,8 +113,11 @@ class FoundRows:
 
     async def matching(self) -> list[MemoryId]:
         """Add the rows that match by words, and count the rows with each term."""
-        context, search = self._context, self._search
-        viewer, filters, db = search.viewer, search.filters, context.db
+        context = self._context
+        search = self._search
+        viewer = search.viewer
+        filters = search.filters
+        db = context.db
         if viewer.user_id is None:
             total = await db.read(cold_rows.count, readable_agents(viewer, filters.agents))
         else:
@@ -129,7 +139,8 @@ class FoundRows:
             resident=context.residency.graph if self._has_words else (),
         )
         if not filters.has_other_filters:
-            self._counts, self._total = counts, total
+            self._counts = counts
+            self._total = total
         return self._add(rows)
 
     def weigh(self, counts: list[int], total: int) -> list[float]:
@@ -137,7 +148,8 @@ class FoundRows:
 
         PostgreSQL counts only up to a cap. The count of a more frequent term is extrapolated.
         """
-        words, cap = self._search.question.words, self._context.settings.word_candidates
+        words = self._search.question.words
+        cap = self._context.settings.word_candidates
         if not self._counts:
             return term_weights(words, counts, total)
         rows = [
@@ -156,13 +168,16 @@ class FoundRows:
 
     async def of_period_or_speaker(self, limit: int) -> list[MemoryId]:
         """Add the nearest rows of each period that the question names, and of its speakers."""
-        question, filters = self._search.question, self._search.filters
+        question = self._search.question
+        filters = self._search.filters
         known = (*self._residents, *self.memories.values())
         anchored = question.anchored(each.created_ms for each in known)
         wanted = []
         for period in dict.fromkeys((*question.periods, *anchored.periods)):
-            since, until = _moment(period.start_ms), _moment(period.end_ms)
-            since, until = max(since, filters.since or since), min(until, filters.until or until)
+            since = _moment(period.start_ms)
+            until = _moment(period.end_ms)
+            since = max(since, filters.since or since)
+            until = min(until, filters.until or until)
             wanted.append(replace(filters, since=since, until=until))
         if speakers := question.speakers & (filters.who or question.speakers):
             wanted.append(replace(filters, who=speakers))
@@ -170,7 +185,8 @@ class FoundRows:
 
     async def around(self, seeds: Sequence[Resident]) -> list[MemoryId]:
         """Add the rows next to `seeds` in their sequences."""
-        context, search = self._context, self._search
+        context = self._context
+        search = self._search
         rows = await context.db.read_committed(
             neighbours.around,
             seeds,
@@ -182,7 +198,8 @@ class FoundRows:
             superseded=search.superseded or search.as_of is not None,
             known=[*self.memories],
         )
-        accept, node_id = ResidentFilter(search, now_ms(context)), context.node.node_id
+        accept = ResidentFilter(search, now_ms(context))
+        node_id = context.node.node_id
         return self._add(row for row in rows if accept(Resident.of(row.memory, node_id)))
 
 

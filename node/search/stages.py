@@ -53,7 +53,8 @@ class Stages:
 
         Unless `is_timed`, the caller records a step that succeeds.
         """
-        started, reason = time.perf_counter(), "deadline"
+        started = time.perf_counter()
+        reason = "deadline"
         try:
             with trio.move_on_at(self.deadline):
                 found = await work()

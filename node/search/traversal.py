@@ -56,7 +56,8 @@ class GraphWalk:
 
         What was read before the timeout, a cancellation or an error stays.
         """
-        viewer, config = context.agents.viewer(self.agent), context.settings.traversal
+        viewer = context.agents.viewer(self.agent)
+        config = context.settings.traversal
         steps: list[Step] = []
         self.timed_out = True
         try:
@@ -102,7 +103,8 @@ def walk_from(
     `folder` is the caller's working directory, matched against the names of project entities.
     If nothing matches, the walk starts from the checkpoint of `session`.
     """
-    folders, words = folder_names(folder), query_words(text)
+    folders = folder_names(folder)
+    words = query_words(text)
     return GraphWalk(agent, WalkStart(entities, folders, names_in(text), filters, session, words))
 
 
@@ -133,7 +135,8 @@ def with_claims(
 
     `weights` is the inverse document frequency of each query term.
     """
-    lookup, settings = context.residency.graph.lookup, context.settings
+    lookup = context.residency.graph.lookup
+    settings = context.settings
     accept = ResidentFilter(search, now_ms(context))
     hits = {hit.memory.id: hit for hit in ranked}
     labels = np.array(lookup.labels([claim.id for claim in claims]), np.int64)
@@ -149,7 +152,9 @@ def with_claims(
         score = claim_score(cosine, claim.importance, matched, settings.graph_weight)
         signal = "graph"
         if claim.kind == HINT:
-            score, signal, matched = HINT_SCORE * claim.importance, HINT, claim.importance
+            score = HINT_SCORE * claim.importance
+            signal = HINT
+            matched = claim.importance
         if known is None and score >= settings.min_score:
             hits[claim.id] = RecallHit(
                 memory,

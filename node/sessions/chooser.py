@@ -137,7 +137,8 @@ class Chooser:
 
     def _quoted(self) -> dict[int, Standing]:
         """The entries of the profile, by candidate."""
-        wanted, found = self._wanted, {}
+        wanted = self._wanted
+        found = {}
         for memory_id, each in self._profile.items():
             at = self._candidates.index.get(memory_id)
             # A chat may send its model only the last messages, and must not lose an allergy that
@@ -175,7 +176,8 @@ class Chooser:
 
     def take(self, options: Options, limit: int) -> None:
         """Add each option that keeps the context within `limit` tokens, with what belongs to it."""
-        candidates, packing = self._candidates, self.packing
+        candidates = self._candidates
+        packing = self.packing
         best = dict(zip(options.places[::-1], options.texts[::-1], strict=True))
         room = packing.characters_left(limit)
         quoted = {candidates.index.get(each.ids[0]) for each in packing.entries if each.is_excerpt}
@@ -227,8 +229,10 @@ class Chooser:
     def _entry(self, at: int) -> Entry:
         """The entry of a candidate's whole text. A question stands in the section of its answer."""
         candidates = self._candidates
-        memory, after = candidates.memories[at], candidates.after(at)
-        standing, hit = self._profile.get(memory.id), self._offers.hits.get(at)
+        memory = candidates.memories[at]
+        after = candidates.after(at)
+        standing = self._profile.get(memory.id)
+        hit = self._offers.hits.get(at)
         if standing is not None and standing.kind != "statement":
             return standing.entry(self._entries)
         is_asked = after != NONE and candidates.question(after) is not None

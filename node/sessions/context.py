@@ -68,7 +68,8 @@ async def read_background(
     In the middle of a session this reads no row, unless the agent has a knowledge graph. Only the
     process that `is_writer` knows that the row of a session is unchanged.
     """
-    context, sections = entries.context, wanted.sections
+    context = entries.context
+    sections = wanted.sections
     session = None if key is None else store.last_known(key)
     turns = () if session is None else _last_turns(entries, session)
     if key is not None and not turns:

@@ -60,7 +60,8 @@ class Entries(msgspec.Struct, frozen=True):
         )
 
     def _origin(self, memory: Resident) -> str:
-        details, parts = memory.details or NO_DETAILS, []
+        details = memory.details or NO_DETAILS
+        parts = []
         if memory.agent_id != self.agent.id:
             parts.append(f"from agent {self.context.agents.author(memory.agent_id)}")
         if self.repository is not None:

@@ -54,8 +54,10 @@ async def read_opening(
     sections: Collection[Section],
 ) -> Opening:
     """`hidden` is the session whose turns the model already has."""
-    context, agent = entries.context, entries.agent
-    now, newest = context.now(), list[Resident]()
+    context = entries.context
+    agent = entries.agent
+    now = context.now()
+    newest = list[Resident]()
     await standing.reuse_plans(tx)
     if "recent" in sections or filters.repository is not None:
         newest = await _newest(tx, entries, filters)
@@ -68,8 +70,10 @@ async def read_opening(
 
 
 async def _newest(tx: Tx, entries: Entries, filters: Filters) -> list[Resident]:
-    context, agent = entries.context, entries.agent
-    viewer, now = context.agents.viewer(agent.for_user(agent.user_id)), context.now()
+    context = entries.context
+    agent = entries.agent
+    viewer = context.agents.viewer(agent.for_user(agent.user_id))
+    now = context.now()
     if filters == NO_FILTERS:
         return await entries.records(tx, await standing.newest(tx, viewer, now, READ))
     own = replace(filters, agents=filters.agents or frozenset([agent.id]))
@@ -106,20 +110,23 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
     if not rows:
         return None
     text = "\n".join(f"{each.who}: {quotation(each.content)}" for each in rows)
-    ids, at = [each.id for each in rows], rows[-1].created_at
+    ids = [each.id for each in rows]
+    at = rows[-1].created_at
     return Entry("summary", ids, text, "excerpts", at, is_excerpt=True)
 
 
 def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     """The newest notes, and turns of the last session, that say something; the newest first."""
     found: list[Entry] = []
-    turns, sequences = 0, list[str | None]()
+    turns = 0
+    sequences = list[str | None]()
     for memory in (each for each in newest if _is_telling(each.content)):
         if is_turn := _is_turn(memory):
             sequences.append(_details(memory).sequence)
             if sequences[-1] != sequences[0]:
                 continue
-        entry, text = entries.of("recent", memory), memory.content
+        entry = entries.of("recent", memory)
+        text = memory.content
         if entries.repository is not None and is_turn:
             if turns == LAST_TURNS or len(text.split(maxsplit=LEAST_WORDS)) < LEAST_WORDS:
                 continue

@@ -67,10 +67,12 @@ Profile: TypeAlias = dict[MemoryId, Standing]
 
 async def read_claims(entries: Entries, filters: Filters) -> Claims:
     """The current claims of the agent's knowledge graph, if it has one, that pass the filters."""
-    context, agent = entries.context, entries.agent
+    context = entries.context
+    agent = entries.agent
     if agent.id not in context.graph_owners:
         return ()
-    names, viewer = [*USER_NAMES, canonical(agent.user_id or "")], context.agents.viewer(agent)
+    names = [*USER_NAMES, canonical(agent.user_id or "")]
+    viewer = context.agents.viewer(agent)
     found = await context.db.read(standing.claims, viewer, names, filters.as_of)
     claims = [(entries.resident(each.memory), each) for each in found]
     return [each for each in claims if passes(each[0], filters)]
@@ -122,7 +124,8 @@ def _pinned(entries: Entries, candidates: Candidates, filters: Filters) -> list[
 def _answers(candidates: Candidates) -> dict[int, int]:
     """The answers that say something about the user when they are read with their questions."""
     found: dict[int, int] = {}
-    weights, others = candidates.weights, 0
+    weights = candidates.weights
+    others = 0
     for at in reversed(candidates.answers):
         text = candidates.memories[at].content
         may_be_vital = weights[at] or weights[candidates.before(at)]
@@ -133,15 +136,18 @@ def _answers(candidates: Candidates) -> dict[int, int]:
             or is_pleasantry(candidates.question(at) or "")
             or is_pleasantry(text)
         ):
-            found[at], others = Weight.POSSIBLE, others + 1
+            found[at] = Weight.POSSIBLE
+            others = others + 1
     return found
 
 
 def _quoted(
     entries: Entries, candidates: Candidates, at: int, as_answer: int | None
 ) -> Standing | None:
-    memory, weight = candidates.memories[at], candidates.weights.item(at)
-    text, repository = memory.content, entries.repository
+    memory = candidates.memories[at]
+    weight = candidates.weights.item(at)
+    text = memory.content
+    repository = entries.repository
     is_elsewhere = repository is not None and not in_repository(memory, repository)
     if weight and (is_elsewhere or weight == HALF_EXCHANGE or len(text) > WHOLE):
         found = statements_of(memory.details or NO_DETAILS, text)
@@ -175,7 +181,8 @@ async def exchanges_of(
     tx: Tx, entries: Entries, ids: Sequence[MemoryId]
 ) -> dict[MemoryId, list[Memory]]:
     """Each memory with the turns that reply to it, if it is a user's turn."""
-    viewer, now = entries.context.agents.viewer(entries.agent), entries.context.now()
+    viewer = entries.context.agents.viewer(entries.agent)
+    now = entries.context.now()
     rows = await memory_lists.visible_by_ids(tx, [*{*ids}], viewer, now, superseded=True)
     found = {row.id: [row] for row in rows}
     turns = [row for row in rows if row.position is not None and row.who and is_own_words(row)]

@@ -142,7 +142,8 @@ class Spool:
         for name in names:
             if trio.current_time() >= deadline:
                 return
-            path, age = self._folder / name, self._context.now() - written_at(name)
+            path = self._folder / name
+            age = self._context.now() - written_at(name)
             if name in self._waiting or (name.endswith(".part") and age < ABANDONED):
                 continue
             event = await trio.to_thread.run_sync(read_event, path)
@@ -150,7 +151,8 @@ class Spool:
                 log.warning("an unreadable event of a hook was deleted")
             elif error := blocked.get(event.session) or await self._try(event, written_at(name)):
                 if age < KEPT:
-                    self._waiting[name], blocked[event.session] = (event.session, error), error
+                    self._waiting[name] = (event.session, error)
+                    blocked[event.session] = error
                     continue
                 log.warning("an event of a hook was deleted after 30 days: %s", error)
             path.unlink(missing_ok=True)
@@ -168,7 +170,8 @@ class Spool:
 
     async def _apply(self, event: Event, at: datetime) -> None:
         agent = owner(self._context.agents, event, self._own_agent())
-        key, store = session_key(agent, event.session), self._sessions
+        key = session_key(agent, event.session)
+        store = self._sessions
         if event.kind == "end":
             with suppress(NotFound):  # it began before the hooks were installed, or was forgotten
                 await store.end(key, at)
@@ -237,7 +240,8 @@ def spool_tier(
     folders = (workspace.spool, workspace.root / progress.FOLDER)
 
     def belongs(target: Target, path: Path) -> bool:
-        fence, scope = target.fence, target.scope
+        fence = target.fence
+        scope = target.scope
         try:
             written_ns = (
                 int(path.name[:20]) if path.parent == folders[0] else path.stat().st_mtime_ns

@@ -174,7 +174,8 @@ class Sessions:
         context = self._context
         turns = [turn for turn in turns if turn.text.strip()]
         erased = 0 if imported else await self._count_erased(key, turns)
-        turns, position = turns[erased:], None if position is None else position + erased
+        turns = turns[erased:]
+        position = None if position is None else position + erased
         if not imported:  # an erasure may still overtake the commit
             times = [turn.created_at for turn in turns if turn.created_at]
             draft = replace(draft, captured_at=min(times, default=None))
@@ -364,7 +365,8 @@ class Sessions:
     async def store_contexts(self) -> None:
         """Write the queued records of contexts."""
         async with self._recording:
-            waiting, self._contexts = self._contexts, deque(maxlen=MAX_WAITING)
+            waiting = self._contexts
+            self._contexts = deque(maxlen=MAX_WAITING)
             if not waiting:
                 return
             try:

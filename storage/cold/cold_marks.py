@@ -25,7 +25,8 @@ class ColdMarks:
     """Follows one hot graph in the segments of one index."""
 
     def __init__(self, index: ColdIndex, residents: Searcher) -> None:
-        self._index, self._residents = index, residents
+        self._index = index
+        self._residents = residents
         self._epoch = next(_EPOCHS)
         """Changes when the graph has lost track of its changes, which voids all marks."""
 
@@ -57,7 +58,8 @@ class ColdMarks:
         return segments
 
     def _follow_moves(self) -> Sequence[Segment]:
-        segments, moved = self._index.readable(), self._residents.take_moved()
+        segments = self._index.readable()
+        moved = self._residents.take_moved()
         if moved is None:
             self._epoch = next(_EPOCHS)
         for each in segments:
@@ -69,11 +71,14 @@ class ColdMarks:
             for each in segments:
                 found, rows = each.find(keys)
                 if (each.marks.is_cold[rows] != are_cold[found]).any():
-                    each.marks.is_cold[rows], each.views = are_cold[found], {}
+                    each.marks.is_cold[rows] = are_cold[found]
+                    each.views = {}
         return segments
 
     def _look_up(self, segment: Segment, stop: int) -> None:
         marks = segment.marks
         ids = segment.memory_ids(np.arange(marks.known, stop))
         are_resident = np.fromiter(map(self._residents.is_resident, ids), np.bool_, len(ids))
-        marks.is_cold[marks.known : stop], marks.known, segment.views = ~are_resident, stop, {}
+        marks.is_cold[marks.known : stop] = ~are_resident
+        marks.known = stop
+        segment.views = {}

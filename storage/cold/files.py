@@ -133,7 +133,8 @@ class SegmentFile(Segment):
             disk.sync(file.fileno())  # `flush` holds the GIL, but some systems need it
         self._map.flush()
         self._map.madvise(mmap.MADV_NORMAL)
-        self._stamp, self.is_dirty = (*self._stamp[:2], _stamp(self.path)[2]), False
+        self._stamp = (*self._stamp[:2], _stamp(self.path)[2])
+        self.is_dirty = False
 
 
 class ColdFolder:
@@ -205,7 +206,8 @@ def count_keys(path: Path, memories: Collection[int], owner: int | None) -> int:
     except Damaged:
         return 1
     arrays = _arrays(mapped, sizes)
-    keys, found = arrays["keys"].data.cast("B").cast("q"), 0
+    keys = arrays["keys"].data.cast("B").cast("q")
+    found = 0
     for key in memories:
         at = bisect.bisect_left(keys, key)
         found += at < len(keys) and keys[at] == key
@@ -232,7 +234,8 @@ def _read_sizes(header: bytes, file_size: int) -> Sizes:
 
 def _offsets(sizes: Sizes) -> tuple[dict[str, int], int]:
     """Where each array begins, and the size of the file."""
-    offsets, end = {}, _HEADER.size
+    offsets = {}
+    end = _HEADER.size
     for name, (kind, shape) in sizes.layout().items():
         offsets[name] = end + -end % ALIGNMENT
         end = offsets[name] + np.dtype(kind).itemsize * math.prod(shape)

@@ -60,7 +60,8 @@ class ColdIndex:
 
     def __init__(self, path: Path, model: str, dimension: int) -> None:
         self.folder = ColdFolder(path)
-        self.model, self.dimension = model, dimension
+        self.model = model
+        self.dimension = dimension
         self.segments: tuple[Segment, ...] = ()
         self.totals = TextTotals()
         self.progress: Progress | None = None
@@ -100,7 +101,8 @@ class ColdIndex:
     def unsaved(self) -> float:
         """The size of the segments in memory, as a share of that from which `save` is due."""
         new = [each.sizes for each in self.segments if not isinstance(each, SegmentFile)]
-        rows, postings = sum(each.rows for each in new), sum(each.postings for each in new)
+        rows = sum(each.rows for each in new)
+        postings = sum(each.postings for each in new)
         return max(rows / UNSAVED_ROWS, postings / UNSAVED_POSTINGS)
 
     def open(self) -> None:
@@ -121,7 +123,8 @@ class ColdIndex:
                 raise Damaged("a segment has another dimension")
             each.check()
             each.sync()
-        self.segments, self.totals = tuple(files), manifest.totals
+        self.segments = tuple(files)
+        self.totals = manifest.totals
         self.progress = self.saved = manifest.progress
 
     def clear(self) -> None:
@@ -134,7 +137,8 @@ class ColdIndex:
     def revert(self) -> None:
         """Drop the segments in memory, as a crash would."""
         with self._interrupting(), self._lock:
-            self.segments, self.progress = tuple(self.files), self.saved
+            self.segments = tuple(self.files)
+            self.progress = self.saved
 
     def apply(self, removed: Keys, added: Sequence[Entry]) -> None:
         """Hide the rows with these keys, then add entries. From one thread at a time."""
@@ -154,7 +158,8 @@ class ColdIndex:
 
     def holds(self, ids: Sequence[bytes], owner: bytes | None = None) -> set[bytes]:
         """Those of these memories that have a row, and all of an agent or project."""
-        keys, found = keys_of_ids(ids), set()
+        keys = keys_of_ids(ids)
+        found = set()
         for segment in self.readable():
             found.update(segment.memory_ids(segment.find(keys)[1]))
             if owner is not None:
@@ -263,7 +268,8 @@ class ColdIndex:
             yield
 
     def _due(self) -> Sequence[Segment]:
-        files, now = self.files, time.monotonic()
+        files = self.files
+        now = time.monotonic()
         self._gaps_since = {
             each.path: self._gaps_since.get(each.path, now)
             for each in files
@@ -294,13 +300,16 @@ class ColdIndex:
 
         with self._lock:
             self.readable()
-            progress, totals = self.progress if mark else self.saved, copy.copy(self.totals)
+            progress = self.progress if mark else self.saved
+            totals = copy.copy(self.totals)
             if progress is None:
                 return False
-            chosen, rows = choose(), self.rows
+            chosen = choose()
+            rows = self.rows
             merge = Merge(chosen) if any(each.live for each in chosen) else None
             path = self.folder.new_name()
-            self._sources, self.writing = chosen, path.name
+            self._sources = chosen
+            self.writing = path.name
         made: list[SegmentFile] = []
         try:
             if merge is not None:
@@ -313,13 +322,16 @@ class ColdIndex:
                 path.unlink()
                 sync_folder(path.parent)
             with self._lock:
-                self._sources, self.writing = (), None
+                self._sources = ()
+                self.writing = None
             if isinstance(error, _Interrupted):
                 return False
             raise
         with self._lock:
             self.segments = (*(each for each in self.segments if each not in chosen), *made)
-            self._sources, self.writing, self.saved = (), None, progress
+            self._sources = ()
+            self.writing = None
+            self.saved = progress
             for each in made:
                 if merge is not None and len(gone := each.find(merge.removed_since())[1]):
                     each.is_dirty = True
@@ -359,5 +371,6 @@ def _similar(segments: Sequence[Segment]) -> list[Segment]:
             break
         if at and each.size < GROWTH * rows:
             count = at + 1
-        rows, postings = rows + each.size, postings + each.sizes.postings
+        rows = rows + each.size
+        postings = postings + each.sizes.postings
     return by_size[:count]

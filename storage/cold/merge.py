@@ -36,7 +36,8 @@ class Merge:
         check: Callable[[], object] = lambda: None,
     ) -> S:
         """Fill the zeroed segment that `create` returns. `check` is called between steps."""
-        sources, kept = self.sources, self._kept
+        sources = self.sources
+        kept = self._kept
         keys = np.concatenate([each.keys[rows] for each, rows in zip(sources, kept, strict=True)])
         order = keys.argsort(kind="stable")
         numbers = np.empty(len(keys), np.intp)
@@ -50,9 +51,12 @@ class Merge:
         made = create(
             Sizes(sources[0].sizes.dimension, len(keys), len(owners), len(terms), postings)
         )
-        made.keys[:], made.terms[:], made.owners[:] = keys[order], terms, owners
+        made.keys[:] = keys[order]
+        made.terms[:] = terms
+        made.owners[:] = owners
         made.classes[numbers] = classes
-        lengths, frequencies = np.zeros(len(keys), np.int64), np.zeros(len(terms), np.int64)
+        lengths = np.zeros(len(keys), np.int64)
+        frequencies = np.zeros(len(terms), np.int64)
         places = [terms.searchsorted(each) for each in used]
         for at, source in enumerate(sources):
             lengths[targets[at]] = np.diff(source.starts)[kept[at]]
@@ -73,7 +77,8 @@ class Merge:
 
     def _is_kept(self, at: int) -> NDArray[np.bool_]:
         """Which postings of a source belong to a merged row."""
-        source, is_live = self.sources[at], self._classes[at] > 0
+        source = self.sources[at]
+        is_live = self._classes[at] > 0
         is_kept: NDArray[np.bool_] = source.impacts > 0
         if not is_live.all():
             for part in blocks(len(is_kept), 8):
@@ -118,7 +123,8 @@ def _copy(
     row_bytes = max(source.codes.shape[1], 8 * len(source.places) // source.size)
     for part in blocks(len(rows), row_bytes):
         check()
-        old, new = rows[part], targets[part]
+        old = rows[part]
+        new = targets[part]
         for name in ("ids", "codes", *COLUMNS):
             getattr(made, name)[new] = getattr(source, name).take(old, axis=0)
         at, lengths = source.forward(old)

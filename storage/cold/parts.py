@@ -57,8 +57,10 @@ class Selection:
     """
 
     def __init__(self, viewer: Viewer, filters: Filters, superseded: bool, only_cold: bool) -> None:
-        self._viewer, self._filters = viewer, filters
-        self._superseded, self._only_cold = superseded, only_cold
+        self._viewer = viewer
+        self._filters = filters
+        self._superseded = superseded
+        self._only_cold = only_cold
         users = viewer.users
         rights = BESIDES_USERS(viewer), users.general, users.all_users
         self._key = *rights, filters.agents, superseded, only_cold
@@ -68,7 +70,8 @@ class Selection:
 
     def parts(self, segments: Sequence[Segment]) -> list[Part]:
         """The rows that can be found; those of the viewer's user are separate parts."""
-        parts, user_id = [], self._viewer.user_id
+        parts = []
+        user_id = self._viewer.user_id
         for segment in segments:
             view: _View = segment.views.get(self._key) or self._view(segment)
             if (shared := view.part) is not None:
@@ -82,7 +85,9 @@ class Selection:
         return parts
 
     def _view(self, segment: Segment) -> _View:
-        users, allowed, views = self._viewer.users, self._allowed(segment), segment.views
+        users = self._viewer.users
+        allowed = self._allowed(segment)
+        views = segment.views
         is_personal = segment.owners[:, 2] & PERSONAL > 0
         shared = allowed & np.where(is_personal, users.all_users, users.general)
         counts = segment.counts
@@ -91,7 +96,8 @@ class Selection:
             if classes.view(np.uint32).max(initial=0) >= len(shared):
                 raise Damaged("a row has no access class")
             counts = np.bincount(classes, minlength=len(shared))
-        personal, visible = allowed & is_personal, int(counts[shared].sum())
+        personal = allowed & is_personal
+        visible = int(counts[shared].sum())
         if len(views) >= MAX_VIEWS:
             views.clear()
         view = views[self._key] = _View(
@@ -104,7 +110,8 @@ class Selection:
     def _shared(
         self, segment: Segment, seen: Mask, visible: int, chosen: Mask | None = None
     ) -> Part:
-        mask, rows = segment.marks.is_cold if self._only_cold else None, None
+        mask = segment.marks.is_cold if self._only_cold else None
+        rows = None
         count = visible if chosen is None else min(visible, int(np.count_nonzero(chosen)))
         if SPARSE * count < segment.size:
             listed = np.flatnonzero(seen.take(segment.classes) if chosen is None else chosen)
@@ -143,8 +150,10 @@ class Selection:
         """`storage.filters.visible` for each access class, apart from users."""
         agents, projects, flags = segment.owners.T
         viewer = self._viewer
-        in_project, is_global = projects == _project_key(viewer.project), flags & GLOBAL > 0
-        own, is_own = in_project | (not viewer.confined), agents == key_of_id(viewer.agent_id)
+        in_project = projects == _project_key(viewer.project)
+        is_global = flags & GLOBAL > 0
+        own = in_project | (not viewer.confined)
+        is_own = agents == key_of_id(viewer.agent_id)
         allowed: Mask = np.where(is_own, own, is_global & in_project)
         allowed &= _is_in(projects, {NO_PROJECT, *map(key_of_id, viewer.projects)})
         if (authors := readable_agents(viewer, self._filters.agents)) is not None:
@@ -201,7 +210,9 @@ def measure(segments: Sequence[Segment], rng: random.Random) -> tuple[float, int
         ]
         return [cosine for *_, cosine in nearest(Scope(parts, -1 << 62), probe, 10)]
 
-    found, exact, total = cosines(EXACT_ROWS), cosines(np.inf), sum(x.live for x in segments)
+    found = cosines(EXACT_ROWS)
+    exact = cosines(np.inf)
+    total = sum(x.live for x in segments)
     compared = sum(short_list_size(x.live, total, 10) if x in large else x.live for x in segments)
     return sum(each >= exact[-1] for each in found) / len(exact), round(compared)
 

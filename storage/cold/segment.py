@@ -54,7 +54,8 @@ class Sizes(NamedTuple):
 
     def layout(self) -> Layout:
         """The arrays of a segment of these sizes."""
-        words, rows = signs.words_of(self.dimension), self.rows
+        words = signs.words_of(self.dimension)
+        rows = self.rows
         return {
             "centre": ("<f4", (signs.WORD * words,)),
             "owners": ("<i8", (self.classes, 3)),
@@ -192,7 +193,8 @@ class Segment:
         lengths = np.asarray(lengths)
         self.starts[:] = np.append(1, lengths).cumsum()
         self.places[1:][by_term] = np.arange(1, self.sizes.postings)
-        self.terms[0], self.terms[1:] = LOWEST, terms
+        self.terms[0] = LOWEST
+        self.terms[1:] = terms
         self.offsets[1:] = np.append(1, counts).cumsum()
         self.documents[1:] = np.repeat(np.arange(self.size), lengths)[by_term]
         self.impacts[1:] = impacts[by_term]
@@ -271,7 +273,8 @@ class Segment:
 
     def _unused(self, terms: Rows) -> Rows:
         """Those of these terms that have no posting left."""
-        starts, stops = self.offsets[terms], self.offsets[terms + 1]
+        starts = self.offsets[terms]
+        stops = self.offsets[terms + 1]
         is_unused = (self.impacts[starts] == 0) & (self.impacts[stops - 1] == 0)
         for at in np.flatnonzero(is_unused & (stops - starts > 2)).tolist():
             is_unused[at] = not self.impacts[starts[at] : stops[at]].max()
@@ -280,7 +283,8 @@ class Segment:
 
     def _posting_sums(self) -> NDArray[np.uint64]:
         """A hash of each row's postings, in both indexes; 0 for a row without any."""
-        offsets, starts = self.offsets, self.starts
+        offsets = self.offsets
+        starts = self.starts
         for bounds in (offsets, starts):
             if bounds[0] < 0 or bounds[-1] != len(self.impacts) or (np.diff(bounds) < 0).any():
                 raise Damaged("the postings are cut")

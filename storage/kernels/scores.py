@@ -81,14 +81,28 @@ class Query:
         weigh,
         reader,
     ):
-        self.probe, self.words, self.weigh, self.reader = Probe(vector), words, weigh, reader
+        self.probe = Probe(vector)
+        self.words = words
+        self.weigh = weigh
+        self.reader = reader
         self.topic = min(len(words) - aside, 64)
-        self.names, self.marked, self.codes, self.wording = names, marked, codes, wording
-        self.personal, self.timely = traits.PERSONAL << language, traits.TIMELY << language
-        self.keeps_alpha, self.asks_when, self.is_plain = keeps_alpha, asks_when, is_plain
-        self.is_yearly, self.follows_names = is_yearly, follows_names
-        self.wanted, self.pool, self.limit, self.depth = wanted, pool, limit, depth
-        self.alpha, self.link = alpha, weights["link"]
+        self.names = names
+        self.marked = marked
+        self.codes = codes
+        self.wording = wording
+        self.personal = traits.PERSONAL << language
+        self.timely = traits.TIMELY << language
+        self.keeps_alpha = keeps_alpha
+        self.asks_when = asks_when
+        self.is_plain = is_plain
+        self.is_yearly = is_yearly
+        self.follows_names = follows_names
+        self.wanted = wanted
+        self.pool = pool
+        self.limit = limit
+        self.depth = depth
+        self.alpha = alpha
+        self.link = weights["link"]
         self.speakers = speakers
         for start, end in periods:
             self.periods.push_back(Period(start, end))
@@ -119,7 +133,9 @@ class Pool:
     """The distinct candidates of one query."""
 
     def __init__(self, scope: Scope, query: Query, matches: Matches):
-        self.scope, self.query, self.matches = scope, query, matches
+        self.scope = scope
+        self.query = query
+        self.matches = matches
         self.keeps_alpha = query.keeps_alpha or not (query.alpha and query.probe.dimension)
         word: cython.Py_ssize_t
         for word in range(min(matches.frequencies.size(), 64)):
@@ -131,7 +147,8 @@ class Pool:
                 continue
             self.full += rarity
             if rows and rarity:
-                self.least, self.most = min(self.least or rarity, rarity), self.most + rarity
+                self.least = min(self.least or rarity, rarity)
+                self.most = self.most + rarity
                 # A rare name or identifier counts in full, however long the question around it is.
                 self.keeps_alpha |= (is_rare or rarity >= RARE_IDF) and query.marked >> word & 1
         self.full = self.full or 1.0
@@ -144,18 +161,23 @@ class Pool:
                 return at
         new = cython.declare(Candidate)
         memset(cython.address(new), 0, cython.sizeof(new))
-        new.place, new.part = place, self.scope.number_of(place)
+        new.place = place
+        new.part = self.scope.number_of(place)
         new.row = row = place - self.scope.firsts[new.part]
         table: Table = cython.cast(Part, self.scope.parts[new.part]).table
         new.label = 0 if table.labels == cython.NULL else table.labels[row]
-        new.created, new.speaker = table.created[row], table.speakers[row]
-        new.sequence, new.position = table.sequences[row], table.positions[row]
-        new.traits, new.wording = table.traits[row], table.wordings[row]
+        new.created = table.created[row]
+        new.speaker = table.speakers[row]
+        new.sequence = table.sequences[row]
+        new.position = table.positions[row]
+        new.traits = table.traits[row]
+        new.wording = table.wordings[row]
         self.query.probe.compare(table, cython.address(new.row), 1, cython.address(new.cosine))
         new.cosine = max(new.cosine, 0)
         tally = self.matches.tally_of(place, False)
         if tally != cython.NULL:
-            new.bm25, new.held = tally.score, tally.held
+            new.bm25 = tally.score
+            new.held = tally.held
             # In what someone said, a name is mostly the listener's: "Thanks, Ann!"
             if new.speaker and new.sequence:
                 new.held &= ~self.query.names
@@ -264,7 +286,8 @@ class Pool:
                 turn = cython.address(self.candidates[other])
                 if turn.sequence != each.sequence:
                     continue
-                in_session, held = max(in_session, turn.cosine), held | turn.held
+                in_session = max(in_session, turn.cosine)
+                held = held | turn.held
                 offset = turn.position - each.position
                 if not -reach <= offset <= reach or (not offset and other != at):
                     continue
@@ -272,7 +295,8 @@ class Pool:
                 by_offset[offset + reach] |= turn.held
                 if offset == -2 or (offset == -1 and turn.traits & ASKS):
                     reply += self.own_match(turn) * (TWO_BACK if offset == -2 else 1)
-            in_window, in_session = self.alpha * in_window, self.alpha * in_session
+            in_window = self.alpha * in_window
+            in_session = self.alpha * in_session
             for word in range(query.topic):
                 if held >> word & 1:
                     share = (1 - self.alpha) * self.matches.rarities[word] / self.full
@@ -280,8 +304,10 @@ class Pool:
                     for offset in range(2 * reach + 1):
                         if by_offset[offset] >> word & 1:
                             nearest = max(nearest, FADING[offset])
-                    in_window, in_session = in_window + nearest * share, in_session + share
-            each.context[0], each.context[1] = in_window, in_session
+                    in_window = in_window + nearest * share
+                    in_session = in_session + share
+            each.context[0] = in_window
+            each.context[1] = in_session
             each.context[2] = min(reply / (1 + TWO_BACK), 1)
             each.context[3] = bit_count(each.held & keys) / max(1.0 * bit_count(keys), 1.0)
             self.has_context = True
@@ -444,13 +470,16 @@ def _set_values(
 ) -> cython.void:
     """Set the value of each signal, from 0 to 1, except for the dates that its text names."""
     values = each.values
-    values[MEANING], values[WORDS] = each.cosine, words
+    values[MEANING] = each.cosine
+    values[WORDS] = words
     if has_context and each.sequence:
         is_personal: cython.bint = (each.traits & query.personal) != 0
         only_asks: cython.bint = not is_personal and (each.traits & ASKS) != 0
         length: cython.double = min((each.traits & LENGTH) / FULL_STATEMENT, 1.0)
-        values[NEIGHBOURS], values[SESSION] = each.context[0], each.context[1]
-        values[REPLY], values[EXACT] = each.context[2], each.context[3]
+        values[NEIGHBOURS] = each.context[0]
+        values[SESSION] = each.context[1]
+        values[REPLY] = each.context[2]
+        values[EXACT] = each.context[3]
         substance: cython.double = 0.425 * (length + (not only_asks)) + 0.15 * is_personal
         values[SUBSTANCE] = values[NEIGHBOURS] * substance
         values[OPENING] = values[NEIGHBOURS] / (1 + each.position / 2.0)

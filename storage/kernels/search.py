@@ -66,7 +66,8 @@ def rank(scope: Scope, query: Query) -> Ranking:
     pool: Pool = Pool(scope, query, Matches(scope, query.words, query.weigh, query.names))
     for each in near:
         pool.add(each.place)
-    result.near, result.matched = near.size(), _add_matches(pool)
+    result.near = near.size()
+    result.matched = _add_matches(pool)
     result.word_seconds = perf_counter() - started - result.near_seconds
     result.cold = _count_cold(pool)
 
@@ -99,7 +100,8 @@ def rank_given(scope: Scope, query: Query) -> Ranking:
 @cython.cfunc
 def _scored(pool: Pool, result: Ranking) -> Ranking:
     pool.score()
-    result.hits, result.may_fold = pool.hits(), pool.may_fold()
+    result.hits = pool.hits()
+    result.may_fold = pool.may_fold()
     result.weights = pool.matches.weights
     return result
 

@@ -47,7 +47,8 @@ class Table:
     def __init__(self, arrays):
         self.arrays = arrays = dict(arrays)
         size: cython.Py_ssize_t = len(arrays["classes"])
-        self.size, column = size, arrays.get
+        self.size = size
+        column = arrays.get
         self.classes = cython.cast(cython.p_const_int, address(arrays["classes"], 4, size))
         self.positions = cython.cast(cython.p_const_int, address(arrays["positions"], 4, size))
         self.labels = _integers(column("labels"), size)
@@ -140,16 +141,23 @@ class Part:
         if not 0 <= size <= table.size or (is_personal and rows is None):
             raise IndexError("the part does not fit its table")
         self.arrays = seen, rows, mask, chosen, near
-        self.table, self.size, self.visible, self.words = table, size, visible, words
-        self.records, self.ids = records, ids
+        self.table = table
+        self.size = size
+        self.visible = visible
+        self.words = words
+        self.records = records
+        self.ids = ids
         self.id_bytes = cython.cast(cython.p_const_char, address(ids, 8, 2 * size))
-        self.is_personal, self.is_exact = is_personal, is_exact or is_personal
+        self.is_personal = is_personal
+        self.is_exact = is_exact or is_personal
         self.class_count = len(seen)
         self.seen = cython.cast(cython.p_const_schar, address(seen, 1, 0))
         self.mask = cython.cast(cython.p_const_uchar, address(mask, 1, size))
         self.chosen = cython.cast(cython.p_const_uchar, address(chosen, 1, size))
-        self.rows, self.count = checked_rows(rows, size), size if rows is None else len(rows)
-        self.near, self.near_count = checked_rows(near, size), 0 if near is None else len(near)
+        self.rows = checked_rows(rows, size)
+        self.count = size if rows is None else len(rows)
+        self.near = checked_rows(near, size)
+        self.near_count = 0 if near is None else len(near)
 
 
 class Scope:
@@ -164,7 +172,10 @@ class Scope:
     def __init__(self, parts, now, since=None, until=None, accept=None, exact=None, hidden=None):
         if hidden is not None:
             self.hidden = Turn(hidden[0], hidden[1])
-        self.parts, self.now, self.accept, self.exact = list(parts), now, accept, exact
+        self.parts = list(parts)
+        self.now = now
+        self.accept = accept
+        self.exact = exact
         self.since = INT64_MIN if since is None else since
         self.until = INT64_MAX if until is None else until
         self.has_period = since is not None or until is not None

@@ -39,7 +39,8 @@ class Probe:
     """A unit vector, ready to be compared with codes. None matches nothing."""
 
     def __init__(self, unit):
-        self.array, self.dimension = unit, 0 if unit is None else len(unit)
+        self.array = unit
+        self.dimension = 0 if unit is None else len(unit)
         self.unit = cython.cast(cython.p_const_float, address(unit, 4, self.dimension))
         at: cython.Py_ssize_t
         peak: cython.double = 0

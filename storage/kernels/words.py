@@ -72,7 +72,8 @@ class Lists(Postings):
 
     def __init__(self, keys, offsets, documents, impacts, labels=None):
         self.arrays = keys, offsets, documents, impacts, labels
-        self.terms, self.size = len(keys), len(documents)
+        self.terms = len(keys)
+        self.size = len(documents)
         self.document_count = 0 if labels is None else len(labels)
         self.keys = cython.cast(cython.pointer[cython.const[int64_t]], address(keys, 8, 0))
         self.offsets = cython.cast(
@@ -191,7 +192,9 @@ class Forward(Postings):
     places: cython.p_const_int
 
     def __init__(self, lists: Lists, starts, places):
-        self.arrays, self.lists, self.size = (starts, places), lists, len(starts) - 1
+        self.arrays = (starts, places)
+        self.lists = lists
+        self.size = len(starts) - 1
         self.starts = cython.cast(cython.pointer[cython.const[int64_t]], address(starts, 8, 0))
         self.places = cython.cast(cython.p_const_int, address(places, 4, lists.size))
 
@@ -255,7 +258,9 @@ class Buffered(Postings):
     average = cython.declare(cython.float, visibility="public")
 
     def __init__(self, postings, labels, lengths):
-        self.arrays, self.postings, self.size = (labels, lengths), postings, len(labels)
+        self.arrays = (labels, lengths)
+        self.postings = postings
+        self.size = len(labels)
         self.labels = cython.cast(cython.pointer[cython.const[int64_t]], address(labels, 8, 0))
         self.lengths = cython.cast(cython.p_const_float, address(lengths, 4, self.size))
 
@@ -292,7 +297,8 @@ class Packed(Postings):
     average: cython.float
 
     def __init__(self, terms: list, average: cython.float = 0):
-        self.terms, self.average = terms, average
+        self.terms = terms
+        self.average = average
 
     @cython.cfunc
     @cython.exceptval(-1, check=False)

@@ -29,7 +29,8 @@ async def without_corrected(
 
     Each of `checks` returns the remote hits that are invalid; their corrections do not count.
     """
-    index, records = context.residency.corrections, records_of(replies)
+    index = context.residency.corrections
+    records = records_of(replies)
     for each in records:
         if (found := each.resident).user_id is None:
             role = Role(found.type, each.inbound.record.meta.pinned, found.importance)

@@ -60,7 +60,8 @@ def write_user(users: UserView) -> Pair | None:
 
 def read_user(pairs: Iterable[Pair]) -> tuple[UserView, list[Pair]]:
     """Whose memories a peer's query is for, and its other pairs. Raises InvalidInput."""
-    users, others = GENERAL, []
+    users = GENERAL
+    others = []
     for name, text in pairs:
         if name in ("user", "only_user") and users is GENERAL:
             users = UserView(check_user_id(text), general=name == "user")

@@ -74,7 +74,8 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
 
     def best_of(self, member: NodeId) -> float:
         """The best match by meaning and words among a member's hits, which its digest predicts."""
-        via, alpha = self.merged.via, self.alpha
+        via = self.merged.via
+        alpha = self.alpha
         matches = (
             alpha * hit.cosine + (1 - alpha) * hit.words
             for place, hit in self.scored
@@ -169,7 +170,8 @@ def rank(
         else here[each.memory_id].memory
         for each in merged.hits
     ]
-    question, alpha = search.question, settings.alpha if search.has_vector else 0.0
+    question = search.question
+    alpha = settings.alpha if search.has_vector else 0.0
     if speakers := {each.details.who for each in memories if each.details and each.details.who}:
         question = read_question(context, search, question.text, question.now, speakers).question
     question = question.anchored(each.created_ms for each in memories)

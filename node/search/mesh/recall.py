@@ -166,7 +166,8 @@ def _is_routine(answer: MeshAnswer | None) -> bool:
 
 def _project_to_ask(context: SearchContext, search: PreparedQuery) -> ProjectId | None:
     """The project whose members may have hits; None when every possible hit is local."""
-    viewer, filters = search.viewer, search.filters
+    viewer = search.viewer
+    filters = search.filters
     agents = readable_agents(viewer, filters.agents)
     if (
         (agents is not None and all(map(context.node.keys.has_agent, agents)))

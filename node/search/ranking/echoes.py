@@ -122,7 +122,8 @@ def _repeated_questions(
     follows such a repetition in a conversation. A single one of this node stays before its own
     reply, since callers read the two together with `around`.
     """
-    words, first = question.topic_words, 0
+    words = question.topic_words
+    first = 0
     while first in outdated:
         first += 1
     if not words or not hits or not is_stored_question(hits[first]):

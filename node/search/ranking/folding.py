@@ -61,7 +61,8 @@ def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[
         alike.setdefault(each, []).append(at)
     for places in alike.values() if len(alike) < len(prefixes) else ():
         for better, at in combinations(places, 2):
-            one, other = memories[better], memories[at]
+            one = memories[better]
+            other = memories[at]
             if (
                 into.keys().isdisjoint((better, at))
                 and _may_fold(one, other, question)
@@ -72,7 +73,8 @@ def folds(hits: Sequence[Ranked], question: Question, limit: int) -> tuple[dict[
     for better, others in _crowds(memories, prefixes, question) if len(hits) >= limit else ():
         if better in into:
             continue
-        asked, first = question.terms, parse(memories[better].content)
+        asked = question.terms
+        first = parse(memories[better].content)
         members = [
             at
             for at in others
@@ -132,7 +134,8 @@ def _has_same_metadata(one: Resident, other: Resident) -> bool:
 
 def _may_fold(one: Resident, other: Resident, question: Question) -> bool:
     """Whether equal texts of these memories would mean the same to the asker."""
-    first, second = one.details or NO_DETAILS, other.details or NO_DETAILS
+    first = one.details or NO_DETAILS
+    second = other.details or NO_DETAILS
     if (
         ITEM in (first.source_type, second.source_type)  # each has its own key
         or first.who != second.who

@@ -52,7 +52,8 @@ class Reader:
     ) -> None:
         self.question = search.question
         """After the call, its periods are those that were searched."""
-        self._search, self._record_of = search, record_of
+        self._search = search
+        self._record_of = record_of
 
     def query(
         self,
@@ -63,7 +64,8 @@ class Reader:
         weigh: Weigh | None = None,
     ) -> Query:
         """The query for the best `depth` of so many rows, of which the answer will have `limit`."""
-        search, question = self._search, self.question
+        search = self._search
+        question = self.question
         words = [forms[0] for forms in question.words[:64]]
         speakers = [*map(speaker_label, question.speakers)]
         if question.speakers in (USERS, ASSISTANTS):
@@ -98,7 +100,8 @@ class Reader:
 
     def anchor(self, newest_ms: int) -> Sequence[Period] | None:
         """The periods as far back as the newest candidate; None if they need not move."""
-        asked, self.question = self.question, self.question.anchored([newest_ms])
+        asked = self.question
+        self.question = self.question.anchored([newest_ms])
         return None if asked is self.question else self.question.periods
 
     def names_period(self, part: Part, row: int) -> bool:

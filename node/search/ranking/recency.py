@@ -100,7 +100,8 @@ class _Comparison:
     """Compares the best hits of one question."""
 
     def __init__(self, hits: Sequence[Ranked], question: Question) -> None:
-        self._hits, self._question = hits, question
+        self._hits = hits
+        self._question = question
         self._asked = question.topic_words
         self._known_answers: dict[int, set[int]] = {}
 
@@ -119,8 +120,11 @@ class _Comparison:
 
     def are_rivals(self, anchor: int, at: int) -> bool:
         """Whether a hit is as good an answer as a better one, but from another time."""
-        question, better, other = self._question, self._hits[anchor], self._hits[at]
-        one, two = better.memory, other.memory
+        question = self._question
+        better = self._hits[anchor]
+        other = self._hits[at]
+        one = better.memory
+        two = other.memory
         is_latest = question.wanted is Wanted.LATEST and not question.periods
         if (
             len(two.content) > SHORT
@@ -147,10 +151,12 @@ class _Comparison:
     def _revokes(self, older: int, newer: int) -> bool:
         """Whether a hit reports a change of another's subject and names its value, as "Raj left
         Initech for Hooli" does for "Raj works at Initech". It may lack the verb of the question."""
-        question, language = self._question, self._question.language
+        question = self._question
+        language = self._question.language
         if not self._hits[newer].words:
             return False
-        old, new = parse(self._hits[older].memory.content), parse(self._hits[newer].memory.content)
+        old = parse(self._hits[older].memory.content)
+        new = parse(self._hits[newer].memory.content)
         if not new.has(language.changes) or old.subject(language) != new.subject(language):
             return False
         missing = self._answers(older) - self._answers(newer)
@@ -175,7 +181,9 @@ class _Comparison:
     def may_correct(self, at: int) -> bool:
         """Whether a weak hit may be news about the best one, as "I moved to Oslo" is about "I live
         in Lisbon": it is newer, reports a change, and has the same subject or a similar meaning."""
-        best, hit, language = self._hits[0], self._hits[at], self._question.language
+        best = self._hits[0]
+        hit = self._hits[at]
+        language = self._question.language
         if (
             hit.memory.stated_ms <= best.memory.stated_ms
             or max(len(hit.memory.content), len(best.memory.content)) > SHORT
@@ -183,6 +191,7 @@ class _Comparison:
         ):
             return False
         is_alike = hit.cosine >= best.cosine / 3
-        old, new = parse(best.memory.content), parse(hit.memory.content)
+        old = parse(best.memory.content)
+        new = parse(hit.memory.content)
         is_related = old.subject(language) == new.subject(language) or bool(old.stems & new.stems)
         return is_alike + is_related + new.has(language.changes) >= 2

@@ -50,7 +50,8 @@ def has_subject(question: Question) -> bool:
 def update_of(hits: Sequence[Ranked], question: Question, floor: float) -> int | None:
     """The index of the latest hit that updates the first one; `floor` is the relevance floor."""
     best = hits[0]
-    who, said = (best.memory.details or NO_DETAILS).who, best.memory
+    who = (best.memory.details or NO_DETAILS).who
+    said = best.memory
     asks_value = _VALUE_QUESTION.match(question.text) is not None
     is_known = has_subject(question)
     if not (is_known or (best.words and (asks_value or len(said.content) <= SHORT))):

@@ -218,7 +218,8 @@ class UserProfile(Result):
 )
 async def context(call: Call, given: ContextInput) -> PromptContext:
     """What a model should know to answer a prompt, as one text within a budget of tokens."""
-    services, memory = call.services, call.services.search
+    services = call.services
+    memory = call.services.search
     agent = call.viewer(given.agent_id)
     key = None if given.session is None else session_key(agent, given.session)
     await _prepare(call)
@@ -271,7 +272,8 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
 )
 async def profile(call: Call, given: ProfileInput) -> UserProfile:
     """What is known about a user whatever the prompt, as a text and as data."""
-    memory, agent = call.services.search, call.viewer(given.agent_id)
+    memory = call.services.search
+    agent = call.viewer(given.agent_id)
     await _prepare(call)
     entries = Entries(memory, agent.for_user(agent.user_id), given.repository)
     filters = Filters(as_of=given.as_of, repository=given.repository)
@@ -285,7 +287,8 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
     exchanges = await memory.db.read(exchanges_of, entries, sources) if shown else {}
     found = []
     for standing, source in zip(shown, sources, strict=True):
-        entry, at = standing.entry(entries), candidates.index.get(standing.memory.id)
+        entry = standing.entry(entries)
+        at = candidates.index.get(standing.memory.id)
         question = None if at is None or standing.kind != "statement" else candidates.question(at)
         found.append(
             ProfileEntry(
@@ -322,7 +325,8 @@ async def _start_if_possible(call: Call, key: SessionKey) -> Session | None:
 
 
 def _part(entries: Entries, entry: Entry) -> ContextPart:
-    agents, writer = entries.context.agents, entry.memory and entry.memory.agent_id
+    agents = entries.context.agents
+    writer = entry.memory and entry.memory.agent_id
     other = None if writer == entries.agent.id else writer
     return ContextPart(
         entry.section,

@@ -68,7 +68,8 @@ async def free_key(tx: Tx, key: SessionKey, given: ImportedSession) -> str:
 
     The start tells them apart, so a repeated import chooses the same key.
     """
-    known, start = await sessions.get(tx, key), given.started_at
+    known = await sessions.get(tx, key)
+    start = given.started_at
     if known is None or start is None or to_ms(known.started_at) == to_ms(start):
         return key.key
     suffix = f" {iso_time(start)}"

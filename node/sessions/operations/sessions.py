@@ -301,7 +301,8 @@ def _scrubbed(turn: Turn) -> Turn:
 )
 async def end_session(call: Call, given: EndInput) -> SessionInfo:
     """End a session; without a summary it gets an extractive one."""
-    key, store = session_key(call.agent(given.agent_id), given.session), call.services.sessions
+    key = session_key(call.agent(given.agent_id), given.session)
+    store = call.services.sessions
     session = await store.get(key)
     if given.captured_at is not None:
         await store.check_captured(key, given.captured_at)
@@ -354,11 +355,13 @@ async def _page(
 )
 async def get_session(call: Call, given: SessionQuery) -> Transcript:
     """A session with its turns, and the context that each prompt received."""
-    agent, services = call.agent(given.agent_id), call.services
+    agent = call.agent(given.agent_id)
+    services = call.services
     await services.spool.catch_up()
     await services.sessions.store_contexts()
     session = await services.sessions.get(session_key(agent, given.session))
-    viewer, now = services.agents.viewer(agent), services.index.now()
+    viewer = services.agents.viewer(agent)
+    now = services.index.now()
     turns, contexts, rows = await services.db.read(_transcript, session, given, viewer, now)
     info = await _info(call, session)
     return Transcript(

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from erasure import driver, supplement
+from erasure.offline import hashes
 from tests.postgres.cli.test_cli_node import run
 from tests.postgres.privacy.test_http_erasures import erased
 from tests.support.services import Edge, edge, served
@@ -49,6 +50,27 @@ async def test_the_verifier_accepts_an_opening_and_no_changed_one(
     entries = await served.world.value("SELECT array_agg(payload) FROM ledger")
     assert not [each for each in entries if ids[3].encode() in each]
     assert await served.world.value(OPENED) == 1
+
+
+async def test_no_leaf_of_a_certificate_is_found_from_a_dictionary(edge: Edge) -> None:
+    """Even the right memory id gives the certified leaf only with that erasure's secret key."""
+    (memory_id,) = await notes(edge, "bob", 1)
+    await notes(edge, "eve", 1)
+    erasure_ids = []
+    for name in ("bob", "eve"):
+        begun = await edge.post("/api/erasures", {"scope": {"kind": "agent", "id": name}})
+        erasure_ids.append(begun.json()["erasure_id"])
+        await driver.drive(edge.services.erasure, erasure_ids[-1])
+    opening = await edge.post(f"/api/erasures/{erasure_ids[0]}/opening", {"memory_id": memory_id})
+    keys = edge.services.local.keys
+    own_key, other_key = map(keys.create_leaf_key, erasure_ids)  # it returns an existing key
+
+    def is_certified_with(key: bytes) -> bool:
+        return hashes.leaf(key, "pg.memories", memory_id).hex() == opening.json()["leaf"]
+
+    assert is_certified_with(own_key)
+    guesses = (b"", bytes(32), erasure_ids[0].encode(), keys.own_handle_key(), other_key)
+    assert not any(map(is_certified_with, guesses))
 
 
 @pytest.mark.slow

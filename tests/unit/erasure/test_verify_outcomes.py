@@ -292,13 +292,6 @@ def test_a_later_head_that_is_smaller_than_the_witnessed_one_is_inconsistent(
     assert folder.verify().exit_code == 5
 
 
-def test_no_leaf_of_a_certificate_is_found_from_a_dictionary() -> None:
-    shown = json.dumps(EXAMPLE["statements"]["certificate"]) + json.dumps(EXAMPLE["opening_mem3"])
-    for guess in (f"mem-{n}" for n in range(10_000)):
-        for key in (b"", bytes(32), example.HANDLE):
-            assert hashes.leaf(key, "pg.memories", guess).hex() not in shown
-
-
 def test_revoked_key_counts_only_before_its_revocation(folder: Folder) -> None:
     trust = files.trust_entries()
     entry = trust[EXAMPLE["keys"]["erasure_peer_c"]["keyid"]]

@@ -22,67 +22,44 @@ from urllib.parse import urlsplit
 import trio
 
 from erasure import driver, notices, physical_schedule
-from erasure.tombstone import finish_unpurged
 from gossip import service
-from node.access.cluster_keys import HOW, cluster_key, take_new_token_secret
-from node.admin import keyring_start, restore
+from node.access.cluster_keys import HOW, cluster_key
+from node.admin import restore
 from node.agentport import listener
 from node.asgi.server import serve
 from node.config.load import Config, load_config
 from node.config.reload import Reloader
 from node.config.reloads import Reloads
-from node.embed.embedder_health import PROBE_INTERVAL_S
-from node.memory.superseding import corrections
-from node.monitoring.gauges import measure
-from node.process import heap_trim, service_manager
+from node.process import service_manager
 from node.process.clock_reserve import ClockReserveKeeper
-from node.process.failover_state import Failover
 from node.process.lifecycle import Lifecycle
-from node.process.periodic import RECHECK_S, SOON_S, every, every_across_starts
+from node.process.periodic import every
 from node.process.roles import Role
 from node.process.signals import Signals, receive_signals
 from node.process.workspace import Workspace
 from node.readers import active
 from node.runtime import failover, late_replay
-from node.runtime.app import open_node, sync_roster
+from node.runtime.app import open_node
 from node.runtime.failover_start import Candidate
 from node.runtime.switched_model import Handover
 from node.services import Services
-from node.serving import standby
+from node.serving import background, standby
 from node.telemetry.logs import open_logs
-from node.workers import statement_scan
-from node.workers.disk_space import WalLimit, check_free_space
 from storage.activity import REST_S
 from storage.errors import MnemeshError, NotActive, StartRefused, first_error, is_disk_full
 from storage.identity.clock import wall_ms
 from storage.postgres.connector import DatabaseUnreachable
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
 from storage.postgres.embedded import EmbeddedServer
-from storage.rows.local.node_files import ClusterKeyError, SealedFiles
+from storage.rows.local.node_files import ClusterKeyError
 
 if TYPE_CHECKING:
     from node.readers.reader import Parent
 
 log = logging.getLogger(__name__)
 
-UNPURGED_BATCH = 500
-"""Memories purged per transaction when finishing interrupted forgets (permanent deletions)."""
-UNPURGED_S = 3_600.0
-"""Seconds between scans for unfinished deletions."""
-ROSTER_RETRY_S = 5.0
-"""Seconds before retrying to store the agents that the setting `agents.roster` lists."""
-REPLY_S = 0.3
-"""Seconds for the reply to a request that makes the node start again."""
 STOP_S = 7.0
 """Seconds that a graceful stop may take; the embedded PostgreSQL may need some more."""
-PEERS_S = 15.0
-"""Seconds after a start in which peers can tell that the clock is wrong, before rows expire."""
-LATE_FENCES_S = 3_600.0
-"""Seconds between scans for fences (erasure markers) whose erasure has not started here."""
-SEEN_S = 30.0
-"""Seconds between a resting node's records that it runs; a crash counts as that much earlier."""
-RECIPIENTS_S = 30.0
-"""Seconds between updates of agents' interest vectors; similar new memories are sent to them."""
 
 OUTAGES = (DatabaseUnavailable, DatabaseUnreachable, CommitUnknown, NotActive)
 """Errors of a start or a takeover after which a process of a cluster starts again."""
@@ -278,7 +255,7 @@ async def _limit_stop(signals: Signals, starting: trio.CancelScope) -> None:
 
 def _end() -> None:
     """Exit without joining worker threads; the server and snapshot writers end with the process."""
-    log.warning("the node ends at once, before its work")
+    log.warning("forced shutdown; unfinished work abandoned")
     os._exit(0)
 
 
@@ -341,7 +318,7 @@ async def _resume(services: Services) -> int:
     if await notices.repeat_lost(services.erasure):
         await driver.resume(services.erasure)
     await late_replay.finish(services)
-    await _finish_forgets(services)
+    await background.finish_forgets(services)
     await restore.finish_replay(services)
     last_seen = services.workers.clock_reserve.last_seen_ms
     # A clock that was set back hides how long the node was down.
@@ -410,82 +387,8 @@ def _become_ready(services: Services, signals: Signals, announce: Announce) -> N
 
 
 def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) -> None:
-    activity = services.db.activity
-    if services.shared is None:  # the processes of a cluster watch each other
-        nursery.start_soon(activity.run, lambda: services.db.fault is None)
-    repeat = partial(every, health=services.local.health, activity=activity)
-    # For checks that need neither the database nor a thread unless they find work.
-    watch = partial(repeat, resting_s=lambda: RECHECK_S)
-    own_server = None if services.reloader.current.database.dsn else services.workspace.pg
-    # On an external server, the reserve also tells other machines that this node is running.
-    keep = partial(repeat, name="clock reserve", resting_s=lambda: SEEN_S if own_server else 1.0)
-    nursery.start_soon(keep, lambda: 1.0, services.workers.clock_reserve.keep)
-    space = partial(check_free_space, services.db, own_server)
-    nursery.start_soon(partial(watch, lambda: 1.0, space, name="disk space"))
-    if own_server is not None:
-        fit = WalLimit(services.db, own_server).fit
-        nursery.start_soon(partial(repeat, lambda: 5.0, fit, name="log size", first_after=SOON_S))
-    is_alone = len({*services.access.current.nodes()}) <= 1
-    settled_s = SOON_S if is_alone else PEERS_S
-    remembered = partial(every_across_starts, health=services.local.health, db=services.db)
-    remembered = partial(remembered, wall=services.local.wall, first_after=settled_s)
-    late = partial(_erase_late, services)
-    nursery.start_soon(partial(remembered, lambda: LATE_FENCES_S, late, name="late erasures"))
-    forgets = partial(_finish_forgets, services)
-    nursery.start_soon(partial(repeat, lambda: UNPURGED_S, forgets, name="forgets"))
-    agent = services.registry.keep_default  # owns the node's own writes
-    nursery.start_soon(partial(repeat, lambda: 1.0, agent, name="default agent"))
-    nursery.start_soon(corrections.run, services.writing)
-    nursery.start_soon(services.workers.retention.run, settled_s)
-    follow_ttls = services.workers.retention.follow_ttls
-    nursery.start_soon(partial(watch, lambda: 1.0, follow_ttls, name="changed TTLs", first_after=0))
-    nursery.start_soon(services.workers.model_worker.run)
-    scan, hourly = partial(statement_scan.scan, services.db), lambda: statement_scan.INTERVAL_S
-    nursery.start_soon(partial(repeat, hourly, scan, name="statements", first_after=0.0))
-    with services.local.in_background():
-        nursery.start_soon(services.workers.eviction.run)
-    nursery.start_soon(services.workers.snapshots.run)
-    residency = services.index.residency  # the in-memory index; "cold" memories are outside it
-    words, wanted = residency.keep_words, partial(residency.load_wanted, services.db)
-    # `words` maintains the full-text index; `wanted` loads queued cold memories.
-    nursery.start_soon(partial(repeat, lambda: 1.0, words, name="words", first_after=0.0))
-    nursery.start_soon(partial(watch, lambda: 1.0, wanted, name="cold memories"))
-    follow = services.index.cold.tick
-    nursery.start_soon(partial(repeat, lambda: 1.0, follow, name="cold index", first_after=0.0))
-    trim = heap_trim.HeapTrim().tick
-    nursery.start_soon(partial(repeat, lambda: heap_trim.INTERVAL_S, trim, name="heap"))
-    nursery.start_soon(services.workers.consolidation.run)  # summarises clusters of memories
-    nursery.start_soon(services.workers.pipeline.run)  # compares new memories with earlier ones
-    nursery.start_soon(services.workers.maps.run)  # UMAP projections
-    nursery.start_soon(services.workers.summary.run)  # writes MEMORY.md
-    nursery.start_soon(services.recall_log.run)
-    nursery.start_soon(services.spool.run, services.local.health)
-    sessions = services.sessions
-    nursery.start_soon(partial(repeat, lambda: 1.0, sessions.store_contexts, name="context log"))
-    idle = partial(repeat, name="idle sessions", first_after=PEERS_S)  # after the spooled turns
-    nursery.start_soon(idle, lambda: 60.0, sessions.end_idle)
-    nursery.start_soon(partial(repeat, lambda: 5.0, partial(measure, services), name="gauges"))
-    nursery.start_soon(
-        partial(repeat, lambda: RECIPIENTS_S, services.update_recipients, name="agent interests")
-    )
-    probe = services.probe_embedders
-    nursery.start_soon(partial(watch, lambda: PROBE_INTERVAL_S, probe, name="embedder probe"))
-    if services.lifecycle.failover is not None:
-        nursery.start_soon(failover.watch, services, services.lifecycle.failover)
-        prune = partial(_prune_deletions, services, services.lifecycle.failover)
-        nursery.start_soon(
-            partial(repeat, lambda: UNPURGED_S, prune, name="deletion log", first_after=SOON_S)
-        )
-    if services.erasure.keyring is not None:
-        upkeep, pause = partial(keyring_start.upkeep, services), lambda: keyring_start.UPKEEP_S
-        nursery.start_soon(partial(repeat, pause, upkeep, name="keyring", first_after=0.0))
-    if services.shared is not None:
-        share = partial(_share_files, services.workspace, services.shared)
-        nursery.start_soon(partial(repeat, lambda: 1.0, share, name="shared files"))
+    background.start(nursery, services)
     _start_supervision(nursery, services, signals)
-    nursery.start_soon(_follow_roster, services)
-    nursery.start_soon(_restart_when_due, services.lifecycle)
-    nursery.start_soon(_switch_model, services)
 
 
 def _start_supervision(nursery: trio.Nursery, services: Services, signals: Signals) -> None:
@@ -497,61 +400,10 @@ def _start_supervision(nursery: trio.Nursery, services: Services, signals: Signa
         nursery.start_soon(partial(repeat, lambda: interval, beat, name="watchdog"))
 
 
-async def _erase_late(services: Services) -> None:
-    """Run the erasures whose notice was lost or already answered."""
-    if services.erasure.answered is None:  # a restored node does so when it has its ledger back
-        await notices.replay_fences(services.erasure)
-
-
-async def _share_files(workspace: Workspace, shared: SealedFiles) -> None:
-    """Store the edits of identity files, secrets and the token secret in the database."""
-    await shared.refresh()
-    await trio.to_thread.run_sync(take_new_token_secret, workspace, shared)
-    if shared.on_change is not None:
-        await shared.on_change()
-
-
-async def _restart_when_due(lifecycle: Lifecycle) -> None:
-    await lifecycle.restart_due.wait()
-    lifecycle.end("joining a mesh")
-    await trio.sleep(REPLY_S)
-    raise failover.StartAgain("it has joined a mesh, which changes the pseudonyms of its agents")
-
-
-async def _switch_model(services: Services) -> None:
-    await services.workers.model_switch.run()
-    services.lifecycle.end("switching its embedding model")
-    await trio.sleep(REPLY_S)
-    raise failover.StartAgain("it switches its embedding model")
-
-
-async def _prune_deletions(services: Services, state: Failover) -> None:
-    settings = await services.workers.retention.enforced_settings()
-    keep_s = settings.tombstone_ttl_ms / 1000
-    await trio.to_thread.run_sync(state.deletions.prune, keep_s)
-
-
 async def _reload_on_signal(reloads: Reloads, signals: Signals) -> None:
     while True:
         await signals.wait_reload()
         await reloads.run()
-
-
-async def _follow_roster(services: Services) -> None:
-    while True:
-        await services.reloads.wait_for_roster()
-        if not await sync_roster(services):
-            services.reloads.roster_due.set()
-            await trio.sleep(ROSTER_RETRY_S)
-
-
-async def _finish_forgets(services: Services) -> None:
-    """Purge memories whose forget was interrupted, or whose erasure has sent no notice."""
-    while True:
-        done = await services.db.transact(finish_unpurged, services.local, UNPURGED_BATCH)
-        await services.index.residency.forget(done)
-        if len(done) < UNPURGED_BATCH:
-            return
 
 
 async def _save_clock_reserve(reserve: ClockReserveKeeper) -> None:

@@ -82,11 +82,11 @@ class Overlay:
         self._last_dead = b""
 
     def plan(
-        self, projects: Mapping[ProjectId, Project], insisting: Iterable[NodeId], mono_ms: int
+        self, projects: Mapping[ProjectId, Project], always_linked: Iterable[NodeId], mono_ms: int
     ) -> None:
-        """Choose the standing links. Members among `insisting` get one whatever the bound."""
+        """Choose the standing links. Members among `always_linked` get one whatever the bound."""
         self._declined = {peer: at for peer, at in self._declined.items() if at > mono_ms}
-        needed, near, relays = set(insisting), set[NodeId](), list[NodeId]()
+        needed, near, relays = set(always_linked), set[NodeId](), list[NodeId]()
         self.sparse = frozenset(
             key for key, each in projects.items() if len(each.members) > self._links
         )

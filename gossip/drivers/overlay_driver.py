@@ -97,8 +97,10 @@ class OverlayDriver:
         projects = {
             each: self._describe(each, live) for each in self.replica.access.current.projects
         }
-        insisting = {each for each in live if not members.has_overlay(each)} | members.configured
-        members.overlay.plan(projects, insisting, mono)
+        always_linked = {
+            each for each in live if not members.has_overlay(each)
+        } | members.configured
+        members.overlay.plan(projects, always_linked, mono)
         relays = [each[:4] for each in members.overlay.relays if self.links.is_direct(each)]
         self.members.liveness.set_relays(tuple(sorted(relays[:MAX_RELAYS])))
         for project in members.overlay.sparse:

@@ -29,7 +29,7 @@ from storage.cold.cold_marks import ColdMarks
 from storage.cold.entries import Entry
 from storage.cold.files import Progress
 from storage.cold.index import ColdIndex
-from storage.cold.parts import measure
+from storage.cold.parts import sample_accuracy
 from storage.cold.segment import Damaged, Keys, keys_of_ids
 from storage.errors import MnemeshError
 from storage.local_node import LocalNode
@@ -381,7 +381,7 @@ class ColdTier:
     async def _measure(self) -> None:
         if not self.is_built:
             return
-        measured = await trio.to_thread.run_sync(measure, self.index.segments, self._rng)
+        measured = await trio.to_thread.run_sync(sample_accuracy, self.index.segments, self._rng)
         if measured is not None:
             self._recalls.append(measured[0])
             if self._metrics is not None:

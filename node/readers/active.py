@@ -20,8 +20,8 @@ from storage.errors import Unavailable
 from storage.rows.local import followers
 
 POLL_S: Final = 1.0
-DROP_S: Final = 600.0
-"""Seconds between two drops of old notes of topics."""
+DROP_TOPICS_S: Final = 600.0
+"""How often old notes about changed caches are deleted; see `TOPICS` in `mirror.py`."""
 ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
 
 
@@ -38,7 +38,7 @@ async def prepare(services: Services) -> None:
     if services.shared is not None:  # its files outlast its turn as the active node
         name = follower_name(services.workspace.hot.parent)
         await db.transact(followers.register, barrier.run, name, "active")
-    await _settle_rows(services, barrier)
+    await _take_over_from_earlier_runs(services, barrier)
 
 
 async def serve(services: Services, port: int) -> None:
@@ -57,15 +57,16 @@ async def serve(services: Services, port: int) -> None:
             )
         if services.reloader.current.readers.count:
             nursery.start_soon(ReaderPool(services, port).run)
-        await every(lambda: DROP_S, drop_topics, name="changed topics", health=health)
+        await every(lambda: DROP_TOPICS_S, drop_topics, name="changed topics", health=health)
 
 
-async def _settle_rows(services: Services, barrier: Barrier) -> None:
-    """Account for the earlier processes of this workspace."""
+async def _take_over_from_earlier_runs(services: Services, barrier: Barrier) -> None:
+    """Finish the erasures that this workspace's earlier processes owe, and retire removed
+    readers."""
     db = services.db
     workspace = services.workspace
     name = follower_name(workspace.hot.parent)
-    beside = follower_name(readers_folder(workspace))
+    own_readers = follower_name(readers_folder(workspace))
     count = services.reloader.current.readers.count
     for row in await barrier.poll():
         folder, _, number = row.name.rpartition("/")
@@ -77,7 +78,7 @@ async def _settle_rows(services: Services, barrier: Barrier) -> None:
             continue
         elif row.name == name and services.shared is not None:
             await db.transact(followers.inherit, barrier.run, name)
-        elif folder == beside and int(number) > count:
+        elif folder == own_readers and int(number) > count:
             await db.transact(followers.retire, row.name)
 
 
@@ -96,9 +97,9 @@ class _Publisher:
         services = self._services
         db = self._services.db
         barrier = self._barrier
-        if db.is_locked_out:  # which `status` reports
+        if db.is_locked_out:  # `status` reports that
             return
-        await _settle_rows(services, barrier)
+        await _take_over_from_earlier_runs(services, barrier)
         term = db.lock.term if db.lock is not None else 0
         if self._history is None or self._history[0] != term or barrier.known:
             self._history = term, await db.read_committed(followers.history)
@@ -117,7 +118,7 @@ class _Publisher:
             )
             sealed = link.seal(services.authority, record)
             if self._published != (term, sealed):
-                await db.transact(followers.publish, link.KEY, sealed)
+                await db.transact(followers.publish, link.STATE_KEY, sealed)
                 self._published = term, sealed
 
     async def _listen(self) -> tuple[str, int]:
@@ -136,4 +137,6 @@ class _Publisher:
         if advertise is not None:
             return parse_address(advertise)
         port = listeners[0].socket.getsockname()[1]
-        return socket.gethostname() if host in ANY_ADDRESS else host, port
+        if host in ANY_ADDRESS:
+            host = socket.gethostname()
+        return host, port

@@ -43,13 +43,13 @@ _SESSION: Final = (
 class Session:
     """One connection to the primary, which is replaced after any failure. In the asyncio thread.
 
-    Unlike a pooled one it gives up on a silent server at once. `woken` is called when followers
+    Unlike a pooled one it gives up on a silent server at once. `on_notify` is called when followers
     are asked for something.
     """
 
-    def __init__(self, target: Target, woken: Callable[[], object] | None = None) -> None:
+    def __init__(self, target: Target, on_notify: Callable[[], object] | None = None) -> None:
         self._target = target
-        self._woken = woken
+        self._on_notify = on_notify
         self._connection: asyncpg.Connection | None = None
         self._lock = asyncio.Lock()
 
@@ -72,8 +72,8 @@ class Session:
         self._connection = connection = await dial(self._target, READER_READS)
         await connection.execute(_SESSION)
         await set_search_path(connection, None)
-        if (woken := self._woken) is not None:
-            await connection.add_listener(followers.CHANNEL, lambda *_: woken())
+        if (on_notify := self._on_notify) is not None:
+            await connection.add_listener(followers.CHANNEL, lambda *_: on_notify())
         return connection
 
     def close(self) -> None:

@@ -1,9 +1,12 @@
 """A process that follows the rows of the active node: a reader, or a waiting standby.
 
-Each second it commits a beat and catches up, which renews its lease; `barrier.py` explains why no
-deletion is then acknowledged behind its back. Before each request a reader also asks the primary
-whether anything was committed, so that an agent reads its own writes. That question is not needed
-for safety, and is skipped while the primary cannot be reached.
+Each second, a follower commits a heartbeat (a beat), and then applies all changes up to that beat
+(a pass). This renews its lease. While the lease lasts, the active node acknowledges no deletion
+that the follower has not applied; see `node/process/barrier.py`.
+
+Before each request, a reader also asks PostgreSQL's primary for its position and catches up with
+that goal, so that an agent reads its own writes. Deletions do not depend on this step, so it is
+skipped while the primary cannot be reached.
 """
 
 from __future__ import annotations
@@ -48,8 +51,9 @@ BEAT_S: Final = 1.0
 RETRY_S: Final = 0.2
 WAIT_S: Final = 2.0
 """Seconds that a request waits for the follower to catch up."""
-REPLAY_S, REPLAY_POLL_S = 1.0, 0.004
-"""Seconds that a pass waits for a replica, and between two questions."""
+REPLAY_S: Final = 1.0
+"""Seconds that a pass waits for a replica to catch up with the primary."""
+REPLAY_POLL_S: Final = 0.004
 SNAPSHOT_S: Final = 30.0
 BEHIND: Final = "the reader is behind the database"
 LINK_S: Final = 3.0
@@ -66,7 +70,7 @@ def follower_name(folder: Path) -> str:
 
 
 class Goal(NamedTuple):
-    """A position of the primary; a later question has a higher number."""
+    """A position of the primary to catch up with. Goals are numbered as they are asked for."""
 
     number: int
     position: Position
@@ -85,22 +89,41 @@ class Follower:
         self._name = follower_name(services.workspace.hot.parent)
         self._lease_ms = services.reloader.current.readers.lease
         self._mirror = Mirror(services, self.run_id)
-        self._call = services.asyncio_thread.call
+        self._in_asyncio = services.asyncio_thread.call
         token = trio.lowlevel.current_trio_token()
-        self._beats = Session(primary, lambda: token.run_sync_soon(self._woken.notify))
-        self._questions = Session(primary)
-        self._woken, self._due, self._passed, self._renewed = (Notifier() for _ in range(4))
-        self._beat = self._committed = self._seen_beat = self._asked = self._failures = 0
+        self._beat_session = Session(primary, lambda: token.run_sync_soon(self._beat_due.notify))
+        self._position_session = Session(primary)
+
+        self._beat_due = Notifier()
+        self._pass_due = Notifier()
+        self._pass_done = Notifier()
+        self._lease_renewed = Notifier()
+
+        self._beat = 0
+        """The number of the last beat that was sent."""
+        self._committed_beat = 0
+        self._seen_beat = 0
+        """The last beat that a pass has seen, and with it everything that was committed before."""
         self._lease_end = -math.inf
-        self._server: datetime | None = None
-        self._is_cut_off = self._is_behind = self._are_keys_due = False
-        self._wanted: Goal | None = None
-        self._reached: Goal | None = None
-        self._answered: bytes | None = None
-        self._erasing: list[str] = []
-        self._erased: set[str] = set()
+        self._primary_started: datetime | None = None
+        """When the primary started, which tells one primary from the next."""
+        self._is_cut_off = False
+        """Whether the primary was unreachable at the last attempt."""
+        self._are_keys_due = False
+
+        self._goal_count = 0
+        self._wanted_goal: Goal | None = None
+        self._reached_goal: Goal | None = None
+        self._failed_passes = 0
+        self._is_behind = False
+        """Whether the last pass has failed."""
+
+        self._served_request: bytes | None = None
+        """The last request to catch up that was served. The next beat tells the active node."""
+        self._erasures_to_clear: list[str] = []
+        self._cleared_erasures: set[str] = set()
         self._ask = SharedCall(self._ask_primary)
-        self._ask_from_trio = SharedCall(partial(self._call, self._ask))
+        self._ask_from_trio = SharedCall(partial(self._in_asyncio, self._ask))
 
     # --- for requests --------------------------------------------------------------------------
 
@@ -121,7 +144,8 @@ class Follower:
         if self.refusal is not None or self._is_cut_off:
             return self.refusal is None
         goal = await self._ask_from_trio()
-        return (self._has_reached(goal) or await self._reach_soon(goal)) and self.has_lease
+        has_caught_up = self._has_reached(goal) or await self._reach_soon(goal)
+        return has_caught_up and self.has_lease
 
     async def is_current_on_loop(self) -> bool:
         """`is_current` for the asyncio thread."""
@@ -129,28 +153,31 @@ class Follower:
             return self.refusal is None
         goal = await self._ask()
         to_trio = self.services.asyncio_thread.to_trio
-        return (self._has_reached(goal) or await to_trio(self._reach_soon, goal)) and self.has_lease
+        has_caught_up = self._has_reached(goal) or await to_trio(self._reach_soon, goal)
+        return has_caught_up and self.has_lease
 
     async def _ask_primary(self) -> Goal | None:
         if self._is_cut_off:
             return None
         began = uptime()
         with suppress(NotConnected):
-            return await self._position(self._questions)
+            return await self._position(self._position_session)
         if uptime() - began < RETRY_S:  # only the connection may be gone
             with suppress(NotConnected):
-                return await self._position(self._questions)
+                return await self._position(self._position_session)
         self._is_cut_off = True  # until the next beat
         return None
 
     async def _position(self, session: Session) -> Goal:
-        self._asked += 1
-        return Goal(self._asked, await session.run(followers.position))
+        self._goal_count += 1
+        return Goal(self._goal_count, await session.run(followers.position))
 
     def _has_reached(self, goal: Goal | None) -> bool:
-        reached = self._reached
-        if goal is None or reached is None:
-            return goal is None
+        reached = self._reached_goal
+        if goal is None:
+            return True
+        if reached is None:
+            return False
         had = reached.position
         now = goal.position
         is_same = had.snapshot == now.snapshot and had.started == now.started
@@ -163,13 +190,13 @@ class Follower:
 
     async def _reach(self, goal: Goal) -> bool:
         """Wait for a pass that reaches the goal; False if one fails."""
-        if self._wanted is None or self._wanted.number < goal.number:
-            self._wanted = goal
-            self._due.notify()
-        failures = self._failures
-        while self._reached is None or self._reached.number < goal.number:
-            await self._passed.event.wait()
-            if self._failures != failures:
+        if self._wanted_goal is None or self._wanted_goal.number < goal.number:
+            self._wanted_goal = goal
+            self._pass_due.notify()
+        failures = self._failed_passes
+        while self._reached_goal is None or self._reached_goal.number < goal.number:
+            await self._pass_done.event.wait()
+            if self._failed_passes != failures:
                 return False
         return True
 
@@ -180,18 +207,19 @@ class Follower:
         # This process has the lock of the workspace, so the one that wrote the file has ended.
         file = trio.Path(self.services.workspace.daemon / "follower")
         previous = await file.read_bytes() if await file.exists() else None
-        given = self.run_id, self._name, self._role, previous
-        await self._call(self._beats.run, followers.register, *given)
+        arguments = self.run_id, self._name, self._role, previous
+        await self._in_asyncio(self._beat_session.run, followers.register, *arguments)
         await file.write_bytes(self.run_id)
-        self._commit_marks(partial(self._call, self._beats.run, generations.add_mark))
-        await self._call(self._beats.run, generations.add_mark)  # one for the mirror to compare
+        self._commit_marks(partial(self._in_asyncio, self._beat_session.run, generations.add_mark))
+        await self._in_asyncio(
+            self._beat_session.run, generations.add_mark
+        )  # one for the mirror to compare
         await self._mirror.begin()
 
     def _commit_marks(self, commit: Callable[[], Awaitable[Mark]] | None) -> None:
         """Choose how the saved indexes get their marks; a standby's own connections only read."""
-        self.services.workers.snapshots.marks.commit = self.services.index.cold.marks.commit = (
-            commit
-        )
+        self.services.workers.snapshots.marks.commit = commit
+        self.services.index.cold.marks.commit = commit
 
     async def load(self) -> None:
         """Load the indexes from their files, and catch up with the rows."""
@@ -203,23 +231,23 @@ class Follower:
         """Return once the follower has a lease, and an active node had time to open its link."""
         with trio.move_on_after(LINK_S):
             while self.active.record is None or self.active.record.address is None:
-                await self._renewed.event.wait()
+                await self._lease_renewed.event.wait()
         while not self.has_lease:
-            await self._renewed.event.wait()
+            await self._lease_renewed.event.wait()
 
     async def run(self) -> None:
         """Follow until cancelled. Raises StartAgain if the indexes may differ from the rows."""
         services = self.services
-        memory = services.search
+        search = services.search
         repeat = partial(every, health=services.local.health)
         work = {
-            "words": (1.0, memory.residency.keep_words),
+            "words": (1.0, search.residency.keep_words),
             "cold memories": (1.0, self._mirror.fill),
-            "cold index": (1.0, memory.cold.tick),
-            "snapshots": (SNAPSHOT_S, self._save),
+            "cold index": (1.0, search.cold.tick),
+            "snapshots": (SNAPSHOT_S, self._save_snapshot),
             "heap": (heap_trim.INTERVAL_S, heap_trim.HeapTrim().tick),
         }
-        memory.cold.drops_deletions = False
+        search.cold.drops_deletions = False
         try:
             async with trio.open_nursery() as nursery:
                 for name, (seconds, tick) in work.items():
@@ -232,39 +260,40 @@ class Follower:
                 await self._keep_beating()
         finally:
             self._lease_end = -math.inf
-            memory.cold.drops_deletions = True
+            search.cold.drops_deletions = True
 
     async def hand_over(self) -> None:
         """The last pass of a standby that has become the active node, after `run` has ended."""
-        await self._renew()
+        await self._commit_beat()
         await self._mirror.advance()
 
     async def _pass_when_due(self) -> None:
         while True:
-            due = self._due.event
-            goal = self._wanted
+            due = self._pass_due.event
+            goal = self._wanted_goal
             if goal is None:
                 await due.wait()
                 continue
             try:
-                await self._pass(goal)
+                await self._catch_up_to(goal)
             except StartAgain:
                 raise
             except (MnemeshError, OSError) as error:
                 self._is_behind = True
-                self._wanted = None
-                self._failures += 1
-                self._failed(error)
+                self._wanted_goal = None
+                self._failed_passes += 1
+                self._note_failure(error)
             else:
                 self._is_behind = False
-                self._reached = goal
-                self._wanted = None if self._wanted is goal else self._wanted
-            self._passed.notify()
+                self._reached_goal = goal
+                if self._wanted_goal is goal:
+                    self._wanted_goal = None
+            self._pass_done.notify()
 
-    async def _pass(self, goal: Goal) -> None:
+    async def _catch_up_to(self, goal: Goal) -> None:
         db = self.services.db
-        if goal.position.started != self._server:
-            self._woken.notify()
+        if goal.position.started != self._primary_started:
+            self._beat_due.notify()
             raise Unavailable("the primary has changed")
         deadline = trio.current_time() + REPLAY_S
         while self.services.reloader.current.readers.replica and self._role is Role.READER:
@@ -280,7 +309,7 @@ class Follower:
 
     async def _keep_beating(self) -> None:
         while True:
-            woken = self._woken.event
+            woken = self._beat_due.event
             pause = min(BEAT_S, self._lease_ms / 4_000)
             try:
                 if not await self._beat_once():
@@ -288,26 +317,28 @@ class Follower:
             except StartAgain:
                 raise
             except MnemeshError as error:
-                self._failed(error)
+                self._note_failure(error)
                 pause = RETRY_S
             with trio.move_on_after(pause):
                 await woken.wait()
 
     async def _beat_once(self) -> bool:
-        """Renew the lease; False if there is something to answer at once."""
+        """Renew the lease; False if the active node waits for another beat at once."""
         began = uptime()
-        renewal = await self._renew()
+        renewal = await self._commit_beat()
         self._are_keys_due = True
-        goal = await self._call(self._position, self._beats)
-        history, record = await self._call(self._beats.run, _read_active)
+        goal = await self._in_asyncio(self._position, self._beat_session)
+        history, record = await self._in_asyncio(self._beat_session.run, _read_active)
         self.active.update(record)
         has_reached = await self._reach_soon(goal)
         if not has_reached or self._seen_beat < self._beat:
-            if self._answered != renewal.asked:  # a deletion need not wait if the lease is given up
+            # Give up the lease, so that the deletion which has asked need not wait for it.
+            if self._served_request != renewal.asked:
                 self._lease_end = -math.inf
-                self._answered = renewal.asked
+                self._served_request = renewal.asked
             raise Unavailable(self.fault if self._is_behind else BEHIND)
-        if isinstance(db := self.services.db, ReaderDatabase):
+        db = self.services.db
+        if isinstance(db, ReaderDatabase):
             db.last_beat = self.run_id, self._beat
         checked = self.active.checked
         if checked is not None and not history.continues(checked):
@@ -317,45 +348,45 @@ class Follower:
             log.info("following the database")
         self._lease_end = began + self._lease_ms / 1000
         self.fault = None
-        self._erasing = renewal.erasing
+        self._erasures_to_clear = renewal.erasing
         db.clear_fault(DatabaseUnavailable.code)
-        self._renewed.notify()
-        is_answered = self._answered == renewal.asked
-        self._answered = renewal.asked
+        self._lease_renewed.notify()
+        is_answered = self._served_request == renewal.asked
+        self._served_request = renewal.asked
         return is_answered
 
-    async def _renew(self) -> followers.Renewal:
+    async def _commit_beat(self) -> followers.Renewal:
         """Commit a beat, and deal with a change of the primary."""
         self._beat += 1
         mark = self._mirror.mark
-        erased = {*self._erased}
+        erased = {*self._cleared_erasures}
         db = self.services.db
-        given = self.run_id, self._beat, self._lease_ms, self._answered, erased
+        arguments = self.run_id, self._beat, self._lease_ms, self._served_request, erased
         try:
-            renewal = await self._call(self._beats.run, followers.renew, *given)
+            renewal = await self._in_asyncio(self._beat_session.run, followers.renew, *arguments)
         except NotConnected:
             self._is_cut_off = True
             raise
-        if renewal is None or renewal.previous < self._committed:
+        if renewal is None or renewal.previous < self._committed_beat:
             self._lease_end = -math.inf
             snapshots = self.services.workers.snapshots
             await trio.to_thread.run_sync(snapshots.drop, snapshots.folder.file_names())
             raise StartAgain("the database has gone back in time")
-        self._committed = self._beat
-        self._erased -= erased
-        if self._server in (None, renewal.started):
+        self._committed_beat = self._beat
+        self._cleared_erasures -= erased
+        if self._primary_started in (None, renewal.started):
             self._mirror.settle(mark)
         else:
             if isinstance(db, ReaderDatabase):
                 db.last_beat = self.run_id, self._beat
-            self.services.asyncio_thread.run_soon(self._questions.close)
-            await self._call(db.reconnect)
+            self.services.asyncio_thread.run_soon(self._position_session.close)
+            await self._in_asyncio(db.reconnect)
             await self._mirror.rewind()
-        self._server = renewal.started
+        self._primary_started = renewal.started
         self._is_cut_off = False
         return renewal
 
-    def _failed(self, error: Exception) -> None:
+    def _note_failure(self, error: Exception) -> None:
         if self.fault is None:
             reason = error.reason if isinstance(error, NotConnected) else str(error)
             log.warning("the database cannot be followed", extra={"data": {"problem": reason}})
@@ -366,22 +397,27 @@ class Follower:
         health = self.services.local.health
         inherited_at = -math.inf
         while True:
-            await self._renewed.event.wait()
+            await self._lease_renewed.event.wait()
             with health.attempt("erasures"):
-                for erasure_id in {*self._erasing} - self._erased:
+                for erasure_id in {*self._erasures_to_clear} - self._cleared_erasures:
                     await clear_erasure(self.services, erasure_id)
-                    self._erased.add(erasure_id)
-                    self._woken.notify()
+                    self._cleared_erasures.add(erasure_id)
+                    self._beat_due.notify()
                 if uptime() - inherited_at >= self._lease_ms / 1000:
-                    await self._call(self._beats.run, followers.inherit, self.run_id, self._name)
+                    await self._in_asyncio(
+                        self._beat_session.run, followers.inherit, self.run_id, self._name
+                    )
                     inherited_at = uptime()
 
-    async def _save(self) -> None:
-        """Write a snapshot if one is due. Its stamp is from before a beat, so it is all applied."""
+    async def _save_snapshot(self) -> None:
+        """Write a snapshot of the hot graph if one is due.
+
+        A whole beat passes after its stamp is taken, so the graph has all changes up to that stamp.
+        """
         snapshots = self.services.workers.snapshots
         stamp = await snapshots.stamp()
         for _ in range(2):  # the first may have begun before the stamp
-            await self._renewed.event.wait()
+            await self._lease_renewed.event.wait()
         if snapshots.is_due(is_quiet=True) and not self.services.index.residency.can_fill:
             check = trio.from_thread.check_cancelled
             await trio.to_thread.run_sync(partial(snapshots.write_now, check=check, stamp=stamp))
@@ -391,13 +427,13 @@ class Follower:
         self._commit_marks(None)
         self._lease_end = -math.inf
         with suppress(NotConnected):  # then the lease runs out
-            await self._call(self._beats.run, followers.expire, self.run_id, None)
-        for session in (self._beats, self._questions):
+            await self._in_asyncio(self._beat_session.run, followers.expire, self.run_id, None)
+        for session in (self._beat_session, self._position_session):
             self.services.asyncio_thread.run_soon(session.close)
 
 
 async def _read_active(tx: Tx) -> tuple[History, bytes | None]:
-    return await followers.history(tx), await node_state.get(tx, link.KEY)
+    return await followers.history(tx), await node_state.get(tx, link.STATE_KEY)
 
 
 @asynccontextmanager

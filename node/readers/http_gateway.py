@@ -24,15 +24,19 @@ from node.readers.routing import Options, Place, place_of, place_of_rpc, read_op
 from storage.errors import MnemeshError, Unavailable
 from storage.postgres.database_errors import CommitUnknown
 
-OWN: Final = frozenset({"/health", "/ready", "/metrics", "/api/reload"})
+PROCESS_PATHS: Final = frozenset({"/health", "/ready", "/metrics", "/api/reload"})
 """Paths that describe the process."""
-MAX_IDLE: Final = 16
+MAX_IDLE_CONNECTIONS: Final = 16
 """Connections to the active node that are kept open."""
 _ROUTES: Final = {(each.method, each.path): each for each in ALL_ROUTES}
 
 
 class ReaderApplication(Application):
-    """`is_beside` is for a reader at the active node's address, which must not speak for itself."""
+    """The HTTP API of a reader.
+
+    A reader that `is_beside` the active node shares its port. It passes on requests such as
+    `/metrics`, since their callers mean the node.
+    """
 
     def __init__(self, follower: Follower, port: int, *, is_beside: bool) -> None:
         super().__init__(follower.services, follower.services.authority, port)
@@ -41,7 +45,7 @@ class ReaderApplication(Application):
         self._idle: list[Connection] = []
 
     async def _route(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["path"] == "/health" or (scope["path"] in OWN and not self._is_beside):
+        if scope["path"] == "/health" or (scope["path"] in PROCESS_PATHS and not self._is_beside):
             await super()._route(scope, receive, send)
             return
         try:
@@ -54,14 +58,14 @@ class ReaderApplication(Application):
     async def _serve(self, request: Request, send: Send) -> None:
         """Raises MnemeshError only before the response has begun."""
         scope = request.scope
-        route = self._find(request.scope)
+        route = self._find_route(request.scope)
         try:
             credential = identify(self._services.authority, request)
         except Unauthenticated:  # the body is not read for a stranger
-            if scope["path"] in OWN and request.method == "GET":
+            if scope["path"] in PROCESS_PATHS and request.method == "GET":
                 await self._pass_on(request, b"", send, is_local=False)
             else:
-                await self._answer(scope, request.receive, send)
+                await self._answer_if_current(scope, request.receive, send)
             return
         limit = route.max_body if route is not None else MAX_BODY
         size = announced_size(request, limit) if request.method == "POST" else 1
@@ -76,16 +80,16 @@ class ReaderApplication(Application):
             except NoActiveNode:
                 if place is Place.ACTIVE:
                     raise
-                await self._answer(scope, _replayed(body, request.receive), send)
+                await self._answer_if_current(scope, _replayed(body, request.receive), send)
             return
         await super()._route(scope, _replayed(body, request.receive), send)
 
-    async def _answer(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _answer_if_current(self, scope: Scope, receive: Receive, send: Send) -> None:
         if not await self._follower.is_current_on_loop():
             raise Unavailable(self._follower.refusal or BEHIND)
         await super()._route(scope, receive, send)
 
-    def _find(self, scope: Scope) -> ServedRoute | None:
+    def _find_route(self, scope: Scope) -> ServedRoute | None:
         """The route of an operation; the scope gets any route that matches, for the metrics."""
         if (found := self._static.get((scope["method"], scope["path"]))) is not None:
             scope["route"] = found[0]
@@ -121,7 +125,7 @@ class ReaderApplication(Application):
         try:
             is_done = await until_gone(request.receive, self._exchange(connection, message, send))
         finally:
-            if is_done and len(self._idle) < MAX_IDLE:
+            if is_done and len(self._idle) < MAX_IDLE_CONNECTIONS:
                 self._idle.append(connection)
             else:
                 await connection.close()
@@ -137,9 +141,10 @@ class ReaderApplication(Application):
 
     async def _exchange(self, connection: Connection, message: HttpRequest, send: Send) -> bool:
         """Whether the response was relayed whole; the server aborts one that was not."""
-        has_begun = is_done = False
+        has_begun = False
+        is_done = False
         async with self._follower.active.while_active(connection):
-            with suppress(*link.BROKEN):
+            with suppress(*link.CONNECTION_ERRORS):
                 await connection.stream.send(link.frame(message))
                 while not is_done:
                     part = await connection.receive(HttpPart)

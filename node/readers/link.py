@@ -29,13 +29,14 @@ from storage.rows.local.followers import History
 
 T = TypeVar("T")
 
-KEY: Final = "active_node"
+STATE_KEY: Final = "active_node"
 """The key of the record in `node_state`."""
 CONNECT_S: Final = 2.0
 WATCH_S: Final = 0.5
-HEADER: Final = 4
+HEADER_BYTES: Final = 4
+SIGNATURE_BYTES: Final = 32
 READ_BYTES: Final = 1 << 16
-BROKEN: Final = (
+CONNECTION_ERRORS: Final = (
     OSError,
     anyio.EndOfStream,
     anyio.BrokenResourceError,
@@ -51,8 +52,9 @@ class Published(msgspec.Struct, frozen=True):
     """What the active node tells its readers."""
 
     run: bytes
+    """A random id of this start of the node."""
     history: History
-    """Of the database, when the node last knew that it has every deletion."""
+    """The database's history when the node last checked that no deletion was lost."""
     is_catching_up: bool
     """Whether the node may lack deletions of its peers."""
     address: tuple[str, int] | None
@@ -63,7 +65,7 @@ class Published(msgspec.Struct, frozen=True):
 
 
 class Greeting(msgspec.Struct, frozen=True):
-    """The first message; the node sends it back to accept it."""
+    """The first message of a reader. The node replies `true` to accept it."""
 
     proof: bytes
     is_agent_port: bool = False
@@ -110,9 +112,9 @@ def proof(authority: Authority, run: bytes) -> bytes:
 
 
 def frame(message: object) -> bytes:
-    """A message after its length."""
+    """Encode a message, preceded by its length."""
     body = msgspec.msgpack.encode(message)
-    return len(body).to_bytes(HEADER, "big") + body
+    return len(body).to_bytes(HEADER_BYTES, "big") + body
 
 
 def _is_readable(descriptor: int) -> bool:
@@ -130,16 +132,16 @@ class Connection:
         self._buffer = bytearray()
 
     async def receive_frame(self) -> bytes:
-        """The body of the next frame. Raises one of BROKEN."""
+        """The body of the next frame. Raises one of CONNECTION_ERRORS."""
         buffer = self._buffer
-        while len(buffer) < (end := HEADER + int.from_bytes(buffer[:HEADER], "big")):
+        while len(buffer) < (end := HEADER_BYTES + int.from_bytes(buffer[:HEADER_BYTES], "big")):
             buffer += await self.stream.receive(READ_BYTES)
-        body = bytes(buffer[HEADER:end])
+        body = bytes(buffer[HEADER_BYTES:end])
         del buffer[:end]
         return body
 
     async def receive(self, kind: type[T]) -> T:
-        """The next message. Raises one of BROKEN."""
+        """The next message. Raises one of CONNECTION_ERRORS."""
         return msgspec.msgpack.decode(await self.receive_frame(), type=kind)
 
     def is_open(self) -> bool:
@@ -201,7 +203,7 @@ class ActiveNode:
         if sealed is None:
             self.record = None
             return
-        record = msgspec.msgpack.decode(sealed[32:], type=Published)
+        record = msgspec.msgpack.decode(sealed[SIGNATURE_BYTES:], type=Published)
         is_signed = hmac.compare_digest(seal(self._authority, record), sealed)
         self.record = record if is_signed else msgspec.structs.replace(record, address=None)
 
@@ -211,7 +213,8 @@ class ActiveNode:
         if record is None or record.address is None:
             raise NoActiveNode
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # it is pinned below
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE  # the certificate is compared with the record below
         stream: ByteStream | None = None
         connection = None
         try:
@@ -223,13 +226,12 @@ class ActiveNode:
                 shown = stream.extra(TLSAttribute.peer_certificate_binary)  # noqa: S610
                 if shown != record.certificate:
                     raise NoActiveNode
-                await stream.send(
-                    frame(Greeting(proof(self._authority, record.run), is_agent_port))
-                )
+                greeting = Greeting(proof(self._authority, record.run), is_agent_port)
+                await stream.send(frame(greeting))
                 greeted = Connection(stream, record.run)
                 await greeted.receive_frame()
                 connection = greeted
-        except BROKEN:
+        except CONNECTION_ERRORS:
             raise NoActiveNode from None
         finally:
             if connection is None and stream is not None:

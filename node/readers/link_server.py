@@ -22,8 +22,8 @@ from node.services import Services
 log = logging.getLogger(__name__)
 
 GREETING_S: Final = 5.0
-MAX_GREETING: Final = 256
-MAX_MESSAGE: Final = 64 << 20
+MAX_GREETING_BYTES: Final = 256
+MAX_MESSAGE_BYTES: Final = 64 << 20
 _requests: Final = msgspec.msgpack.Decoder(HttpRequest | Accesses)
 
 
@@ -42,7 +42,9 @@ class LinkServer:
         stream = trio.SSLStream(raw, self._tls, server_side=True, https_compatible=True)
         try:
             with trio.fail_after(GREETING_S):
-                greeting = msgspec.msgpack.decode(await _frame(stream, MAX_GREETING), type=Greeting)
+                greeting = msgspec.msgpack.decode(
+                    await _receive_frame(stream, MAX_GREETING_BYTES), type=Greeting
+                )
                 if not hmac.compare_digest(
                     greeting.proof, link.proof(services.authority, self._run)
                 ):
@@ -72,7 +74,7 @@ class LinkServer:
         """A reader sends a request after the last reply, and hangs up to cancel one."""
         async with trio.open_nursery() as nursery:
             while True:
-                request = _requests.decode(await _frame(stream, MAX_MESSAGE))
+                request = _requests.decode(await _receive_frame(stream, MAX_MESSAGE_BYTES))
                 nursery.start_soon(self._answer, stream, request)
 
     async def _answer(self, stream: trio.abc.Stream, request: HttpRequest | Accesses) -> None:
@@ -80,10 +82,10 @@ class LinkServer:
             last = await self._services.asyncio_thread.call(self._respond, stream, request)
             await stream.send_all(link.frame(last))
             return
-        memory = self._services.search
-        memory.residency.graph.touch([*request.counts], now_ms(memory))  # counts one each
+        search = self._services.search
+        search.residency.graph.touch([*request.counts], now_ms(search))  # counts one each
         more = {key: count - 1 for key, count in request.counts.items() if count > 1}
-        memory.residency.restore_accesses(more)
+        search.residency.restore_accesses(more)
         await stream.send_all(link.frame(True))
 
     async def _respond(self, stream: trio.abc.Stream, request: HttpRequest) -> HttpPart:
@@ -126,14 +128,14 @@ class LinkServer:
         return HttpPart(part.status, part.headers, b"", has_more=False) if part.has_more else part
 
 
-async def _frame(stream: trio.abc.Stream, limit: int) -> bytes:
-    size = int.from_bytes(await _exactly(stream, link.HEADER), "big")
+async def _receive_frame(stream: trio.abc.Stream, limit: int) -> bytes:
+    size = int.from_bytes(await _receive_exactly(stream, link.HEADER_BYTES), "big")
     if size > limit:
         raise trio.BrokenResourceError
-    return await _exactly(stream, size)
+    return await _receive_exactly(stream, size)
 
 
-async def _exactly(stream: trio.abc.Stream, size: int) -> bytes:
+async def _receive_exactly(stream: trio.abc.Stream, size: int) -> bytes:
     data = bytearray()
     while len(data) < size:
         part = await stream.receive_some(min(size - len(data), link.READ_BYTES))

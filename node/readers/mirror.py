@@ -9,7 +9,6 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Collection, Sequence
-from functools import partial
 from typing import Final
 
 import numpy as np
@@ -35,15 +34,16 @@ from storage.rows.search import cold_rows
 from storage.words.user_words import resident_of
 
 TOPICS: Final = frozenset({"access", "agents", "graphs", "hidden", "tokens"})
-TOPICS_S: Final = 600.0
-"""Seconds without a pass after which notes of topics may have been dropped."""
-PAGE: Final = 200
+"""The caches that are reloaded as a whole when the database notes a change to their tables."""
+TOPICS_KEPT_S: Final = 600.0
+"""After this long without a pass, such notes may have been dropped, so all caches are reloaded."""
+PAGE_ROWS: Final = 200
 """Rows that enter the graph at a time; a request waits for at most one page."""
-MOST_CHANGED: Final = 400
+MAX_APPLIED_ROWS: Final = 400
 """Changed rows above which a pass leaves them cold, to be loaded by `fill`."""
 REFILL_S: Final = 5.0
 """Seconds after a `fill` that left rows cold before the next one."""
-ID_PAGE: Final = 5_000
+IDS_PER_QUERY: Final = 5_000
 
 
 class Mirror:
@@ -59,23 +59,24 @@ class Mirror:
         self._generation: Mark | None = None
         """An early mark of the database, which a restore or a new generation voids."""
         self._topics_snapshot: str | None = None
-        self._stale = set(TOPICS)
+        self._stale_topics = set(TOPICS)
         self._passed_at = time.monotonic()
         self._hidden: frozenset[MemoryId] = frozenset()
-        self._settled: str | None = None
-        """A snapshot that the history of any later primary contains."""
+        self._settled_snapshot: str | None = None
+        """A PostgreSQL snapshot that survives a failover, since a beat was committed after it."""
         self._unsettled: dict[MemoryId, int] = {}
         """The rows that were applied after it, with the number of their pass."""
-        self._again: list[MemoryId] = []
+        self._ids_to_reread: list[MemoryId] = []
         self._passes = 0
-        self._deferred_at = self._fill_at = -math.inf
+        self._deferred_at = -math.inf
+        self._fill_at = -math.inf
         self._labels = np.empty(0, np.int64)
         self._keys = np.empty(0, np.int64)
 
     async def begin(self) -> None:
         """Note where to follow from; call it before any row is loaded."""
         found = await self._services.db.read_committed(cold_rows.changes, None)
-        self._snapshot = self._settled = found.snapshot
+        self._snapshot = self._settled_snapshot = found.snapshot
         self._generation = found.newest_mark
 
     @property
@@ -85,15 +86,16 @@ class Mirror:
 
     def settle(self, mark: tuple[str | None, int]) -> None:
         """Note that a beat was committed after this state was reached."""
-        self._settled, passes = mark
+        self._settled_snapshot, passes = mark
         self._unsettled = {key: at for key, at in self._unsettled.items() if at > passes}
 
     async def rewind(self) -> None:
         """Follow from the settled state again, since a new primary reuses later transaction ids."""
         async with self.lock:
-            self._snapshot = self._settled
+            self._snapshot = self._settled_snapshot
             self._topics_snapshot = None
-            self._again, self._stale = [*self._unsettled], set(TOPICS)
+            self._ids_to_reread = list(self._unsettled)
+            self._stale_topics = set(TOPICS)
 
     async def advance(self) -> int:
         """Apply what the server has committed; returns the follower's beat that this includes.
@@ -102,32 +104,33 @@ class Mirror:
         """
         services = self._services
         async with self.lock:
-            state, found = await services.db.read_committed(self._read)
+            state, found = await services.db.read_committed(self._read_changes)
             if not found.is_complete:
                 raise StartAgain("the database no longer has all changes since the last pass")
             self._generation = self._generation or found.newest_mark
-            is_late = time.monotonic() - self._passed_at > TOPICS_S
-            self._stale.update(TOPICS if is_late else state.topics)
-            self._topics_snapshot, self._passed_at = state.snapshot, time.monotonic()
+            is_late = time.monotonic() - self._passed_at > TOPICS_KEPT_S
+            self._stale_topics.update(TOPICS if is_late else state.topics)
+            self._topics_snapshot = state.snapshot
+            self._passed_at = time.monotonic()
             await self._reload_topics()
-            written = [*dict.fromkeys((*self._again, *found.written))]
+            written = [*dict.fromkeys((*self._ids_to_reread, *found.written))]
             if written or len(found.deleted):
                 services.db.writes += 1  # makes the cold index catch up before its next search
                 self._unsettled |= dict.fromkeys(written, self._passes + 1)
                 await self._apply(written, found.deleted)
             self._snapshot = found.snapshot
-            self._again = []
+            self._ids_to_reread = []
             self._passes += 1
         return state.beat or 0
 
-    async def _read(self, tx: Tx) -> tuple[followers.Followed, cold_rows.RowChanges]:
-        """Both from one server, and the changes last, so that they include the beat."""
+    async def _read_changes(self, tx: Tx) -> tuple[followers.Followed, cold_rows.RowChanges]:
+        """Read the last beat and then the changed rows, so that the rows include that beat."""
         state = await followers.followed(tx, self._run, self._topics_snapshot)
         return state, await cold_rows.changes(tx, self._snapshot, self._generation, state.snapshot)
 
     async def _reload_topics(self) -> None:
         services = self._services
-        stale = self._stale
+        stale = self._stale_topics
         db = services.db
         if "tokens" in stale:
             services.authority.revoke(await db.read(issued_tokens.revoked, services.local.wall()))
@@ -149,13 +152,13 @@ class Mirror:
         residency = self._residency
         if len(deleted):
             await self._forget(await trio.to_thread.run_sync(self._residents_of, deleted))
-        if len(written) > MOST_CHANGED:
+        if len(written) > MAX_APPLIED_ROWS:
             self._deferred_at = time.monotonic()
             removed = [*filter(residency.was_removed, written)]
             await residency.make_cold(written)
             written = removed  # only `receive` lets them back in
-        for start in range(0, len(written), PAGE):
-            ids = written[start : start + PAGE]
+        for start in range(0, len(written), PAGE_ROWS):
+            ids = written[start : start + PAGE_ROWS]
             rows = await self._live_rows(ids)
             await residency.receive(self._services.db, [*filter(self._differs, rows)])
             await self._forget({*ids} - {row.memory.id for row in rows})
@@ -208,17 +211,17 @@ class Mirror:
         cold = [each for each in ids if each not in graph and each not in self._hidden]
         cold = cold[: max(ceiling - len(graph), 0)]
         with graph.growing_to(len(graph) + len(cold)):
-            for start in range(0, len(cold), PAGE):
+            for start in range(0, len(cold), PAGE_ROWS):
                 if self._is_importing():
                     return
                 async with self.lock:
-                    page = [each for each in cold[start : start + PAGE] if each not in graph]
+                    page = [each for each in cold[start : start + PAGE_ROWS] if each not in graph]
                     await residency.receive(db, await self._live_rows(page))
-        others = await db.read(memories.has_other_vectors, model, now)
+        has_other_models = await db.read(memories.has_other_vectors, model, now)
         # A row that was deleted meanwhile needs another round.
         is_missing = any(each not in graph and each not in self._hidden for each in ids)
-        residency.state.loaded(marks, has_cold=others or is_missing)
-        self._fill_at = time.monotonic() + REFILL_S * residency.has_cold
+        residency.state.loaded(marks, has_cold=has_other_models or is_missing)
+        self._fill_at = time.monotonic() + (REFILL_S if residency.has_cold else 0)
 
     def _is_importing(self) -> bool:
         return time.monotonic() - self._deferred_at < IMPORT_GAP_S
@@ -240,7 +243,7 @@ async def clear_erasure(services: Services, erasure_id: str) -> None:
 
     Uses the tiers of the active node's own erasures. Raises ResidueFound and OSError.
     """
-    target, rebuilds = await services.db.read(_target, erasure_id)
+    target, rebuilds = await services.db.read(_erasure_target, erasure_id)
     residency = services.index.residency
     snapshots = services.workers.snapshots
     graph = residency.graph
@@ -261,17 +264,18 @@ async def clear_erasure(services: Services, erasure_id: str) -> None:
     await trio.to_thread.run_sync(clear)
 
 
-async def _target(tx: Tx, erasure_id: str) -> tuple[Target, bool]:
+async def _erasure_target(tx: Tx, erasure_id: str) -> tuple[Target, bool]:
     """What an erasure removed, and whether it rebuilds the graph."""
     row = await erasures.get(tx, erasure_id)
     if row is None:  # a restore has dropped it
         return Target(None, ()), False
-    pages = partial(tombstones.ids_of_erasure, tx, erasure_id, ID_PAGE)
-    ids = {each async for page in pages() for each in page}
+    pages = tombstones.ids_of_erasure(tx, erasure_id, IDS_PER_QUERY)
+    ids = {each async for page in pages for each in page}
     if not reached(row.state, State.VERIFIED):
-        ids.update(await erasure_items.memories(tx, erasure_id, ID_PAGE))
+        ids.update(await erasure_items.memories(tx, erasure_id, IDS_PER_QUERY))
     scope = row.user or (Scope(ScopeKind(row.kind), row.ext_id) if row.ext_id else None)
     is_still_closed = row.open_epoch is None and await erasures.is_newest(tx, row)
     if row.user is not None and not is_still_closed:
         scope = None  # the user has returned
-    return Target(scope, tuple(sorted(ids)), is_still_closed), row.config["graph"] == "rebuild"
+    target = Target(scope, tuple(sorted(ids)), is_still_closed)
+    return target, row.config["graph"] == "rebuild"

@@ -39,8 +39,10 @@ HUNG_S: Final = 60.0
 FIRST_RETRY_S = 1.0
 LAST_RETRY_S = 60.0
 STOP_S: Final = 3.0
+# What a reader reports.
 READY = b"r"
 BEHIND = b"b"
+# The kind of a connection that is handed over.
 UNIX = b"u"
 TLS = b"t"
 
@@ -86,7 +88,7 @@ class ReaderPool:
         try:
             async with trio.open_nursery() as nursery:
                 for number in range(services.reloader.current.readers.count):
-                    nursery.start_soon(self._keep, number + 1)
+                    nursery.start_soon(self._keep_running, number + 1)
         finally:
             services.readers.hand_over = None
 
@@ -109,10 +111,10 @@ class ReaderPool:
             return False
         return True
 
-    async def _keep(self, number: int) -> None:
+    async def _keep_running(self, number: int) -> None:
         health = self._services.local.health
         name = f"reader {number}"
-        pause = FIRST_RETRY_S
+        pause_s = FIRST_RETRY_S
         while True:
             started = trio.current_time()
             try:
@@ -123,26 +125,26 @@ class ReaderPool:
             log.warning("a reader is restarted", extra={"data": {"worker": name, "reason": cause}})
             health.failed(TaskKind.WORKER, name, Unavailable(f"{cause}; its log is in {logs}"))
             if trio.current_time() - started > LAST_RETRY_S:
-                pause = FIRST_RETRY_S
-            await trio.sleep(pause)
-            pause = min(2 * pause, LAST_RETRY_S)
+                pause_s = FIRST_RETRY_S
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, LAST_RETRY_S)
 
     async def _run_once(self, number: int, name: str) -> int | None:
-        control, theirs = socket.socketpair()
+        control, readers_end = socket.socketpair()
         with control:
-            with theirs:
+            with readers_end:
                 control.sendall(msgspec.json.encode(self._orders) + b"\n")
                 root = str(self._services.workspace.root)
                 process = await trio.lowlevel.open_process(
                     [*PROGRAM, "up", "--path", root, "--beside", str(number)],
-                    stdin=theirs.fileno(),
+                    stdin=readers_end.fileno(),
                     stdout=subprocess.DEVNULL,
                     start_new_session=True,  # Ctrl-C is for the node, which stops its readers
                 )
             control.setblocking(False)
             self._processes.add(process)
             try:
-                await self._listen(control, name)
+                await self._read_reports(control, name)
             finally:
                 self._processes.discard(process)
                 self._ready.pop(control, None)
@@ -154,16 +156,16 @@ class ReaderPool:
                     await process.wait()
         return process.returncode
 
-    async def _listen(self, control: socket.socket, name: str) -> None:
+    async def _read_reports(self, control: socket.socket, name: str) -> None:
         """Read a reader's reports until it ends or hangs."""
-        limit = math.inf
+        timeout_s = math.inf
         with suppress(OSError, trio.TooSlowError):
             while True:
-                with trio.fail_after(limit):
+                with trio.fail_after(timeout_s):
                     await trio.lowlevel.wait_readable(control)
                 if not (reports := control.recv(4096)):
                     return
-                limit = HUNG_S
+                timeout_s = HUNG_S
                 if reports.endswith(READY):
                     self._ready[control] = trio.current_time()
                     self._services.local.health.succeeded(TaskKind.WORKER, name)

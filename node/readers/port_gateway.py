@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import trio
@@ -44,6 +44,14 @@ class _Head(msgspec.Struct, array_like=True):
 _heads: Final = msgspec.msgpack.Decoder(_Head)
 
 
+class _Frame(NamedTuple):
+    """A request as it arrived, decoded and without its envelope, and where it is answered."""
+
+    body: bytes
+    request: Any
+    place: Place
+
+
 class ReaderSession(AgentSession):
     """An `AgentSession` of a reader."""
 
@@ -63,23 +71,25 @@ class ReaderSession(AgentSession):
         return credential
 
     async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> Work | None:
-        placed = [(body, *self._place(read_request(body))) for body in frames]
-        has_reads = any(place is Place.READER for _, _, place in placed)
+        placed = [_Frame(body, *self._place(read_request(body))) for body in frames]
+        has_reads = any(frame.place is Place.READER for frame in placed)
         is_current = has_reads and await self._follower.is_current()
         own: list[bytes] = []
-        passed: list[tuple[bytes, Any, Place]] = []
-        for body, request, place in placed:
+        passed: list[_Frame] = []
+        for frame in placed:
+            body, request, place = frame
             if isinstance(request, messages.Hello | messages.ForUsers | messages.Timed):
-                own.append(body)  # which is a violation of the protocol
+                own.append(body)  # the session reports it as a violation of the protocol
             elif isinstance(request, messages.Cancel | messages.Credit):
-                if request.id in self._passed or any(request.id == x.id for _, x, _ in passed):
-                    passed.append((body, request, place))
+                is_in_batch = any(request.id == each.request.id for each in passed)
+                if request.id in self._passed or is_in_batch:
+                    passed.append(frame)
                 elif isinstance(request, messages.Cancel):
                     own.append(body)
             elif place is Place.READER and is_current:
                 own.append(body)
             else:
-                passed.append((body, request, place))
+                passed.append(frame)
         work = await super()._dispatch(nursery, own) if own else None
         if not passed:
             return work
@@ -88,7 +98,7 @@ class ReaderSession(AgentSession):
         await self._pass_on(nursery, passed)
         return None
 
-    async def _pass_on(self, nursery: trio.Nursery, passed: list[tuple[bytes, Any, Place]]) -> None:
+    async def _pass_on(self, nursery: trio.Nursery, passed: list[_Frame]) -> None:
         """Send requests to the active node."""
         try:
             upstream = self._upstream or await self._connect(nursery)
@@ -106,7 +116,7 @@ class ReaderSession(AgentSession):
         data = b"".join(len(body).to_bytes(HEADER, "big") + body for body, _, _ in passed)
         try:
             await upstream.stream.send(data)
-        except link.BROKEN:
+        except link.CONNECTION_ERRORS:
             await upstream.close()  # `_relay` then fails the requests
 
     def _place(self, request: messages.Request) -> tuple[messages.Request, Place]:
@@ -128,7 +138,7 @@ class ReaderSession(AgentSession):
         return request, place_of(self._services, row.operation.name, options)
 
     async def _without_active(
-        self, nursery: trio.Nursery, passed: Sequence[tuple[bytes, Any, Place]], error: MnemeshError
+        self, nursery: trio.Nursery, passed: Sequence[_Frame], error: MnemeshError
     ) -> None:
         for body, request, place in passed:
             if isinstance(request, messages.Cancel | messages.Credit):
@@ -146,7 +156,7 @@ class ReaderSession(AgentSession):
         hello = messages.Hello(self._version, id_text(self._agent_id), self._token)
         reply = None
         try:
-            with trio.move_on_after(link.CONNECT_S), suppress(*link.BROKEN):
+            with trio.move_on_after(link.CONNECT_S), suppress(*link.CONNECTION_ERRORS):
                 await connection.stream.send(encode(hello))
                 reply = read_reply(await connection.receive_frame())
         finally:
@@ -184,7 +194,7 @@ class ReaderSession(AgentSession):
             try:
                 with trio.move_on_after(link.WATCH_S):
                     return await connection.receive_frame()
-            except link.BROKEN:
+            except link.CONNECTION_ERRORS:
                 break
         return None
 

@@ -93,7 +93,8 @@ async def open_reader(
     reranker = await trio.to_thread.run_sync(load_reranker, settings)
     async with AsyncExitStack() as stack:
         asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
-        cluster = shared = None
+        cluster = None
+        shared = None
         if await migrate.pending(asyncio_thread, primary):
             raise StartRefused(
                 "the database is empty or from an earlier version: start the active node first"
@@ -171,7 +172,7 @@ async def serve_reader(
     """Follow and serve until cancelled; passes the URL on once the reader has its first lease."""
     services = follower.services
     repeat = partial(every, health=services.local.health)
-    accesses = _Accesses(follower)
+    accesses = _AccessCounts(follower)
     application = partial(ReaderApplication, follower, is_beside=parent is not None)
     session = partial(ReaderSession, follower)
     settings = services.reloader.current.agent_port.settings()
@@ -187,7 +188,7 @@ async def serve_reader(
             nursery.start_soon(_restart_when_outdated, services)
             for name, (seconds, tick) in work.items():
                 nursery.start_soon(partial(repeat, partial(float, seconds), tick, name=name))
-            if parent is not None:  # nothing tells its clients to go elsewhere
+            if parent is not None:  # a shared port gets requests as soon as it is open
                 await follower.wait_ready()
                 services.lifecycle.serve()
             url = await nursery.start(server.serve, services, port, application)
@@ -199,7 +200,7 @@ async def serve_reader(
             else:
                 connections = listener.Connections(services, settings, session)
                 nursery.start_soon(_take_connections, parent.control, connections)
-                nursery.start_soon(_report, parent.control, follower)
+                nursery.start_soon(_report_readiness, parent.control, follower)
             services.lifecycle.serve()
             task_status.started(url)
     finally:
@@ -207,7 +208,7 @@ async def serve_reader(
             await _flush(services, accesses)
 
 
-async def _flush(services: Services, accesses: _Accesses) -> None:
+async def _flush(services: Services, accesses: _AccessCounts) -> None:
     for store in (accesses.store, services.recall_log.store, services.sessions.store_contexts):
         try:
             await store()
@@ -229,7 +230,7 @@ async def _restart_when_outdated(services: Services) -> None:
     raise StartAgain("the node has joined a mesh, or changed its embedding model")
 
 
-class _Accesses:
+class _AccessCounts:
     """Reports the hits of recalls to the active node, which stores their counts and evicts."""
 
     def __init__(self, follower: Follower) -> None:
@@ -239,13 +240,16 @@ class _Accesses:
         self._waiting: Counter[bytes] = Counter()
 
     async def send(self) -> None:
-        """Without an active node they wait for the next one."""
+        """Send the counts. Without an active node, they are kept for the next one."""
         self._waiting.update(self._residency.take_accesses())
         if not self._waiting:
             return
         is_sent = False
         try:
-            with trio.move_on_after(ACCESSES_S), suppress(link.NoActiveNode, *link.BROKEN):
+            with (
+                trio.move_on_after(ACCESSES_S),
+                suppress(link.NoActiveNode, *link.CONNECTION_ERRORS),
+            ):
                 self._connection = self._connection or await self._follower.active.connect()
                 await self._connection.stream.send(link.frame(link.Accesses(self._waiting)))
                 await self._connection.receive_frame()
@@ -266,7 +270,7 @@ class _Accesses:
             await self._follower.services.db.transact(memories.count_access, self._waiting)
 
 
-async def _report(control: socket.socket, follower: Follower) -> None:
+async def _report_readiness(control: socket.socket, follower: Follower) -> None:
     while True:
         with suppress(OSError):  # the node is paused, or has ended
             control.send(pool.BEHIND if follower.refusal else pool.READY)

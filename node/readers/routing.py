@@ -20,7 +20,7 @@ class Place(Enum):
     READER = auto()
     ACTIVE = auto()
     EITHER = auto()
-    """By the active node, or without one by the reader, which cannot ask other nodes."""
+    """By the active node if there is one, and otherwise by the reader from what it has."""
 
 
 TOOLS: Final = {

@@ -21,15 +21,18 @@ from storage.text.question import USERS, names_role
 
 
 async def speakers_in_index(
-    context: SearchContext, search: PreparedQuery, stages: Stages
+    context: SearchContext, prepared: PreparedQuery, stages: Stages
 ) -> set[str]:
-    """Those that the viewer sees in the cold index, whatever the filters; none if it is behind."""
+    """The speakers in the cold index whom the question may name, whatever the query's filters.
+
+    Only memories that the viewer sees count. The set is empty while the index is behind.
+    """
     seconds = stages.seconds_left / 4
-    if not await context.cold.try_catch_up(seconds, only_cold=True, writes=search.writes):
+    if not await context.cold.try_catch_up(seconds, only_cold=True, writes=prepared.writes):
         return set()
     try:
         with context.residency.graph.searcher.lock:
-            roles, ids = _look_up(context, search)
+            roles, ids = _look_up(context, prepared)
     except (Damaged, IndexError) as error:
         context.cold.report_damage(error)
         return set()
@@ -40,10 +43,10 @@ async def speakers_in_index(
     return roles.union(names or ())
 
 
-def _look_up(context: SearchContext, search: PreparedQuery) -> tuple[set[str], list[MemoryId]]:
-    """The role of a user, if the question needs it, and one memory of each person it may name."""
+def _look_up(context: SearchContext, prepared: PreparedQuery) -> tuple[set[str], list[MemoryId]]:
+    """Find the roles that "I" can refer to, and one memory of each person who may be named."""
     assert context.cold.cold_marks is not None
-    question = search.question
+    question = prepared.question
     segments = context.cold.cold_marks.segments()
     terms = speaker_terms(question.text)
     needs_role = not question.speakers and names_role(question)
@@ -51,8 +54,8 @@ def _look_up(context: SearchContext, search: PreparedQuery) -> tuple[set[str], l
         segments = [each for each in segments if each.by_term.has_any(terms)]
     if not segments:
         return set(), []
-    of_agents = Filters(agents=search.filters.agents)
-    selection = Selection(search.viewer, of_agents, search.superseded, only_cold=True)
+    of_agents = Filters(agents=prepared.filters.agents)
+    selection = Selection(prepared.viewer, of_agents, prepared.superseded, only_cold=True)
     scope = Scope(selection.parts(segments), now_ms(context))
     has_user = needs_role and has_speaker(scope, [*map(speaker_label, USERS)])
     places = named_speakers(scope, terms, {*map(speaker_label, question.speakers)})

@@ -1,5 +1,8 @@
-"""The steps from a scored list to the answer: answers before questions, current statements before
-outdated ones, rewordings folded, and weak hits dropped. No IO."""
+"""Turns a scored list into the answer of a recall. No IO.
+
+Answers move before stored questions, and current statements before outdated ones. Weak hits are
+dropped, and a hit that rewords a better one is folded into it.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +14,11 @@ from typing import NamedTuple
 from node.search.hits import RecallHit, Source
 from node.search.ranking.echoes import behind_answers
 from node.search.ranking.folding import folds
-from node.search.ranking.recency import by_time
+from node.search.ranking.recency import raised_scores
 from node.search.settings import SearchSettings
 from storage.row_table import is_ordered
 from storage.text.question import Question
-from storage.text.scripts import is_unread, is_vouched
+from storage.text.scripts import is_keyword_match, is_unread
 from storage.text.terms import text_terms
 
 
@@ -35,43 +38,46 @@ def final_hits(
     *,
     fold: bool = True,
 ) -> FinalHits:
-    """The best `limit` of hits by descending score."""
+    """Choose and order at most `limit` of these hits, which are sorted by descending score."""
     is_cut_off = len(hits) >= limit and hits[-1].score >= settings.min_score
     if is_unread(question.topic, settings.unread_scripts):
-        hits = _vouched(hits, question)
-    hits = current_first(answers_first(hits, question), question, settings)
+        hits = _keyword_matches(hits, question)
+    hits = answers_first(hits, question)
+    hits = current_first(hits, question, settings)
     hits = [hit for hit in hits if hit.score >= settings.min_score]
-    into, has_room = folds(hits, question, limit) if fold and question.words else ({}, False)
-    if into:
-        # Rewordings of an outdated statement may have hidden its update from the comparison.
-        hits = current_first(_folded(hits, into), question, settings)
-    return FinalHits([*hits[:limit]], has_room and is_cut_off)
+    has_room = False
+    if fold and question.words:
+        folded_into, has_room = folds(hits, question, limit)
+        if folded_into:
+            # Rewordings of an outdated statement may have hidden its update from the comparison.
+            hits = current_first(_folded(hits, folded_into), question, settings)
+    return FinalHits(list(hits[:limit]), has_room and is_cut_off)
 
 
-def _vouched(hits: Sequence[RecallHit], question: Question) -> list[RecallHit]:
-    """The hits that words vouch for, and the other turns of their conversations.
+def _keyword_matches(hits: Sequence[RecallHit], question: Question) -> list[RecallHit]:
+    """For scripts that the model cannot embed, keep keyword matches and their conversations.
 
-    Only words can match here, so those that no text has do not count against a hit's coverage.
+    Coverage is scaled by that of the best match, so that words which no text has do not lower it.
     """
     words = [forms[0] for forms in question.words]
-    held = _words_held((hit.memory.content if hit.words else "" for hit in hits), question)
-    vouched = [
-        hit.source is Source.GRAPH or is_vouched(words, each)
-        for hit, each in zip(hits, held, strict=True)
+    texts = [hit.memory.content if hit.words else "" for hit in hits]
+    are_matches = [
+        hit.source is Source.GRAPH or is_keyword_match(words, held)
+        for hit, held in zip(hits, _words_held(texts, question), strict=True)
     ]
-    best = max((hit.coverage for hit in compress(hits, vouched)), default=0.0) or 1.0
-
-    def sequence(hit: RecallHit) -> str | None:
-        return (
-            hit.memory.details.sequence if hit.memory.details and is_ordered(hit.memory) else None
-        )
-
-    sequences = {sequence(hit) for hit, is_so in zip(hits, vouched, strict=True) if is_so} - {None}
+    matches = list(compress(hits, are_matches))
+    best_coverage = max((hit.coverage for hit in matches), default=0.0) or 1.0
+    conversations = {_conversation_of(hit) for hit in matches} - {None}
     return [
-        replace(hit, is_unread=True, coverage=min(hit.coverage / best, 1.0))
-        for hit, is_so in zip(hits, vouched, strict=True)
-        if is_so or sequence(hit) in sequences
+        replace(hit, is_unread=True, coverage=min(hit.coverage / best_coverage, 1.0))
+        for hit, is_match in zip(hits, are_matches, strict=True)
+        if is_match or _conversation_of(hit) in conversations
     ]
+
+
+def _conversation_of(hit: RecallHit) -> str | None:
+    details = hit.memory.details
+    return details.sequence if details and is_ordered(hit.memory) else None
 
 
 def _words_held(texts: Iterable[str], question: Question) -> list[list[bool]]:
@@ -80,22 +86,22 @@ def _words_held(texts: Iterable[str], question: Question) -> list[list[bool]]:
     return [[not each.isdisjoint(forms) for forms in question.words] for each in terms]
 
 
-def _folded(hits: Sequence[RecallHit], into: dict[int, int]) -> list[RecallHit]:
+def _folded(hits: Sequence[RecallHit], folded_into: dict[int, int]) -> list[RecallHit]:
     kept = dict(enumerate(hits))
-    for at in sorted(into, reverse=True):  # a hit folds into an earlier one
+    for at in sorted(folded_into, reverse=True):  # a hit folds into an earlier one
         hit = kept.pop(at)
-        better = kept[into[at]]
+        better = kept[folded_into[at]]
         ids = (hit.memory.id, *hit.rewordings, *better.rewordings)
-        kept[into[at]] = replace(better, rewordings=ids)
+        kept[folded_into[at]] = replace(better, rewordings=ids)
     return [*kept.values()]
 
 
 def current_first(
     hits: Sequence[RecallHit], question: Question, settings: SearchSettings
 ) -> Sequence[RecallHit]:
-    """The hits, which are by descending score, with the signal `recency` added."""
+    """Add the signal `recency` to hits that are sorted by score, and sort them again."""
     weight = settings.weights["recency"]
-    raised = by_time(hits, question, settings.relevance_floor) if weight else {}
+    raised = raised_scores(hits, question, settings.relevance_floor) if weight else {}
     if not raised:
         return hits
     changed = list(hits)
@@ -108,7 +114,7 @@ def current_first(
 
 
 def answers_first(hits: Sequence[RecallHit], question: Question) -> Sequence[RecallHit]:
-    """The hits, which are by descending score, with repetitions of the question moved down."""
+    """Lower the scores of repeated questions and outdated replies, and sort the hits again."""
     lowered = behind_answers(hits, question)
     if not lowered:
         return hits

@@ -19,7 +19,7 @@ from node.search.context import SearchContext
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.stages import Stages
-from storage.cold.parts import Selection, decides
+from storage.cold.parts import Selection, knows_all_filters
 from storage.cold.segment import Damaged
 from storage.filter_columns import needs_records
 from storage.kernels.tables import Part, Scope
@@ -35,18 +35,18 @@ INLINE_S: Final = 0.002
 """Seconds that the event loop spends on checking records against filters, before a thread does."""
 GRACE_S: Final = 0.25
 """Seconds in which the hot graph may answer after the database has failed or used up the time."""
-ROUNDS: Final = 8
-GROWTH: Final = 8
+MAX_ROUNDS: Final = 8
+READ_GROWTH: Final = 8
 """Factor by which a round reads more cold rows if most of the last ones were rejected."""
-MOST_READ: Final = 150
-"""Cold rows that are read for each wanted one, before the rows themselves must be searched."""
+MAX_READ_PER_CANDIDATE: Final = 150
+"""Beyond this many cold rows for each wanted candidate, a search in PostgreSQL is cheaper."""
 
 
 class IndexFailed(Exception):
     """The cold index is damaged, or filters that it does not know reject nearly all of its rows."""
 
 
-class _TakesLong(Exception):
+class _TooSlowInline(Exception):
     """Ends a call on the event loop that has many records to check."""
 
 
@@ -55,67 +55,69 @@ class _Abandoned(Exception):
 
 
 class Found(NamedTuple, Generic[T]):
-    """The result of a compiled call, and the record of each of its finalists."""
+    """The result of a kernel call, and the record of each row that it returned (its finalists)."""
 
     result: T
     records: Sequence[Resident | None]
 
 
-Call: TypeAlias = Callable[[Scope], tuple[T, Sequence[Row]]]
+KernelCall: TypeAlias = Callable[[Scope], tuple[T, Sequence[Row]]]
 """A compiled call that returns its result and its finalists. It runs under the graph's lock."""
-_Made: TypeAlias = tuple[Found[T], Sequence[Row], bool]
-"""The result of one call, its finalists, and whether it has lacked a text."""
+_Attempt: TypeAlias = tuple[Found[T], Sequence[Row], bool]
+"""The result of one call, its finalists, and whether it has depended on rows that were not read."""
 
 
 class Finder:
     """The tables of one query, and the cold records that were read for it. For the trio thread.
 
-    `wanted` is the number of neighbours that its calls take. With `scored`, the cold records come
-    with their exact `cosines`.
+    `wanted` is the number of nearest rows that a kernel call takes. With `reads_cosines`,
+    PostgreSQL also computes the exact cosine of each cold record, which is kept in `cosines`.
     """
 
     def __init__(
         self,
         context: SearchContext,
-        search: PreparedQuery,
+        prepared: PreparedQuery,
         stages: Stages,
         wanted: int,
         *,
-        scored: bool = False,
+        reads_cosines: bool = False,
     ) -> None:
         self.context = context
-        self.search = search
+        self.prepared = prepared
         self.stages = stages
-        self.has_vector = search.has_vector
+        self.has_vector = prepared.has_vector
         self.uses_index = False
         self.uses_residents = True
-        """False if the index serves for them too, because RAM lacks their words."""
+        """False if the cold index is searched for the residents too, since RAM lacks their
+        words."""
         self.rows: Part | None = None
         """Cold memories from PostgreSQL, while the index cannot be used."""
         self.cold: dict[MemoryId, Resident | None] = {}
         """The records of the index's rows that were read; None for one that may not be a hit."""
         self.cosines: dict[MemoryId, float] = {}
         self._wanted = wanted
-        self._scored = scored
+        self._reads_cosines = reads_cosines
         self._now_ms = now_ms(context)
-        self._passes = ResidentFilter(search, self._now_ms)
-        self._is_filtered = search.filters.has_other_filters
-        self._checks_records = self._is_filtered and needs_records(search.filters)
+        self._passes = ResidentFilter(prepared, self._now_ms)
+        self._is_filtered = prepared.filters.has_other_filters
+        self._checks_records = self._is_filtered and needs_records(prepared.filters)
         """Whether each candidate is checked, and not only the finalists."""
         self._is_abandoned = False
         self._unread: set[MemoryId] = set()
-        self._stride = 1
+        self._assume_one_in = 1
+        """One in this many unread rows is assumed to pass. A higher number reads more rows."""
         self._inline_until: float | None = None
 
     async def use_index(self, seconds: float, *, with_words: bool = True) -> bool:
-        """Prepare to search cold memories; False if there are any and the index cannot serve."""
+        """Wait up to `seconds` for the cold index; False if it is needed but not usable."""
         residency = self.context.residency
-        has_words = residency.has_words and not self.search.viewer.users.all_users
-        lacks_words = with_words and bool(self.search.question.words) and not has_words
+        has_words = residency.has_words and not self.prepared.viewer.users.all_users
+        lacks_words = with_words and bool(self.prepared.question.words) and not has_words
         if not (residency.has_cold or lacks_words):
             return True
         self.uses_index = await self.context.cold.try_catch_up(
-            seconds, only_cold=not lacks_words, writes=self.search.writes
+            seconds, only_cold=not lacks_words, writes=self.prepared.writes
         )
         self.uses_residents = not (self.uses_index and lacks_words)
         return self.uses_index
@@ -135,89 +137,100 @@ class Finder:
             self._unread.add(memory_id)
         return self.cold.get(memory_id)
 
-    async def find(self, call: Call[T]) -> Found[T] | None:
-        """Make a call until all its finalists may be hits. Raises IndexFailed.
+    async def find_checked(self, call: KernelCall[T]) -> Found[T] | None:
+        """Repeat a kernel call until the records of all its finalists pass. Raises IndexFailed.
 
-        None if checking the filters takes too long. If cold rows cannot be read, the residents
-        answer alone. The stages name either as degraded.
+        Returns None if checking the filters takes too long. If cold rows cannot be read, the
+        result has only residents. In both cases, the stages are marked as degraded.
         """
-        for _ in range(ROUNDS):
+        for _ in range(MAX_ROUNDS):
             self._unread = set()
-            if (made := await self._call(call)) is None:
+            attempt = await self._run_inline_or_in_thread(call)
+            if attempt is None:
                 return None
-            found, finalists, is_guess = made
+            found, finalists, has_unread_rows = attempt
             if self._unread:
-                if len(self.cold) + len(self._unread) > MOST_READ * self._wanted:
+                if len(self.cold) + len(self._unread) > MAX_READ_PER_CANDIDATE * self._wanted:
                     break
-                if await self.stages.attempt("cold", self._read) is None:
+                if await self.stages.attempt("cold", self._read_cold_records) is None:
                     self.leave_index()
                     self.stages.deadline = max(self.stages.deadline, trio.current_time() + GRACE_S)
                     continue
-                pairs = zip(found.records, finalists, strict=True)
-                found = Found(found.result, [known or self.record_of(*x) for known, x in pairs])
-            if not is_guess and all(map(self._may_be_hit, found.records)):
+                records = [
+                    record or self.record_of(part, row)
+                    for record, (part, row) in zip(found.records, finalists, strict=True)
+                ]
+                found = Found(found.result, records)
+            if has_unread_rows:
+                continue  # the kernel may decide otherwise now that those rows are read
+            if all(map(self._may_be_hit, found.records)):
                 return found
-            self._checks_records = self._checks_records or not is_guess
+            self._checks_records = True
         if self.uses_index:
             raise IndexFailed
-        return Found(found.result, [x if self._may_be_hit(x) else None for x in found.records])
+        records = [record if self._may_be_hit(record) else None for record in found.records]
+        return Found(found.result, records)
 
     def _may_be_hit(self, memory: Resident | None) -> bool:
         if memory is None or self.context.residency.was_removed(memory.id):
             return False
-        return not (self._is_filtered or self._checks_records) or self._passes(memory)
+        if self._is_filtered or self._checks_records:
+            return self._passes(memory)
+        return True
 
-    async def _call(self, call: Call[T]) -> _Made[T] | None:
-        """One call: on the event loop, or else in a thread if it has many records to check."""
+    async def _run_inline_or_in_thread(self, call: KernelCall[T]) -> _Attempt[T] | None:
+        """Run the call on the event loop, and start over in a thread if that takes too long."""
         if self._is_abandoned:  # the deadline has passed, and the last thread may still be running
             return None
-        with suppress(_TakesLong):
+        with suppress(_TooSlowInline):
             self._inline_until = time.perf_counter() + INLINE_S
-            return self._call_now(call)
+            return self._run_under_lock(call)
         self._inline_until = None
 
-        async def in_thread() -> _Made[T]:
+        async def in_thread() -> _Attempt[T]:
             # Each caller has one slow search at a time.
-            caller = CALLER.get() or self.search.viewer.agent_id
+            caller = CALLER.get() or self.prepared.viewer.agent_id
             async with self.context.metadata_searches.take(caller):
-                return await trio.to_thread.run_sync(self._call_now, call, abandon_on_cancel=True)
+                return await trio.to_thread.run_sync(
+                    self._run_under_lock, call, abandon_on_cancel=True
+                )
 
-        made = None
+        attempt = None
         try:
-            made = await self.stages.attempt("hot", in_thread, is_timed=False)
+            attempt = await self.stages.attempt("hot", in_thread, is_timed=False)
         finally:
-            self._is_abandoned = made is None
-        return made
+            self._is_abandoned = attempt is None
+        return attempt
 
-    def _call_now(self, call: Call[T]) -> _Made[T]:
+    def _run_under_lock(self, call: KernelCall[T]) -> _Attempt[T]:
         context = self.context
-        words = context.residency.words.postings() if self.search.question.words else ()
+        words = context.residency.words.postings() if self.prepared.question.words else ()
         accept = self._accepts if self._checks_records else None
         searcher = context.residency.graph.searcher
         try:
             with searcher.lock:
                 result, finalists = call(self.scope(self.parts(words), accept))
-                is_guess = bool(self._unread)
+                has_unread_rows = bool(self._unread)
                 records = [self.record_of(part, row) for part, row in finalists]
         except (Damaged, IndexError) as error:
             if not self.uses_index:
                 raise
             context.cold.report_damage(error)  # a file was changed since it was last verified
             raise IndexFailed from error
-        return Found(result, records), finalists, is_guess
+        return Found(result, records), finalists, has_unread_rows
 
     def scope(
         self, parts: Sequence[Part], accept: Callable[[Part, int], bool] | None = None
     ) -> Scope:
         """The parts with the query's conditions on times and turns."""
-        since, until = self.search.filters.period_ms if self._is_filtered else (None, None)
+        since, until = self.prepared.filters.period_ms if self._is_filtered else (None, None)
         exact = self.context.residency.graph.searcher.cosines_by_label
-        return Scope(parts, self._now_ms, since, until, accept, exact, self.search.hidden_turns)
+        return Scope(parts, self._now_ms, since, until, accept, exact, self.prepared.hidden_turns)
 
     def parts(self, words: Sequence[Postings] = ()) -> list[Part]:
         """What the viewer sees of each table. Needs the graph's lock; raises Damaged."""
         context = self.context
-        search = self.search
+        prepared = self.prepared
         parts = [] if self.rows is None else [self.rows]
         mean_words = 0.0
         if self.uses_index:
@@ -225,53 +238,59 @@ class Finder:
             only_cold = self.uses_residents
             assert marks is not None
             segments = marks.segments() if only_cold else context.cold.index.readable()
-            selection = Selection(search.viewer, search.filters, search.superseded, only_cold)
+            selection = Selection(prepared.viewer, prepared.filters, prepared.superseded, only_cold)
             parts = selection.parts(segments)
-            if search.viewer.user_id is not None and any(each.is_personal for each in parts):
-                mean_words = context.cold.index.mean_words()  # by which the cold ones were weighed
+            if prepared.viewer.user_id is not None and any(each.is_personal for each in parts):
+                # BM25 must use one mean length for a user's resident and cold texts.
+                mean_words = context.cold.index.mean_words()
         if not self.uses_residents:
             return parts
-        unit = search.vector if self.has_vector else None
+        unit = prepared.vector if self.has_vector else None
         residents = context.residency.graph.searcher.parts(
-            context.masks.of(search), search.filters, words, unit, self._wanted, mean_words
+            context.masks.of(prepared), prepared.filters, words, unit, self._wanted, mean_words
         )
         return residents + parts
 
     def _accepts(self, part: Part, row: int) -> bool:
-        """Whether a row may be a hit. Some cold ones that are yet to be read are assumed to."""
+        """Tell the kernel whether a row may be a hit. For an unread cold row, this is a guess."""
         if self._is_abandoned:
             raise _Abandoned
         if part.records is None:
             memory_id = part.ids[row].tobytes()
-            if memory_id in self.cold or decides(self.search.filters):
-                return self.cold.get(memory_id, True) is not None
+            if memory_id in self.cold:
+                return self.cold[memory_id] is not None
+            if knows_all_filters(self.prepared.filters):
+                return True
             self._unread.add(memory_id)
-            return len(self._unread) % self._stride == 0
+            return len(self._unread) % self._assume_one_in == 0
         memory = part.records[row]
         if self._inline_until is None:
             with self.context.residency.graph.searcher.lock.released():
                 return self._may_be_hit(memory)
         if time.perf_counter() > self._inline_until:
-            raise _TakesLong
+            raise _TooSlowInline
         return self._may_be_hit(memory)
 
-    async def _read(self) -> list[Resident]:
+    async def _read_cold_records(self) -> list[Resident]:
         """Read and check the unread records; returns all that have passed so far."""
         context = self.context
         ids = self._unread
         graph = context.residency.graph
-        found = {} if self._scored else {x: graph.get(x) for x in ids if x in graph}
+        found = {}
+        if not self._reads_cosines:
+            found = {memory_id: graph.get(memory_id) for memory_id in ids if memory_id in graph}
         if missing := [each for each in ids if found.get(each) is None]:
             rows = await context.db.read_committed(
                 cold_rows.records,
                 missing,
                 context.node.node_id,
-                self.search.vector,
+                self.prepared.vector,
                 context.embedder.model_id,
-                scored=self._scored,
+                scored=self._reads_cosines,
             )
             for memory, cosine in rows:
-                found[memory.id], self.cosines[memory.id] = memory, max(min(cosine or 0, 1), -1)
+                found[memory.id] = memory
+                self.cosines[memory.id] = max(min(cosine or 0, 1), -1)
         was_removed = context.residency.was_removed
         passed = {
             key: each
@@ -279,5 +298,8 @@ class Finder:
             if each and self._passes(each) and not was_removed(key)
         }
         self.cold |= dict.fromkeys(ids) | passed
-        self._stride = min(self._stride * GROWTH, GROWTH**2) if 2 * len(passed) < len(ids) else 1
+        if 2 * len(passed) < len(ids):
+            self._assume_one_in = min(self._assume_one_in * READ_GROWTH, READ_GROWTH**2)
+        else:
+            self._assume_one_in = 1
         return [*filter(None, self.cold.values())]

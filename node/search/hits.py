@@ -15,9 +15,9 @@ from storage.text.terms import text_terms
 if TYPE_CHECKING:
     from storage.kernels.search import Scored
 
-BETWEEN_PARTS: Final = " / "
+PATH_SEPARATOR: Final = " / "
 """Separator of entity, aspect (topic), group (subtopic) and key (name) in the path of a claim."""
-LEAST_MATCH: Final = 0.2
+MIN_PATH_MATCH: Final = 0.2
 """Minimum match between a query and a claim's path, 0 to 1; lower matches are ignored."""
 UNSTATED_IMPORTANCE: Final = 0.5
 """A claim that was given no importance or confidence is stored with 0, and ranks with this."""
@@ -87,9 +87,22 @@ class RecallHit:
 def scored_hit(memory: Resident, scored: Scored, tier: str) -> RecallHit:
     """The hit for a row that the compiled search has ranked."""
     _, _, (score, cosine, words, coverage), signals, context = scored
-    source = Source.VECTOR if not words else Source.HYBRID if cosine else Source.TEXT
+    if not words:
+        source = Source.VECTOR
+    elif cosine:
+        source = Source.HYBRID
+    else:
+        source = Source.TEXT
     return RecallHit(
-        memory, score, source, tier, cosine, words, None, "", (), signals, context, coverage
+        memory,
+        score,
+        source,
+        tier,
+        cosine,
+        words,
+        signals=signals,
+        context=context,
+        coverage=coverage,
     )
 
 
@@ -112,7 +125,7 @@ def path_matcher(
     def match(path: str) -> float:
         if not (path and total):
             return 0.0
-        found = frozenset[int]().union(*map(words_in, path.split(BETWEEN_PARTS)))
+        found = frozenset[int]().union(*map(words_in, path.split(PATH_SEPARATOR)))
         return sum(rarity[at] for at in found) / total
 
     return match
@@ -124,7 +137,7 @@ def claim_score(cosine: float, importance: float, match: float, weight: float) -
     "Rufus" answers the question for the name of Ada's dog by its path alone: Ada, pets, dog name.
     """
     near = (1 - weight) * cosine + weight * (importance or UNSTATED_IMPORTANCE)
-    return max(near, match) if match >= LEAST_MATCH else near
+    return max(near, match) if match >= MIN_PATH_MATCH else near
 
 
 def best_of(from_graph: Sequence[bool], limit: int) -> list[int]:

@@ -10,7 +10,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.cold.parts import BESIDES_USERS
+from storage.cold.parts import RIGHTS_WITHOUT_USERS
 from storage.filters import NO_FILTERS, Filters, passes, visible
 from storage.hot.access_mask import AccessMask, UserMask
 from storage.hot.residents import SOME_USER
@@ -42,11 +42,11 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     filters: Filters
     superseded: bool
     question: Question = NO_QUESTION
-    """Not read for a `fast` recall."""
+    """The words, speakers and dates of the query; empty for a `fast` recall."""
     degraded: tuple[str, ...] = ()
     """Says why `vector` is all zeros, if the embedder failed."""
     all_matches: bool = False
-    """See `RecallQuery`, also for the next two."""
+    """This field and the next two are copied from `RecallQuery`."""
     hidden_turns: HiddenTurns | None = None
     is_for_chat: bool = False
     writes: int | None = None
@@ -73,10 +73,10 @@ class ResidentFilter:
 
     __slots__ = ("_filters", "_now_ms", "_reader", "_superseded")
 
-    def __init__(self, search: PreparedQuery, now_ms: int) -> None:
-        self._reader = search.viewer
-        self._filters = None if search.filters is NO_FILTERS else search.filters
-        self._superseded = search.superseded
+    def __init__(self, prepared: PreparedQuery, now_ms: int) -> None:
+        self._reader = prepared.viewer
+        self._filters = None if prepared.filters is NO_FILTERS else prepared.filters
+        self._superseded = prepared.superseded
         self._now_ms = now_ms
 
     def __call__(self, memory: Resident) -> bool:
@@ -98,27 +98,35 @@ class AccessMasks:
         self._pairs: dict[object, tuple[AccessMask, AccessMask]] = {}
         """The general and the personal mask, which all users of a viewer share."""
 
-    def of(self, search: PreparedQuery) -> AccessMask:
+    def of(self, prepared: PreparedQuery) -> AccessMask:
         """The mask for the viewer of a query."""
-        viewer = search.viewer
+        viewer = prepared.viewer
         if viewer.user_id is None:
-            return self._of(search, viewer)
-        key = BESIDES_USERS(viewer), viewer.users.general, search.superseded, search.filters.agents
+            return self._cached_mask(prepared, viewer)
+        key = (
+            RIGHTS_WITHOUT_USERS(viewer),
+            viewer.users.general,
+            prepared.superseded,
+            prepared.filters.agents,
+        )
         pair = self._pairs.get(key)
         if pair is None:
             general = replace(viewer, users=UserView(general=viewer.users.general))
             personal = replace(viewer, users=UserView(SOME_USER, general=False))
-            pair = self._pairs[key] = self._of(search, general), self._of(search, personal)
+            pair = self._pairs[key] = (
+                self._cached_mask(prepared, general),
+                self._cached_mask(prepared, personal),
+            )
         return UserMask(*pair, viewer.user_id)
 
-    def _of(self, search: PreparedQuery, viewer: Viewer) -> AccessMask:
-        rights = viewer, search.superseded, search.filters.agents
+    def _cached_mask(self, prepared: PreparedQuery, viewer: Viewer) -> AccessMask:
+        rights = viewer, prepared.superseded, prepared.filters.agents
         mask = self._masks.get(rights)
         if mask is None:
             if len(self._masks) >= MAX_MASKS:
                 self._masks.clear()
                 self._pairs.clear()
-            filters = Filters(agents=search.filters.agents)
-            plain = msgspec.structs.replace(search, viewer=viewer, filters=filters)
+            filters = Filters(agents=prepared.filters.agents)
+            plain = msgspec.structs.replace(prepared, viewer=viewer, filters=filters)
             mask = self._masks[rights] = AccessMask(ResidentFilter(plain, 0))
         return mask

@@ -54,11 +54,11 @@ class RecallQuery(msgspec.Struct, frozen=True, eq=False):
     session: str | None = None
     """The key of the session whose checkpoint starts a traversal if the query names no entity."""
     all_matches: bool = False
-    """Whether it wants every text like the query, and no other: no folding and no `link`."""
+    """Return every similar text and no others: rewordings are not folded, nor names followed."""
     hidden_turns: HiddenTurns | None = None
     """Turns that cannot be hits on this node, because the caller's model already has them."""
     is_for_chat: bool = False
-    """Whether it serves a context that weighs the whole history itself, in RAM or cold."""
+    """Whether the hits are for a chat's context, which also considers every turn by itself."""
 
     @property
     def as_of(self) -> datetime | None:
@@ -87,7 +87,7 @@ async def prepare(
     answered by words, unless it is `fast`: then this raises what the embedder raises.
     """
     text = check_query(query)
-    search = PreparedQuery(
+    prepared = PreparedQuery(
         _NO_VECTOR if query.vector is None else client_vector(context.embedder, query.vector),
         query.limit,
         context.agents.viewer(query.agent),
@@ -99,27 +99,31 @@ async def prepare(
         writes=None if query.fast else context.db.writes,
     )
     if text and not query.fast:
-        search = read_question(context, search, text, query.now, speakers)
+        prepared = read_question(context, prepared, text, query.now, speakers)
     if query.vector is not None:
-        return search
+        return prepared
     if query.fast:
-        return msgspec.structs.replace(search, vector=(await embed_queries(context, [text]))[0])
+        vectors = await embed_queries(context, [text])
+        return msgspec.structs.replace(prepared, vector=vectors[0])
     reason = "deadline"
     try:
         with trio.move_on_after(EMBEDDING_DEADLINE_S):
-            return msgspec.structs.replace(search, vector=await _vector(context, search.question))
+            vector = await _embed_question(context, prepared.question)
+            return msgspec.structs.replace(prepared, vector=vector)
     except (EmbeddingFailed, EmbeddingUnavailable) as error:
         reason = error.code
     except TextsRefused:
         reason = "refused"
     zeros = np.zeros(context.embedder.dimension, np.float32)
-    return msgspec.structs.replace(search, vector=zeros, degraded=(f"embed: {reason}",))
+    return msgspec.structs.replace(prepared, vector=zeros, degraded=(f"embed: {reason}",))
 
 
-async def _vector(context: SearchContext, question: Question) -> NDArray[np.float32]:
-    """The vector of its topic, mixed with that of the text around it if that is long."""
-    topic = question.topic or question.text
-    vectors = await embed_queries(context, [topic, question.text][: 1 + bool(question.background)])
+async def _embed_question(context: SearchContext, question: Question) -> NDArray[np.float32]:
+    """Embed a question's topic. In a long prompt, the rest of the text has a small share too."""
+    texts = [question.topic or question.text]
+    if question.background:
+        texts.append(question.text)
+    vectors = await embed_queries(context, texts)
     unit: NDArray[np.float32] = vectors[0]
     if question.background:
         unit = unit + question.background * vectors[1]
@@ -129,22 +133,22 @@ async def _vector(context: SearchContext, question: Question) -> NDArray[np.floa
 
 def read_question(
     context: SearchContext,
-    search: PreparedQuery,
+    prepared: PreparedQuery,
     text: str,
     now: datetime | None,
     speakers: Collection[str] = (),
 ) -> PreparedQuery:
     """The query with its `question`; it can name only speakers whose memories the viewer sees."""
     residency = context.residency
-    mask = context.masks.of(search)
+    mask = context.masks.of(prepared)
     others = among(speakers)
     question = understand(
         text,
-        now or search.as_of or context.now(),
+        now or prepared.as_of or context.now(),
         lambda words: [*residency.graph.searcher.speakers(words, mask), *others(words)],
         {*residency.words.languages, *context.cold.index.languages},
     )
-    return msgspec.structs.replace(search, question=question)
+    return msgspec.structs.replace(prepared, question=question)
 
 
 async def embed_queries(context: SearchContext, texts: Sequence[str]) -> NDArray[np.float32]:

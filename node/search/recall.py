@@ -1,11 +1,24 @@
-"""A recall, from a query to its final hits."""
+"""A recall on this node, from a query to its final hits.
+
+A default recall takes these steps, each of which calls the next:
+
+    recall                           prepares the query, and counts the accesses
+    _recall_by_all_signals           adds the knowledge graph and the reranker
+    _search_with_cold_speakers       recognises speakers whose memories are not in RAM
+    _rank_and_order                  applies the rules of `final_order.py`
+    Search.rank_all_tiers            falls back on PostgreSQL if the cold index is not usable
+    Search._rank_tables              builds the kernel's query, and turns its rows into hits
+    Finder.find_checked              reads cold texts, and retries without rejected rows
+    Finder._run_inline_or_in_thread  keeps slow filters off the event loop
+    Finder._run_under_lock           calls `storage.kernels.search.rank`
+"""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
@@ -17,7 +30,7 @@ from node.search.final_order import FinalHits, current_first, final_hits
 from node.search.hits import RecallHit
 from node.search.prepared_query import PreparedQuery
 from node.search.query import RecallQuery, degraded_searches, now_ms, prepare, read_question
-from node.search.ranked import Search, SearchResult, by_vector
+from node.search.ranked import Search, SearchResult, nearest_hits
 from node.search.ranking.recency import ranked_depth
 from node.search.reranking import rerank
 from node.search.stages import Stage, Stages
@@ -29,18 +42,18 @@ from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memory import memory_lists
 from storage.text.question import Question
 
-DEEPER: Final = 40
+EXTRA_HITS_AFTER_FOLDING: Final = 40
 """Further hits that are ranked when rewordings took the places of other facts."""
 GRAPH_DEADLINE: Final = "graph: deadline"
 
 
 @dataclass(frozen=True, slots=True)
 class RecallResult:
-    """Hits by descending score. `stages` and `search` are ignored in comparisons."""
+    """Hits by descending score. `stages` and `prepared` are ignored in comparisons."""
 
     hits: tuple[RecallHit, ...]
     degraded: tuple[str, ...] = ()
-    """`search: reason` for each search that failed or timed out."""
+    """An entry such as `cold: deadline` for each stage that failed or timed out."""
     weak: bool = False
     """Whether there are matches, all with a score below `min_score`."""
     walk: tuple[WalkedClaim, ...] = ()
@@ -48,7 +61,7 @@ class RecallResult:
     mesh: MeshAnswer | None = None
     """The peers queried, for a recall that also searches other nodes."""
     stages: tuple[Stage, ...] = field(default=(), compare=False)
-    search: PreparedQuery | None = field(default=None, compare=False)
+    prepared: PreparedQuery | None = field(default=None, compare=False)
     """The query as it was read and embedded; None for a `fast` recall."""
 
     @property
@@ -57,25 +70,34 @@ class RecallResult:
         return [each for each in self.walk if each.kind == "constraint"]
 
 
+class _Searched(NamedTuple):
+    """What the search by meaning and words has produced."""
+
+    prepared: PreparedQuery
+    found: SearchResult
+    hits: list[RecallHit]
+    """The best hits of `found`, in their final order."""
+
+
 async def recall(
     context: SearchContext, query: RecallQuery, *, with_reranker: bool = True
 ) -> RecallResult:
-    """The best hits for a query among the memories that its agent may see.
+    """Find the best hits for a query among the memories that its agent may see.
 
-    A search that fails or passes the deadline is named in `degraded`, the others still answer.
-    Memories deleted meanwhile are left out. Cold hits become resident. Raises InvalidInput, and for
-    a `fast` recall what the embedder raises.
+    A stage that fails or passes the deadline is named in `degraded`, and the other stages still
+    answer. Memories that are deleted meanwhile are left out, and cold hits are loaded into RAM.
+    Raises InvalidInput. A `fast` recall also raises the errors of the embedder.
     """
     started = time.perf_counter()
-    search = await prepare(context, query)
-    if query.fast:
-        result = await _nearest(context, search, started)
-    else:
-        result = await _answer(context, query, search, started, with_reranker)
-        context.residency.graph.note_recall_seconds(time.perf_counter() - started)
     residency = context.residency
+    prepared = await prepare(context, query)
+    if query.fast:
+        result = await _recall_by_vector(context, prepared, started)
+    else:
+        result = await _recall_by_all_signals(context, query, prepared, started, with_reranker)
+        residency.graph.note_recall_seconds(time.perf_counter() - started)
     if cold := [hit.memory for hit in result.hits if hit.tier == "cold"]:
-        # Loading a history costs more than the next prompts would save.
+        # A chat's turns stay cold: loading them costs more than the next prompts would save.
         residency.want(each.id for each in cold if not (query.is_for_chat and _is_turn(each)))
     residency.graph.touch([hit.memory.id for hit in result.hits], now_ms(context))
     return result
@@ -85,102 +107,133 @@ def _is_turn(memory: Resident) -> bool:
     return is_ordered(memory) and (memory.details or NO_DETAILS).who is not None
 
 
-async def _nearest(context: SearchContext, search: PreparedQuery, started: float) -> RecallResult:
-    """The answer of a `fast` recall."""
-    hits, is_complete = await by_vector(context, search)
-    good = tuple([hit for hit in hits if hit.score >= context.settings.min_score])
-    degraded = () if is_complete else degraded_searches(context) or (COLD_NOT_SEARCHED,)
+async def _recall_by_vector(
+    context: SearchContext, prepared: PreparedQuery, started: float
+) -> RecallResult:
+    """Answer a `fast` recall, which ranks by the cosine alone."""
+    nearest, is_complete = await nearest_hits(context, prepared)
+    hits = tuple([hit for hit in nearest if hit.score >= context.settings.min_score])
+    degraded: tuple[str, ...] = ()
+    if not is_complete:
+        degraded = degraded_searches(context) or (COLD_NOT_SEARCHED,)
     return RecallResult(
-        good,
-        (*degraded, *_catching_up(context, good)),
-        bool(hits) and not good,
-        stages=(Stage("hot", time.perf_counter() - started, len(good)),),
+        hits,
+        degraded=(*degraded, *_catching_up(context, hits)),
+        weak=bool(nearest) and not hits,
+        stages=(Stage("hot", time.perf_counter() - started, len(hits)),),
     )
 
 
-async def _answer(
+async def _recall_by_all_signals(
     context: SearchContext,
     query: RecallQuery,
-    search: PreparedQuery,
+    prepared: PreparedQuery,
     started: float,
     with_reranker: bool,
 ) -> RecallResult:
-    """The answer of any other recall."""
-    deadline_s = context.settings.recall_deadline_s
-    stages = Stages(trio.current_time() + min(deadline_s, query.deadline_s or deadline_s))
+    """Answer a default recall: search, add the claims of the knowledge graph, and rerank."""
+    longest_s = context.settings.recall_deadline_s
+    stages = Stages(trio.current_time() + min(longest_s, query.deadline_s or longest_s))
     if query.vector is None:
         stages.note("embed", time.perf_counter() - started, 1)
-    is_reranked = with_reranker and search.text and not query.all_matches
-    reranker = context.reranker if is_reranked else None
+    may_rerank = with_reranker and prepared.text and not query.all_matches
+    reranker = context.reranker if may_rerank else None
     limit = query.limit if reranker is None else max(query.limit, reranker.candidates)
-    if (walk := walk_of(context, query)) is None:
-        search, found, hits = await _hits(context, query, search, stages, limit)
+
+    walk = walk_of(context, query)
+    if walk is None:
+        searched = await _search_with_cold_speakers(context, query, prepared, stages, limit)
     else:
-        with ungrouped():
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(_walk, context, query, walk, stages)
-                # Claims can replace the best hits, and a share is reserved for the others.
-                search, found, hits = await _hits(context, query, search, stages, 2 * limit)
-        was_removed = context.residency.was_removed
-        hits = [hit for hit in hits if not was_removed(hit.memory.id)]
-        if walk.claims:
-            claimed = with_claims(context, search, limit, hits, walk.claims, found.weights)
-            hits = [*current_first(claimed, search.question, context.settings)]
-        hits = hits[:limit]
-    others = sum([each.seconds for each in stages.done.values() if each.name != "graph"])
-    stages.note("fuse", max(time.perf_counter() - started - others, 0.0), len(hits))
+        searched = await _search_and_walk_graph(context, query, prepared, stages, limit, walk)
+    prepared, found, hits = searched
+
+    # The walk runs beside the search, so its time is not subtracted.
+    timed_s = sum([stage.seconds for stage in stages.done.values() if stage.name != "graph"])
+    stages.note("fuse", max(time.perf_counter() - started - timed_s, 0.0), len(hits))
     result = RecallResult(
         tuple(hits),
-        (*search.degraded, *sorted(stages.degraded), *_catching_up(context, hits)),
-        not hits and found.has_any,
-        () if walk is None else tuple(walk.claims),
+        degraded=(*prepared.degraded, *sorted(stages.degraded), *_catching_up(context, hits)),
+        weak=not hits and found.has_candidates,
+        walk=() if walk is None else tuple(walk.claims),
         stages=tuple(stages.done.values()),
-        search=search,
+        prepared=prepared,
     )
     if reranker is not None:
-        result = await reranked(context, search.question, result, query.limit)
+        result = await reranked(context, prepared.question, result, query.limit)
     return result
 
 
-async def _hits(
-    context: SearchContext, query: RecallQuery, search: PreparedQuery, stages: Stages, limit: int
-) -> tuple[PreparedQuery, SearchResult, list[RecallHit]]:
-    """The best `limit` hits. The query is read again if it names a speaker of cold memories."""
-    if context.residency.has_cold and search.text:
-        speakers = await speakers_in_index(context, search, stages)
-        search = await _with_speakers(context, query, search, speakers) or search
-    searching = Search(context, search, stages)
-    found, hits = await _final(context, search, searching, limit)
-    if (speakers := searching.speakers_in_rows) and search.text:
-        if (reread := await _with_speakers(context, query, search, speakers)) is None:
-            return search, found, hits
-        search = reread
-        again = Stages(stages.deadline)
-        better = await _final(context, search, Search(context, search, again), limit)
-        if not again.degraded:
-            found, hits = better
-    return search, found, hits
+async def _search_and_walk_graph(
+    context: SearchContext,
+    query: RecallQuery,
+    prepared: PreparedQuery,
+    stages: Stages,
+    limit: int,
+    walk: GraphWalk,
+) -> _Searched:
+    """Search while the knowledge graph is traversed, and merge its claims into the hits."""
+    with ungrouped():
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_walk_graph, context, query, walk, stages)
+            # The best hits may turn out to be claims, and some places are reserved for other hits.
+            searched = await _search_with_cold_speakers(context, query, prepared, stages, 2 * limit)
+    prepared, found, hits = searched
+    hits = [hit for hit in hits if not context.residency.was_removed(hit.memory.id)]
+    if walk.claims:
+        merged = with_claims(context, prepared, limit, hits, walk.claims, found.weights)
+        hits = list(current_first(merged, prepared.question, context.settings))
+    return _Searched(prepared, found, hits[:limit])
 
 
-async def _final(
-    context: SearchContext, search: PreparedQuery, searching: Search, limit: int
-) -> tuple[SearchResult, list[RecallHit]]:
-    """The result of a search, and its best `limit` hits after the rules on wording."""
+async def _search_with_cold_speakers(
+    context: SearchContext, query: RecallQuery, prepared: PreparedQuery, stages: Stages, limit: int
+) -> _Searched:
+    """Search, and recognise speakers in the question even if none of their memories is in RAM.
 
-    def final(found: SearchResult) -> FinalHits:
-        fold = not search.all_matches and found.ranking is not None and found.ranking.may_fold
-        if search.is_for_chat and all(_is_turn(hit.memory) for hit in found.hits):
+    "What did Ann buy?" favours Ann's own turns only once Ann is known to be a speaker.
+    """
+    if context.residency.has_cold and prepared.text:
+        cold_speakers = await speakers_in_index(context, prepared, stages)
+        prepared = await _reread_with_speakers(context, query, prepared, cold_speakers) or prepared
+    search = Search(context, prepared, stages)
+    searched = await _rank_and_order(context, prepared, search, limit)
+
+    # Without the cold index, such speakers show up only in the rows that the search has read.
+    cold_speakers = search.speakers_in_rows
+    if not (cold_speakers and prepared.text):
+        return searched
+    reread = await _reread_with_speakers(context, query, prepared, cold_speakers)
+    if reread is None:
+        return searched
+    repeated_stages = Stages(stages.deadline)
+    search = Search(context, reread, repeated_stages)
+    repeated = await _rank_and_order(context, reread, search, limit)
+    if repeated_stages.degraded:
+        return searched._replace(prepared=reread)
+    return repeated
+
+
+async def _rank_and_order(
+    context: SearchContext, prepared: PreparedQuery, search: Search, limit: int
+) -> _Searched:
+    """Rank the memories, and put the best in their final order. Rank deeper if many hits fold."""
+
+    def ordered(found: SearchResult) -> FinalHits:
+        fold = not prepared.all_matches and found.ranking is not None and found.ranking.may_fold
+        if prepared.is_for_chat and all(_is_turn(hit.memory) for hit in found.hits):
             fold = False  # every turn is a candidate of the context, so none can crowd out another
         return final_hits(found.hits, found.question, context.settings, limit, fold=fold)
 
-    found = await searching.ranked(limit, ranked_depth(search.question, limit))
-    hits, has_room = final(found)
-    if has_room and (deeper := await searching.ranked(limit, limit + DEEPER)).hits:
-        return deeper, final(deeper).hits
-    return found, hits
+    found = await search.rank_all_tiers(limit, ranked_depth(prepared.question, limit))
+    hits, has_room = ordered(found)
+    if has_room:
+        deeper = await search.rank_all_tiers(limit, limit + EXTRA_HITS_AFTER_FOLDING)
+        if deeper.hits:
+            return _Searched(prepared, deeper, ordered(deeper).hits)
+    return _Searched(prepared, found, hits)
 
 
-async def _walk(
+async def _walk_graph(
     context: SearchContext, query: RecallQuery, walk: GraphWalk, stages: Stages
 ) -> None:
     """Traverse the knowledge graph. A walk that is cut short keeps its claims."""
@@ -205,7 +258,7 @@ async def reranked(
     started = trio.current_time()
     asked = question.topic if question.background else question.text
     hits, degraded = await rerank(context, context.reranker, asked, result.hits)
-    hits = good_hits(context, question, hits, limit)
+    hits = final_hits(hits, question, context.settings, limit).hits
     return replace(
         result,
         hits=tuple(hits),
@@ -216,32 +269,34 @@ async def reranked(
 
 
 def _catching_up(context: SearchContext, hits: Sequence[RecallHit]) -> tuple[str, ...]:
+    """The entry for `degraded` if a hit is a copy that its author may have deleted."""
     copies = [hit.memory for hit in hits if hit.memory.foreign]
     return (CATCHING_UP,) if any(map(context.is_unconfirmed, copies)) else ()
 
 
-async def _with_speakers(
-    context: SearchContext, query: RecallQuery, search: PreparedQuery, speakers: set[str]
+async def _reread_with_speakers(
+    context: SearchContext, query: RecallQuery, prepared: PreparedQuery, speakers: set[str]
 ) -> PreparedQuery | None:
-    """The query as it reads if these speakers are known too; None if it names none of them."""
-    if speakers <= search.question.speakers:
+    """Read the question again with more known speakers; None if it names none of them."""
+    if speakers <= prepared.question.speakers:
         return None
-    speakers = speakers | search.question.speakers
-    reread = read_question(context, search, search.text, query.now, speakers)
-    if reread.question.speakers == search.question.speakers:
+    speakers = speakers | prepared.question.speakers
+    reread = read_question(context, prepared, prepared.text, query.now, speakers)
+    if reread.question.speakers == prepared.question.speakers:
         return None
-    if reread.question.topic == search.question.topic:  # which is what the vector stands for
-        return reread
+    if reread.question.topic == prepared.question.topic:
+        return reread  # the vector stands for the topic, so it can stay
     return await prepare(context, query, speakers)
 
 
 async def with_neighbours(
     context: SearchContext, query: RecallQuery, found: RecallResult, distance: int
 ) -> RecallResult:
-    """An answer with the memories up to `distance` positions before and after each hit.
+    """Add to each hit the memories up to `distance` positions before and after it.
 
-    They are rows of this node that the agent may see, in the hit's scope. Of the other filters only
-    `metadata` applies, which can tell users apart; the rest would hide the context asked for.
+    The neighbours are rows of this node that the agent may see, in the hit's scope. Only the filter
+    on `metadata` applies to them, since metadata can tell users apart. Other filters would hide the
+    neighbours that the caller asked for.
     """
     memories = [hit.memory for hit in found.hits]
     if not any(map(is_ordered, memories)):
@@ -259,15 +314,9 @@ async def with_neighbours(
 
 
 async def search_only(
-    context: SearchContext, search: PreparedQuery, deadline_s: float
+    context: SearchContext, prepared: PreparedQuery, deadline_s: float
 ) -> list[RecallHit]:
     """The hits of `recall` without the knowledge graph, access counting or loading cold hits."""
-    searching = Search(context, search, Stages(trio.current_time() + deadline_s))
-    return (await _final(context, search, searching, search.wanted))[1]
-
-
-def good_hits(
-    context: SearchContext, question: Question, hits: Sequence[RecallHit], limit: int
-) -> list[RecallHit]:
-    """See `final_hits`."""
-    return final_hits(hits, question, context.settings, limit).hits
+    search = Search(context, prepared, Stages(trio.current_time() + deadline_s))
+    searched = await _rank_and_order(context, prepared, search, prepared.wanted)
+    return searched.hits

@@ -26,7 +26,7 @@ from storage.rows.maintenance.logged_recalls import LoggedRecall
 
 MAX_WAITING: Final = 1_000
 """Maximum recalls buffered for the next write; beyond it the oldest are dropped."""
-MAX_QUERY: Final = 2_000
+MAX_QUERY_CHARS: Final = 2_000
 """Maximum characters stored of a query."""
 
 
@@ -59,7 +59,7 @@ class RecallLog:
                 agent_id=agent.id,
                 project_id=agent.project_id,
                 user_id=agent.user_id,
-                query=normal_label(query, "query")[:MAX_QUERY],
+                query=normal_label(query, "query")[:MAX_QUERY_CHARS],
                 memory_ids=[hit.memory.id for hit in found.hits],
                 scores=[hit.score for hit in found.hits],
                 duration_ms=seconds * 1000,

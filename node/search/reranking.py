@@ -17,9 +17,9 @@ from node.search.ranking.signals import reranker_share
 from storage.model import NO_DETAILS
 from storage.row_table import is_ordered
 
-LOGITS: Final = 12.0
-"""The logits of models trained on MS MARCO lie between minus and plus this. Answers without the
-question's words lie near the lower end, so a square root spreads that end."""
+MAX_LOGIT: Final = 12.0
+"""Models trained on MS MARCO give logits from -12 to 12. Answers that lack the question's words are
+near the lower end, so a square root spreads that end."""
 
 
 async def rerank(
@@ -30,18 +30,20 @@ async def rerank(
     If the model is late or fails, the hits are returned as they are. Its order alone would be worse
     than the mix, since it knows nothing of speakers, dates and neighbours.
     """
-    read = hits[: reranker.candidates]
+    candidates = hits[: reranker.candidates]
     try:
         with trio.fail_after(reranker.deadline_s):
-            logits = await reranker.score(query, [_passage(hit) for hit in read])
+            logits = await reranker.score(query, [_passage(hit) for hit in candidates])
     except trio.TooSlowError:
         return hits, ("reranker: deadline",)
     except EmbeddingFailed as error:
         return hits, (f"reranker: {error.code}",)
-    judged = np.zeros(len(hits))
-    judged[: len(read)] = np.sqrt(np.clip((logits + LOGITS) / (2 * LOGITS), 0.0, 1.0))
-    turns = sum(is_ordered(hit.memory) for hit in read) / len(read)
-    share = reranker_share(context.settings.weights, turns)
+    model_scores = np.zeros(len(hits))
+    model_scores[: len(candidates)] = np.sqrt(
+        np.clip((logits + MAX_LOGIT) / (2 * MAX_LOGIT), 0.0, 1.0)
+    )
+    share_of_turns = sum(is_ordered(hit.memory) for hit in candidates) / len(candidates)
+    share = reranker_share(context.settings.weights, share_of_turns)
     mixed = [
         replace(
             hit,
@@ -49,7 +51,7 @@ async def rerank(
             signals={name: (1 - share) * part for name, part in hit.signals.items()}
             | {"reranker": added},
         )
-        for hit, added in zip(hits, (share * judged).tolist(), strict=True)
+        for hit, added in zip(hits, (share * model_scores).tolist(), strict=True)
     ]
     return sorted(mixed, key=lambda hit: -hit.score), ()
 

@@ -15,7 +15,7 @@ from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.ranking.reader import candidates_for, word_pool
 from storage.filters import Filters, readable_agents
-from storage.kernels.scores import REACH
+from storage.kernels.scores import WINDOW_REACH
 from storage.model import EPOCH, MemoryId, Resident, Viewer
 from storage.row_table import is_ordered
 from storage.rows.memory import memories
@@ -24,30 +24,30 @@ from storage.rows.search import cold_rows, full_text, neighbours
 from storage.users import GENERAL
 from storage.words.bm25 import term_weights
 
-NEAREST: Final = 40
-"""The nearest rows that are read if their speaker, date or neighbours may speak for them."""
+MIN_NEAREST_TURNS: Final = 40
+"""At least this many rows are read if a speaker, a date or neighbours may raise their scores."""
 
 
 class FoundRows:
-    """The rows that the searches of one query have found, as candidates beside the residents.
+    """Collects rows from PostgreSQL, which are then ranked together with the residents.
 
-    `residents` are the best hits among those alone, and `weights` the weights of the terms there.
+    `residents` are the best hits in RAM, and `weights` are the weights that the terms have there.
     """
 
     def __init__(
         self,
         context: SearchContext,
-        search: PreparedQuery,
+        prepared: PreparedQuery,
         residents: Sequence[Resident],
         weights: Mapping[str, float],
     ) -> None:
         self.memories: dict[MemoryId, Resident] = {}
         self.cosines: dict[MemoryId, float] = {}
         self._context = context
-        self._search = search
+        self._prepared = prepared
         self._residents = residents
         self._weights = weights
-        self._has_words = context.residency.has_words and not search.viewer.users.all_users
+        self._has_words = context.residency.has_words and not prepared.viewer.users.all_users
         """Whether RAM has the words of all residents that the viewer may see."""
         self._counts: Mapping[str, int] = {}
         self._total = 0
@@ -62,61 +62,67 @@ class FoundRows:
             added.append(row.memory.id)
         return added
 
-    async def nearest(self, limit: int) -> list[MemoryId]:
-        """Add the nearest rows. Without words, a note is a hit only if it is among `limit`."""
-        is_plain = self._search.question.is_plain and not any(map(is_ordered, self._residents[:1]))
-        return await self._nearest(self._search.filters, limit if is_plain else max(limit, NEAREST))
+    async def add_nearest(self, limit: int) -> list[MemoryId]:
+        """Add the nearest rows. `limit` rows are enough if only the cosine can raise a score."""
+        is_plain = self._prepared.question.is_plain and not any(
+            map(is_ordered, self._residents[:1])
+        )
+        return await self._add_nearest_with(
+            self._prepared.filters, limit if is_plain else max(limit, MIN_NEAREST_TURNS)
+        )
 
-    async def _nearest(self, filters: Filters, limit: int) -> list[MemoryId]:
+    async def _add_nearest_with(self, filters: Filters, limit: int) -> list[MemoryId]:
         """The nearest general rows, and the nearest of the user's, which are compared exactly."""
-        viewer = self._search.viewer
+        viewer = self._prepared.viewer
         rows: list[FoundRow] = []
         if viewer.users.general:
             rows += await self._nearest_general(replace(viewer, users=GENERAL), filters, limit)
         if viewer.users != GENERAL:
             own = replace(viewer, users=viewer.users._replace(general=False))
-            rows += await self._compared(own, filters, limit)
+            rows += await self._search_exactly(own, filters, limit)
         return self._add(rows)
 
     async def _nearest_general(
         self, viewer: Viewer, filters: Filters, limit: int
     ) -> Sequence[FoundRow]:
         context = self._context
-        search = self._search
+        prepared = self._prepared
         if not filters.has_other_filters:  # a scan of the vectors alone is several times as fast
-            general = msgspec.structs.replace(search, viewer=viewer, filters=filters)
+            general = msgspec.structs.replace(prepared, viewer=viewer, filters=filters)
             accept = ResidentFilter(general, now_ms(context))
             node_id = context.node.node_id
             agents = readable_agents(viewer, filters.agents)
             model = context.embedder.model_id
-            rows, is_all = await context.db.read(
-                cold_rows.nearest, search.vector, model, agents, 2 * limit
+            rows, has_read_all = await context.db.read(
+                cold_rows.nearest, prepared.vector, model, agents, 2 * limit
             )
             rows = [row for row in rows if accept(Resident.of(row.memory, node_id))]
-            if is_all or len(rows) >= limit:
+            if has_read_all or len(rows) >= limit:
                 return rows[:limit]
-        return await self._compared(viewer, filters, limit)
+        return await self._search_exactly(viewer, filters, limit)
 
-    async def _compared(self, viewer: Viewer, filters: Filters, limit: int) -> Sequence[FoundRow]:
+    async def _search_exactly(
+        self, viewer: Viewer, filters: Filters, limit: int
+    ) -> Sequence[FoundRow]:
         context = self._context
-        search = self._search
+        prepared = self._prepared
         return await context.db.read(
             memories.search_vectors,
-            search.vector,
+            prepared.vector,
             context.embedder.model_id,
             viewer,
             context.now(),
             limit=limit,
             filters=filters,
-            superseded=search.superseded,
+            superseded=prepared.superseded,
         )
 
-    async def matching(self) -> list[MemoryId]:
+    async def add_word_matches(self) -> list[MemoryId]:
         """Add the rows that match by words, and count the rows with each term."""
         context = self._context
-        search = self._search
-        viewer = search.viewer
-        filters = search.filters
+        prepared = self._prepared
+        viewer = prepared.viewer
+        filters = prepared.filters
         db = context.db
         if viewer.user_id is None:
             total = await db.read(cold_rows.count, readable_agents(viewer, filters.agents))
@@ -126,16 +132,16 @@ class FoundRows:
         rows, counts = await read(
             full_text.search,
             self._weights,
-            search.vector,
+            prepared.vector,
             context.embedder.model_id,
             viewer,
             context.now(),
-            limit=candidates_for(search, context.settings),
+            limit=candidates_for(prepared, context.settings),
             alpha=context.settings.alpha,
             cap=context.settings.word_candidates,
             pool=word_pool(total),
             filters=filters,
-            superseded=search.superseded,
+            superseded=prepared.superseded,
             resident=context.residency.graph if self._has_words else (),
         )
         if not filters.has_other_filters:
@@ -148,28 +154,29 @@ class FoundRows:
 
         PostgreSQL counts only up to a cap. The count of a more frequent term is extrapolated.
         """
-        words = self._search.question.words
+        words = self._prepared.question.words
         cap = self._context.settings.word_candidates
         if not self._counts:
             return term_weights(words, counts, total)
-        rows = [
-            self._counts[term]
-            if self._counts.get(term, cap) < cap
-            else max(self._counts.get(term, 0), count * self._total // max(total, 1))
-            for term, count in zip(chain(*words), counts, strict=True)
-        ]
-        return term_weights(words, rows, self._total)
+        row_counts = []
+        for term, count_in_ram in zip(chain(*words), counts, strict=True):
+            counted = self._counts.get(term)
+            if counted is None or counted >= cap:
+                extrapolated = count_in_ram * self._total // max(total, 1)
+                counted = max(counted or 0, extrapolated)
+            row_counts.append(counted)
+        return term_weights(words, row_counts, self._total)
 
     @property
     def has_period_or_speaker(self) -> bool:
-        question = self._search.question
+        question = self._prepared.question
         is_named = question.periods or question.speakers
-        return bool(is_named and question.words) and self._search.has_vector
+        return bool(is_named and question.words) and self._prepared.has_vector
 
-    async def of_period_or_speaker(self, limit: int) -> list[MemoryId]:
+    async def add_by_period_or_speaker(self, limit: int) -> list[MemoryId]:
         """Add the nearest rows of each period that the question names, and of its speakers."""
-        question = self._search.question
-        filters = self._search.filters
+        question = self._prepared.question
+        filters = self._prepared.filters
         known = (*self._residents, *self.memories.values())
         anchored = question.anchored(each.created_ms for each in known)
         wanted = []
@@ -181,24 +188,24 @@ class FoundRows:
             wanted.append(replace(filters, since=since, until=until))
         if speakers := question.speakers & (filters.who or question.speakers):
             wanted.append(replace(filters, who=speakers))
-        return [found for each in wanted for found in await self._nearest(each, limit)]
+        return [found for each in wanted for found in await self._add_nearest_with(each, limit)]
 
-    async def around(self, seeds: Sequence[Resident]) -> list[MemoryId]:
+    async def add_neighbours(self, seeds: Sequence[Resident]) -> list[MemoryId]:
         """Add the rows next to `seeds` in their sequences."""
         context = self._context
-        search = self._search
+        prepared = self._prepared
         rows = await context.db.read_committed(
             neighbours.around,
             seeds,
-            REACH,
-            search.vector,
+            WINDOW_REACH,
+            prepared.vector,
             context.embedder.model_id,
-            search.viewer,
+            prepared.viewer,
             context.now(),
-            superseded=search.superseded or search.as_of is not None,
+            superseded=prepared.superseded or prepared.as_of is not None,
             known=[*self.memories],
         )
-        accept = ResidentFilter(search, now_ms(context))
+        accept = ResidentFilter(prepared, now_ms(context))
         node_id = context.node.node_id
         return self._add(row for row in rows if accept(Resident.of(row.memory, node_id)))
 

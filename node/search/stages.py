@@ -18,10 +18,18 @@ class Stage(msgspec.Struct, frozen=True):
     """One step of a recall."""
 
     name: str
-    """`embed`; `hot` and `words`, the searches by vector and by words; `scan`, their share in the
-    cold index, and `cold`, the fetch of its finalists; without the index `cold` and `text`,
-    searches in PostgreSQL, then `period` and `around`, rows of the named period or speaker and next
-    to good candidates; `graph`; `fuse`; `rerank`."""
+    """One of these:
+
+    embed         embedding the query
+    hot, words    the searches by vector and by words
+    scan          the share of those searches in the cold index
+    cold          reading cold texts, or without the cold index, a vector search in PostgreSQL
+    text          without the cold index, a full-text search in PostgreSQL
+    period        without the cold index, the rows of the named period or speaker
+    around        without the cold index, the turns next to good candidates
+    graph         the traversal of the knowledge graph
+    fuse, rerank  putting the hits in order, and the optional reranker
+    """
     seconds: float
     count: int
     """Number of candidates found."""
@@ -49,9 +57,10 @@ class Stages:
     async def attempt(
         self, name: str, work: Callable[[], Awaitable[S]], *, is_timed: bool = True
     ) -> S | None:
-        """What a step has found; None if it is late or fails. Raises what no retry would mend.
+        """Run a step until the deadline; None if the step is late or fails with a retryable error.
 
-        Unless `is_timed`, the caller records a step that succeeds.
+        Other errors are raised. Without `is_timed`, the caller records the time of a successful
+        step.
         """
         started = time.perf_counter()
         reason = "deadline"

@@ -32,7 +32,7 @@ from storage.rows.knowledge.graph_walk import (
 from storage.text.entity_names import canonical, names_in
 from storage.text.terms import query_words
 
-FOLDERS: Final = 2
+MATCHED_FOLDERS: Final = 2
 """Number of trailing path components that are matched against project names."""
 MIN_FOLDER_CHARS: Final = 2
 HINT_SCORE: Final = 0.75
@@ -111,7 +111,9 @@ def walk_from(
 def folder_names(path: str) -> list[str]:
     """The names of the last two folders of a path, in the form in which names are compared."""
     parts = [canonical(each) for each in _SEPARATOR.split(path) if each]
-    return [*dict.fromkeys(part for part in parts[-FOLDERS:] if len(part) >= MIN_FOLDER_CHARS)]
+    return [
+        *dict.fromkeys(part for part in parts[-MATCHED_FOLDERS:] if len(part) >= MIN_FOLDER_CHARS)
+    ]
 
 
 def walk_of(context: SearchContext, query: RecallQuery) -> GraphWalk | None:
@@ -125,7 +127,7 @@ def walk_of(context: SearchContext, query: RecallQuery) -> GraphWalk | None:
 
 def with_claims(
     context: SearchContext,
-    search: PreparedQuery,
+    prepared: PreparedQuery,
     limit: int,
     ranked: Sequence[RecallHit],
     claims: Sequence[WalkedClaim],
@@ -137,12 +139,12 @@ def with_claims(
     """
     lookup = context.residency.graph.lookup
     settings = context.settings
-    accept = ResidentFilter(search, now_ms(context))
+    accept = ResidentFilter(prepared, now_ms(context))
     hits = {hit.memory.id: hit for hit in ranked}
     labels = np.array(lookup.labels([claim.id for claim in claims]), np.int64)
-    near = lookup.near_cosines(labels, search.vector).tolist()
+    near = lookup.near_cosines(labels, prepared.vector).tolist()
     # A claim's path is its entity, topic, subtopic and name.
-    match = path_matcher(search.question.words, weights)
+    match = path_matcher(prepared.question.words, weights)
     for claim, memory, estimated in zip(claims, lookup.records(labels), near, strict=True):
         if memory is None or not accept(memory):
             continue

@@ -1,4 +1,8 @@
-"""The memories that one context chooses from, as columns. No IO."""
+"""The memories that one context chooses from, as columns. No IO.
+
+A candidate is known by its index in the columns, and `Places` is an array of such indexes. Most
+candidates are never read, which means that their texts are not fetched.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from storage.model import MemoryId, Resident, Viewer
 from storage.rows.memory.sessions import Session
 from storage.rows.memory.standing import MOST_STATEMENTS
 from storage.text.question import Words
-from storage.text.quotes import ANSWER, GAP, closing_question, is_short
+from storage.text.quotes import GAP, MAX_ANSWER_CHARS, closing_question, is_short
 from storage.text.traits import LENGTH
 
 Floats: TypeAlias = NDArray[np.float32]
@@ -22,6 +26,7 @@ Places: TypeAlias = NDArray[np.intp]
 Mask: TypeAlias = NDArray[np.bool_]
 
 NONE: Final = -1
+"""The index of a candidate that does not exist."""
 
 
 def places_in(values: NDArray[Any]) -> Places:
@@ -40,7 +45,7 @@ class Columns(NamedTuple):
     memories: Sequence[Resident | MemoryId]
     """A memory whose text is only in PostgreSQL is known by its id."""
     is_given: Mask
-    """The hits and the claims."""
+    """Marks the hits of recalls and the claims, whose records the context already has."""
     rows: Mapping[str, NDArray[Any]]
     """The columns of `storage/row_table.py`, by name."""
     codes: NDArray[np.int8]
@@ -49,7 +54,7 @@ class Columns(NamedTuple):
     words_held: Mapping[Words, Mask]
     """For the words of each question, a matrix with a row for each word."""
 
-    def taken(self, places: Places) -> Columns:
+    def subset(self, places: Places) -> Columns:
         """The columns of the memories at these places."""
         return Columns(
             [self.memories[at] for at in places],
@@ -78,28 +83,30 @@ class Candidates:
         self.count = len(columns.memories)
         rows = columns.rows
         traits = rows["traits"]
-        of_user = self._meeting(filter_columns.HAS_USER.one_of([viewer.user_id is not None]))
-        self.is_own: Mask = of_user & self._meeting(filter_columns.AGENT.one_of([viewer.agent_id]))
+        of_user = self._rows_meeting(filter_columns.HAS_USER.one_of([viewer.user_id is not None]))
+        self.is_own: Mask = of_user & self._rows_meeting(
+            filter_columns.AGENT.one_of([viewer.agent_id])
+        )
         self.is_turn: Mask = (rows["speakers"] != 0) & (rows["sequences"] != 0)
         self.is_history: Mask = self.is_own & self.is_turn if viewer.user_id is None else of_user
         self.is_pinned: Mask = traits & row_table.PINNED > 0
         self.by_user: Mask = of_user & (traits & row_table.OWN_WORDS > 0)
         self.ends_in_question: Mask = traits & row_table.ENDS_IN_QUESTION > 0
         self.lengths: Places = (traits & LENGTH).astype(np.intp)
-        self.weights: Places = row_table.standing_weights(traits).astype(np.intp)
-        """The `weight_of` the statements of each, or 0."""
+        self.statement_weights: Places = row_table.standing_weights(traits).astype(np.intp)
+        """How much each memory's standing statements, such as "I am vegan", matter; 0 for none."""
 
         given_places = places_in(columns.is_given).tolist()
         self.applies_here = np.ones(self.count, np.bool_)
         """False for the memories of other repositories."""
         if repository is not None:
-            self.applies_here = self._meeting(filter_columns.applies_in(repository))
+            self.applies_here = self._rows_meeting(filter_columns.applies_in(repository))
             self.applies_here[given_places] = True
         self.previous, self.following = self._neighbours()
         """The indexes of the neighbouring turns, or NONE."""
         is_asking = self.ends_in_question & ~self.by_user
         follows_question = is_asking[self.previous] & (self.previous != NONE)
-        self.is_answer: Mask = self.by_user & (self.lengths <= ANSWER) & follows_question
+        self.is_answer: Mask = self.by_user & (self.lengths <= MAX_ANSWER_CHARS) & follows_question
         """The short turns of a user that follow a question."""
 
         self.memories: dict[int, Resident] = {}
@@ -112,18 +119,18 @@ class Candidates:
         """Sorts the memories by time. A given one that was stated again counts from then on."""
         for at, memory in self.memories.items():
             if memory.details is not None and memory.details.restated_ms is not None:
-                self.stated_order[at] = (
-                    rows["created"].searchsorted(memory.stated_ms, "right") - 0.5
-                )
+                first_later = rows["created"].searchsorted(memory.stated_ms, "right")
+                self.stated_order[at] = first_later - 0.5
         self.has_statement = self._newest_statements()
-        """Those that are in the profile if their statements say so."""
+        """Marks the memories whose statements are considered for the profile."""
 
-    def _meeting(self, condition: Condition) -> Mask:
+    def _rows_meeting(self, condition: Condition) -> Mask:
         return condition.among(self.columns.rows[condition.column])
 
     def _neighbours(self) -> tuple[Places, Places]:
         sequences = self.columns.rows["sequences"]
-        keys = sequences + self.columns.rows["positions"]  # a label is a hash, and so is that sum
+        # A sequence label is a hash, so only neighbouring turns have consecutive keys.
+        keys = sequences + self.columns.rows["positions"]
         turns = places_in((sequences != 0) & self.applies_here)
         turns = turns[keys[turns].argsort(kind="stable")]
         earlier = turns[:-1]
@@ -136,13 +143,18 @@ class Candidates:
         return previous, following
 
     def _newest_statements(self) -> Mask:
-        """The newest of each weight, and the given ones. Other repositories are counted apart."""
-        found = self.is_own & (self.weights > 0) & (self.applies_here | self.by_user)
-        counts = np.bincount(self.weights[found], minlength=max(MOST_STATEMENTS) + 1)
+        """Mark the newest statements of each weight, and those of the given memories.
+
+        Statements from other repositories have their own limits.
+        """
+        found = self.is_own & (self.statement_weights > 0) & (self.applies_here | self.by_user)
+        counts = np.bincount(self.statement_weights[found], minlength=max(MOST_STATEMENTS) + 1)
         for weight, most in MOST_STATEMENTS.items():
             if counts[weight] > most:
                 for is_in_group in (self.applies_here, ~self.applies_here):
-                    older = places_in(found & is_in_group & (self.weights == weight))[:-most]
+                    older = places_in(found & is_in_group & (self.statement_weights == weight))[
+                        :-most
+                    ]
                     found[older] = self.is_read[older]
         return found
 
@@ -158,7 +170,7 @@ class Candidates:
         )
 
     def read_among(self, mask: Mask) -> list[int]:
-        """The indexes of those that were read, in their order."""
+        """The ascending indexes of the marked candidates that were read."""
         places: list[int] = places_in(mask & self.is_read).tolist()
         return places
 
@@ -172,7 +184,7 @@ class Candidates:
         other: int = self.following.item(at)
         return other if other in self.memories else NONE
 
-    def beside(self, values: Floats) -> Floats:
+    def of_better_neighbour(self, values: Floats) -> Floats:
         """For each memory the value of the better neighbouring turn, or 0 if that is more."""
         padded = np.zeros(self.count + 1, np.float32)  # NONE is the index of the last
         np.maximum(values, 0, out=padded[:-1])
@@ -186,19 +198,22 @@ class Candidates:
         rows = self.columns.rows
         label = row_table.sequence_label(session.agent_id, session.user_id, session.key)
         found: Mask = (rows["sequences"] == label) & (rows["positions"] >= session.summarised_to)
-        has_key = self._meeting(filter_columns.SEQUENCE.one_of([session.key]))
+        has_key = self._rows_meeting(filter_columns.SEQUENCE.one_of([session.key]))
         found |= has_key & (rows["sequences"] == 0) & self.is_own & ~self.by_user
         return found
 
     def exchanges_of(self, ids: Container[MemoryId]) -> Mask:
-        """The answers among these memories, and their questions, which may ask for a secret."""
+        """Mark the short answers among these memories, and the questions before them.
+
+        Only "What is your PIN?" shows that the answer "4711" is a secret.
+        """
         found = np.zeros(self.count, np.bool_)
         for at in places_in(self.is_answer):
             found[at] = id_of(self.columns.memories[at]) in ids
         found[self.previous[found]] = True
         return found
 
-    def likenesses(self, places: Places) -> Places:
+    def fingerprints(self, places: Places) -> Places:
         """A number for each place, which is the same for equal texts of one speaker."""
         rows = self.columns.rows
         keys = rows["wordings"][places].view(np.int64) + rows["speakers"][places]
@@ -216,7 +231,8 @@ class Candidates:
             return None
         if self._questions[at] is None:
             text = self.memories[self.before(at)].content
-            self._questions[at] = text[slice(*closing_question(text) or (0, len(text)))]
+            span = closing_question(text)
+            self._questions[at] = text[span.start : span.end] if span else text
         return self._questions[at]
 
     def quoted_question(self, at: int) -> str:

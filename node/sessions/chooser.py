@@ -8,37 +8,39 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from node.search.ranking.periods import DAY_MS
 from node.sessions.candidates import NONE, Mask, Places, places_in
 from node.sessions.entries import Entries
-from node.sessions.offers import ASKED_FOR, UPDATED, Offers
+from node.sessions.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, Offers
 from node.sessions.packing import Entry, Packing, Section
 from node.sessions.passage_options import PassageOptions
 from node.sessions.profile import Profile, Standing
 from node.sessions.repeats import Repeats
 from node.sessions.secret_texts import has_secret
 from node.sessions.small_talk import is_pleasantry
-from node.sessions.tokens import estimate
-from node.sessions.values import LEAST_CHARS
+from node.sessions.tokens import estimate_entry_tokens
+from node.sessions.values import MIN_COUNTED_CHARS
 from storage.model import NO_DETAILS, Memory, Resident
 from storage.text.quotes import is_short
 from storage.text.standing import EXAMINED
 
-DOCUMENT: Final = 100
-"""Characters from which a general memory loses no value by its length. It is seldom a short fact,
-and the floor has shown it to be relevant."""
+MAX_GENERAL_COUNTED_CHARS: Final = 100
+"""A general memory is valued as if it had at most this length. It is seldom a short fact, and it
+has already passed the relevance floor."""
 GENERAL_SHARE: Final = 1 / 4
-"""Of the budget, for general memories that compete with a history. The best one may take half."""
-LONGEST_QUOTATION: Final = 2_000
-"""Characters that a text can hope to free by replacing a quotation from it."""
+"""The share of the budget within which general memories compete with a user's history. The best
+general memory alone may take up to half of the budget."""
+MAX_QUOTATION_CHARS: Final = 2_000
+"""The most room that a whole text can free by replacing a quotation from it."""
 
 
 class Options(NamedTuple):
     """What a context can choose from. The lists have an entry for each option."""
 
     places: list[int]
-    """The index of its candidate."""
+    """The index of the option's candidate."""
     texts: list[str]
-    """That one's whole text, a passage, or the profile's quotation from it."""
+    """The candidate's whole text, a passage from it, or the profile's quotation from it."""
     weights: list[int]
     choices: dict[int, int]
     """See `PassageOptions.choices`."""
@@ -51,7 +53,8 @@ class Chooser:
         self._entries = entries
         self._offers = offers
         self._candidates = offers.candidates
-        self._wanted = wanted = offers.wanted
+        wanted = offers.wanted
+        self._wanted = wanted
         is_dated = wanted.is_for_assistant and bool(wanted.exclude)  # by an earlier context
         self.packing = Packing(wanted.max_tokens, wanted.now, with_date=not is_dated)
         listed = profile.items() if "profile" in wanted.sections else ()
@@ -65,20 +68,22 @@ class Chooser:
         return has_secret(memory.content[:EXAMINED], question)
 
     def options(self, with_passage: Collection[int]) -> Options:
-        """By descending value, except that general memories beyond their share come last.
+        """List the options by descending value; general memories beyond their share come last.
 
-        Of the long texts that match the prompt, only those `with_passage` get one.
+        Of the long texts that match the prompt, only those in `with_passage` get a passage.
         """
         candidates = self._candidates
-        quoted = self._quoted()
-        whole = self._whole()
-        found = PassageOptions(candidates, {*whole}, {at: x.text for at, x in quoted.items()})
-        ending = self._ending()
+        quoted = self._profile_by_candidate()
+        whole = self._whole_texts()
+        passage_options = PassageOptions(
+            candidates, {*whole}, {at: each.text for at, each in quoted.items()}
+        )
+        ending = self._substantial_last_turns()
         for matches in self._offers.matches:
-            found.add_matches(matches, with_passage)
+            passage_options.add_matches(matches, with_passage)
         for at in ending:
-            found.add_ending(at)
-        passages = found.passages
+            passage_options.add_ending(at)
+        passages = passage_options.passages
 
         places = np.array([*quoted, *passages, *whole], np.intp)
         texts = [each.text for each in quoted.values()]
@@ -94,23 +99,27 @@ class Chooser:
         is_general[of_profile] = self._wanted.is_for_assistant
         lengths = np.fromiter(map(len, texts), np.intp, len(texts))
         lengths[of_passages] = [
-            0 if at in ending[:1] else len(x.text) for at, x in passages.items()
+            0 if at in ending[:1] else len(each.text) for at, each in passages.items()
         ]
-        lengths[is_general] = np.minimum(lengths[is_general], DOCUMENT)
+        lengths[is_general] = np.minimum(lengths[is_general], MAX_GENERAL_COUNTED_CHARS)
 
         values = self._offers.values.of(
-            places, weights, lengths, shares, is_clear=self._offers.is_clear
+            places, weights, lengths, shares, has_clear_hit=self._offers.has_clear_hit
         )
         order = np.lexsort((-places, -values))  # of equal ones, the newest first
         order = self._within_general_share(order, is_general, places, texts)
         ordered = [texts[at] for at in order.tolist()]
-        return Options(places[order].tolist(), ordered, weights[order].tolist(), found.choices)
+        return Options(
+            places[order].tolist(), ordered, weights[order].tolist(), passage_options.choices
+        )
 
-    def _ending(self) -> list[int]:
+    def _substantial_last_turns(self) -> list[int]:
         """The last turns that are more than a short remark, starting with the very last."""
         last = [at for at in self._offers.ending_turns if at in self._candidates.memories]
         texts = {at: self._candidates.memories[at].content for at in last}
-        return [at for at in last if len(texts[at]) > LEAST_CHARS and not is_pleasantry(texts[at])]
+        return [
+            at for at in last if len(texts[at]) > MIN_COUNTED_CHARS and not is_pleasantry(texts[at])
+        ]
 
     def _within_general_share(
         self, order: Places, is_general: Mask, places: Places, texts: Sequence[str]
@@ -122,20 +131,22 @@ class Chooser:
         budget = self._wanted.max_tokens
         is_ahead = np.ones(len(order), np.bool_)
         is_kept = np.ones(len(order), np.bool_)
-        counted: dict[int, int] = {}  # by candidate, since a whole text replaces its passage
+        tokens_of: dict[int, int] = {}  # by candidate, since a whole text replaces its passage
         for rank in places_in(is_general[order]).tolist():
             at = places.item(order[rank])
-            known = counted.get(at, 0)
-            own = max(estimate(texts[order[rank]]), known)
-            others = sum(counted.values()) - known
-            is_ahead[rank] = others + own <= budget * (GENERAL_SHARE if others else 1 / 2)
-            if others + own <= budget / 2:
-                counted[at] = own
+            counted_tokens = tokens_of.get(at, 0)
+            own_tokens = max(estimate_entry_tokens(texts[order[rank]]), counted_tokens)
+            other_tokens = sum(tokens_of.values()) - counted_tokens
+            is_ahead[rank] = other_tokens + own_tokens <= budget * (
+                GENERAL_SHARE if other_tokens else 1 / 2
+            )
+            if other_tokens + own_tokens <= budget / 2:
+                tokens_of[at] = own_tokens
             else:
-                is_kept[rank] = self._offers.is_clear
+                is_kept[rank] = self._offers.has_clear_hit
         return np.concatenate((order[is_ahead], order[is_kept & ~is_ahead]))
 
-    def _quoted(self) -> dict[int, Standing]:
+    def _profile_by_candidate(self) -> dict[int, Standing]:
         """The entries of the profile, by candidate."""
         wanted = self._wanted
         found = {}
@@ -143,14 +154,12 @@ class Chooser:
             at = self._candidates.index.get(memory_id)
             # A chat may send its model only the last messages, and must not lose an allergy that
             # way. A coding assistant keeps its whole conversation.
-            if at is not None and not (
-                self._offers.is_hidden[at]
-                and (wanted.is_for_assistant or each.text in wanted.query)
-            ):
+            model_has_it = wanted.is_for_assistant or each.text in wanted.query
+            if at is not None and not (model_has_it and self._offers.is_hidden[at]):
                 found[at] = each
         return found
 
-    def _whole(self) -> list[int]:
+    def _whole_texts(self) -> list[int]:
         """The candidates whose whole text is an option; of equal ones, the newest."""
         candidates = self._candidates
         offered = candidates.read_among(self._offers.is_offered)
@@ -160,48 +169,61 @@ class Chooser:
             if memory_id in candidates.index and each.text.strip() == each.memory.content.strip()
         }
         places = sorted({*offered, *quoted})
-        likenesses = candidates.likenesses(np.array(places, np.intp)).tolist()
-        counts = Counter(likenesses)
+        fingerprints = candidates.fingerprints(np.array(places, np.intp)).tolist()
+        counts = Counter(fingerprints)
         newest: dict[object, int] = {}
-        for at, likeness in zip(places, likenesses, strict=True):
-            newest[likeness if counts[likeness] == 1 else self._wording(at)] = at
+        for at, fingerprint in zip(places, fingerprints, strict=True):
+            newest[fingerprint if counts[fingerprint] == 1 else self._duplicate_key(at)] = at
         return sorted({*newest.values()} - quoted)
 
-    def _wording(self, at: int) -> object:
-        """Equal for texts of which one is enough. In a repository, the same ones come every day."""
+    def _duplicate_key(self, at: int) -> object:
+        """A key that is equal for texts of which the context needs only one.
+
+        In a chat, the day is part of the key. A coding assistant hears the same requests every day.
+        """
         memory = self._candidates.memories[at]
-        day = None if self._wanted.is_for_assistant else memory.stated_ms // 86_400_000
+        day = None if self._wanted.is_for_assistant else memory.stated_ms // DAY_MS
         who = (memory.details or NO_DETAILS).who
         return day, who, memory.content.strip(), self._candidates.question(at)
 
     def take(self, options: Options, limit: int) -> None:
-        """Add each option that keeps the context within `limit` tokens, with what belongs to it."""
+        """Add each option that fits into `limit` tokens, with the entries that belong to it."""
         candidates = self._candidates
         packing = self.packing
-        best = dict(zip(options.places[::-1], options.texts[::-1], strict=True))
-        room = packing.characters_left(limit)
+        # In reverse, so that the best option of a candidate overwrites its others.
+        best_text = dict(zip(options.places[::-1], options.texts[::-1], strict=True))
+        room_chars = packing.characters_left(limit)
         quoted = {candidates.index.get(each.ids[0]) for each in packing.entries if each.is_excerpt}
-        with_update = [*dict.fromkeys(options.places)][:UPDATED]
-        offers = {choice: offer for offer, choice in options.choices.items() if offer in best}
+        with_update = list(dict.fromkeys(options.places))[:ENTRIES_WITH_UPDATE]
+        menu_of = {choice: menu for menu, choice in options.choices.items() if menu in best_text}
+
         for at, text, weight in zip(options.places, options.texts, options.weights, strict=True):
-            if len(text) > (room + LONGEST_QUOTATION if at in quoted else room):
+            freed_chars = MAX_QUOTATION_CHARS if at in quoted else 0
+            if len(text) > room_chars + freed_chars:
                 continue
             if not weight and is_pleasantry(text) and is_pleasantry(candidates.question(at) or ""):
                 continue
-            if not (group := self._exchange(at, text)):
+            group = self._entries_for(at, text)
+            if not group:
                 continue
-            if (choice := options.choices.get(at, NONE)) in best:
-                group += self._exchange(choice, best[choice])
-            if at in with_update and (later := self._offers.values.successor(at, best)) is not None:
-                group += self._exchange(later, best[later])
-            if packing.add(group, limit):
-                if at in offers:  # a choice means little without the options
-                    packing.add(self._exchange(offers[at], best[offers[at]]), limit)
-                self.repeats.drop_from(packing, group)
-                room = packing.characters_left(limit)
-                quoted.update(candidates.index[x.ids[0]] for x in group if x.is_excerpt)
+            choice = options.choices.get(at, NONE)
+            if choice in best_text:
+                group += self._entries_for(choice, best_text[choice])
+            if at in with_update:
+                update = self._offers.values.successor(at, best_text)
+                if update is not None:
+                    group += self._entries_for(update, best_text[update])
+            if not packing.add(group, limit):
+                continue
 
-    def _exchange(self, at: int, text: str) -> list[Entry]:
+            if at in menu_of:  # "the second one" means little without the list before it
+                menu = menu_of[at]
+                packing.add(self._entries_for(menu, best_text[menu]), limit)
+            self.repeats.drop_from(packing, group)
+            room_chars = packing.characters_left(limit)
+            quoted.update(candidates.index[entry.ids[0]] for entry in group if entry.is_excerpt)
+
+    def _entries_for(self, at: int, text: str) -> list[Entry]:
         """The entry of a candidate, after its question if it is a short answer.
 
         A secret from the history is left out unless the prompt asks for it. It then comes with the
@@ -217,7 +239,7 @@ class Chooser:
         if not (is_secret and self._offers.is_history[at]):
             return group
         hits = filter(None, map(self._offers.hits.get, (at, candidates.before(at))))
-        if all(hit.coverage < ASKED_FOR for hit in hits):
+        if all(hit.coverage < MIN_COVERAGE_FOR_SECRETS for hit in hits):
             return []
         remark = candidates.following.item(at)
         if remark != NONE and not candidates.by_user[remark]:

@@ -1,4 +1,15 @@
-"""Builds the context for a prompt: constraints and pinned memories, then what `Chooser` takes."""
+"""Builds the context for a prompt from the results of its recalls.
+
+`fill` takes these steps:
+
+    CandidateReader  copies the columns of the user's history, the profile and the hits
+    Offers           decides which of those candidates may be shown, and values them
+    Shortlist        picks the few whose texts are worth reading
+    Chooser          ranks their whole texts and passages
+    Packing          takes constraints, pinned memories and then the best texts, up to the budget
+
+The opening is the part of a context that tells where the last session ended.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +25,7 @@ from node.sessions.candidates import Candidates
 from node.sessions.chooser import Chooser
 from node.sessions.entries import Entries
 from node.sessions.history_rows import CandidateReader, resident_turns
-from node.sessions.offers import Offers, Wanted, is_own_turn
+from node.sessions.offers import ContextRequest, Offers, is_own_turn
 from node.sessions.opening import Opening, read_opening, recent_entries, summary_entry
 from node.sessions.packing import Entry, Packing
 from node.sessions.profile import Claims, Profile, profile_of, read_claims
@@ -30,11 +41,11 @@ LAST_TURNS: Final = 3
 """The turns that a follow-up refers to; the last may be the prompt itself."""
 EARLY_TURNS: Final = 4
 """Up to this length, a session may be no more than a greeting."""
-DEPTHS: Final = (1, 4, 16)
-"""The lengths of the shortlists that are tried until one fills the budget."""
-FULL_ENOUGH: Final = 0.85
+SHORTLIST_DEPTHS: Final = (1, 4, 16)
+"""The factors on the length of the shortlist that are tried until the budget is filled."""
+FULL_SHARE: Final = 0.85
 """The share of the budget from which a context counts as filled."""
-MATCHES: Final = 10
+LOGGED_MATCHES: Final = 10
 """The best hits, whose words count as matching the prompt in the feedback of a session."""
 
 
@@ -61,12 +72,17 @@ class Filled(NamedTuple):
 
 
 async def read_background(
-    entries: Entries, store: Sessions, key: SessionKey | None, wanted: Wanted, *, is_writer: bool
+    entries: Entries,
+    store: Sessions,
+    key: SessionKey | None,
+    wanted: ContextRequest,
+    *,
+    is_writer: bool,
 ) -> Background:
-    """The session, if it exists, with the claims.
+    """Read the session, if it exists, and the claims about the user.
 
-    In the middle of a session this reads no row, unless the agent has a knowledge graph. Only the
-    process that `is_writer` knows that the row of a session is unchanged.
+    In the middle of a session this needs no query, unless the agent has a knowledge graph. Only a
+    process that `is_writer` caches sessions, since a reader would not notice their changes.
     """
     context = entries.context
     sections = wanted.sections
@@ -95,21 +111,24 @@ def _last_turns(entries: Entries, session: Session) -> Sequence[Resident]:
 
 
 async def fill(
-    entries: Entries, background: Background, recalls: Sequence[RecallResult], wanted: Wanted
+    entries: Entries,
+    background: Background,
+    recalls: Sequence[RecallResult],
+    wanted: ContextRequest,
 ) -> Filled:
     """The context for the results of the searches for one prompt; there may be none."""
     context = entries.context
     budget = wanted.max_tokens
     session = background.session
     hidden = None if wanted.own_turns else session
-    rules = [rule for found in recalls for rule in await _rules(entries, found)]
+    constraints = [rule for found in recalls for rule in await _named_constraints(entries, found)]
 
     hits = [hit.memory for found in recalls for hit in found.hits]
     given = [*(memory for memory, _ in background.claims), *hits]
     given = [each for each in given if not context.residency.was_removed(each.id)]
-    searches = [each.search for each in recalls if each.search]
+    queries = [each.prepared for each in recalls if each.prepared]
     viewer = context.agents.viewer(entries.agent)
-    reader = CandidateReader(context, viewer, wanted.filters, searches, given)
+    reader = CandidateReader(context, viewer, wanted.filters, queries, given)
     candidates = await reader.read_columns()
     is_young = session is not None and session.next_position <= EARLY_TURNS
     is_early = is_young or background.has_opening
@@ -124,20 +143,21 @@ async def fill(
         return found
 
     opening = await load_opening() if background.has_opening and wanted.with_opening else None
-    for depth in DEPTHS:
+    for depth in SHORTLIST_DEPTHS:
         shortlist = Shortlist(offers, depth)
         await reader.read_texts(candidates, shortlist.is_listed)
         profile = profile_of(entries, background.claims, candidates, wanted.filters)
         chooser = Chooser(entries, offers, profile)
         packing = chooser.packing
-        omitted = _add_rules_and_pinned(entries, packing, rules, profile, wanted)
+        omitted = _add_constraints_and_pinned(entries, packing, constraints, profile, wanted)
         options = chooser.options(shortlist.with_passage)
         if opening is not None:
             # A prompt that also names a subject needs room for what was said about it.
-            chooser.take(options, budget - budget // (4 if offers.is_clear else 2))
+            opening_tokens = budget // 4 if offers.has_clear_hit else budget // 2
+            chooser.take(options, budget - opening_tokens)
             _add_opening(entries, chooser, opening, hidden, budget)
         chooser.take(options, budget)
-        is_full = packing.tokens >= FULL_ENOUGH * budget
+        is_full = packing.tokens >= FULL_SHARE * budget
         if is_full or not shortlist.has_left_out(packing.characters_left(budget)):
             break
 
@@ -146,25 +166,39 @@ async def fill(
     chooser.repeats.drop_from(packing, packing.entries)
     expected = {*profile, *(each.id for each in hits)} - chooser.repeats.dropped
     offered = {*options.places}
-    omitted += sum(candidates.index.get(x) in offered and x not in packing for x in expected)
+    omitted += sum(
+        candidates.index.get(memory_id) in offered and memory_id not in packing
+        for memory_id in expected
+    )
     if "profile" in wanted.sections:
         omitted += shortlist.count_unlisted_statements()
-    packing.remove(wanted.exclude)  # they were packed too, so that no weaker entry takes their room
+    # Excluded entries are removed only now, so that no weaker entry has taken their room.
+    packing.remove(wanted.exclude)
     degraded = [COLD_NOT_SEARCHED] if reader.lacks_older_history else []
     return Filled(packing, omitted, profile, candidates, degraded)
 
 
-def _add_rules_and_pinned(
-    entries: Entries, packing: Packing, rules: Sequence[Entry], profile: Profile, wanted: Wanted
+def _add_constraints_and_pinned(
+    entries: Entries,
+    packing: Packing,
+    constraints: Sequence[Entry],
+    profile: Profile,
+    wanted: ContextRequest,
 ) -> int:
     """Add what comes before all options; returns the number of entries that did not fit."""
-    first = [*rules, *(x.entry(entries) for x in profile.values() if x.kind == "constraint")]
-    first = [*{" ".join(each.content.casefold().split()): each for each in first}.values()]
-    first += [each.entry(entries) for each in profile.values() if each.kind == "pinned"]
-    return sum(not packing.add([each]) for each in first if each.section in wanted.sections)
+    of_profile = [each.entry(entries) for each in profile.values() if each.kind == "constraint"]
+    pinned = [each.entry(entries) for each in profile.values() if each.kind == "pinned"]
+    by_wording = {
+        " ".join(entry.content.casefold().split()): entry for entry in (*constraints, *of_profile)
+    }
+    omitted = 0
+    for entry in (*by_wording.values(), *pinned):
+        if entry.section in wanted.sections and not packing.add([entry]):
+            omitted += 1
+    return omitted
 
 
-async def _rules(entries: Entries, found: RecallResult) -> list[Entry]:
+async def _named_constraints(entries: Entries, found: RecallResult) -> list[Entry]:
     """The constraints on the entities that the query names."""
     paths = {each.id: each.path for each in found.constraints if each.content}
     if not paths:
@@ -175,7 +209,11 @@ async def _rules(entries: Entries, found: RecallResult) -> list[Entry]:
         lambda tx: memory_lists.visible_by_ids(tx, [*paths], viewer, context.now(), superseded=True)
     )
     known = {row.id: entries.resident(row) for row in rows}
-    return [entries.of("constraints", known[x], path) for x, path in paths.items() if x in known]
+    return [
+        entries.of("constraints", known[claim_id], path)
+        for claim_id, path in paths.items()
+        if claim_id in known
+    ]
 
 
 def _add_opening(
@@ -183,8 +221,8 @@ def _add_opening(
 ) -> None:
     """Add the last session's summary and the newest memories."""
     packing = chooser.packing
-    newest = (x for x in opening.newest if is_listed(x) and not is_own_turn(x, hidden))
-    recent = recent_entries(entries, (x for x in newest if not chooser.is_secret(x)))
+    newest = (each for each in opening.newest if is_listed(each) and not is_own_turn(each, hidden))
+    recent = recent_entries(entries, (each for each in newest if not chooser.is_secret(each)))
     summarised: set[MemoryId] = set()
     for summary in opening.summaries:  # the stored one may be too long
         left_out = {each.id for each in summary.sources if each.id in packing}
@@ -203,9 +241,11 @@ def _add_opening(
             packing.add([entry], limit)
 
 
-def logged(session: Session, packing: Packing, found: RecallResult, now: datetime) -> LoggedContext:
+def log_record(
+    session: Session, packing: Packing, found: RecallResult, now: datetime
+) -> LoggedContext:
     """The record of a context: its memories, and the best hits that share words with the query."""
-    matched = {hit.memory.id for hit in found.hits[:MATCHES] if hit.words > 0}
+    matched = {hit.memory.id for hit in found.hits[:LOGGED_MATCHES] if hit.words > 0}
     sections: dict[bytes, str | None] = {}
     for entry in packing.entries:
         for memory_id in entry.ids:

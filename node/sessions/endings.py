@@ -9,13 +9,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from node.sessions.history import EXCHANGE, Message
-from node.sessions.stored_history import EDGE, SLACK
+from node.sessions.history import EXCHANGE_TURNS, Message
+from node.sessions.stored_history import EDGE_TURNS, MAX_DROPPED_TURNS
 from storage.rows.memory.sessions import SessionKey, StoredEnding
 
 MAX_SESSIONS: Final = 10_000
 HINT_BYTES: Final = 2
-"""Of the digest of a session's last turn. That finds it in a list, but identifies no text."""
+"""The bytes that are kept of the digest of a session's last turn. They are enough to find that turn
+in a list of messages, but too few to identify its text."""
 
 
 class Guess(NamedTuple):
@@ -28,11 +29,11 @@ class Guess(NamedTuple):
     @property
     def first_checked(self) -> int:
         """The position from which the stored turns can make a difference."""
-        reach = len(self.known) + SLACK if self.known else 2 * EDGE
+        reach = len(self.known) + MAX_DROPPED_TURNS if self.known else 2 * EDGE_TURNS
         return max(self.end - reach, 0)
 
     def holds_for(self, stored: StoredEnding) -> bool:
-        """Whether it is right, given the turns from `first_checked` on."""
+        """Whether the guess is right, given the stored turns from `first_checked` on."""
         if stored.has_removals or stored.next_position != self.end:
             return False
         if stored.positions != [*range(self.first_checked, self.end)]:
@@ -68,15 +69,15 @@ class Endings:
             return None
         end, hint = ending
         if first is not None:
-            count = end - first
+            known_count = end - first
         else:
-            count = len(given)
-            while count and given[count - 1].text[:HINT_BYTES] != hint:
-                count -= 1
-        if not 0 <= count <= end or count >= len(given):
+            known_count = len(given)
+            while known_count and given[known_count - 1].text[:HINT_BYTES] != hint:
+                known_count -= 1
+        if not 0 <= known_count <= end or known_count >= len(given):
             return None
-        new = given[count:]
-        may_be_history = not count and len(new) > EXCHANGE
+        new = given[known_count:]
+        may_be_history = not known_count and len(new) > EXCHANGE_TURNS
         if end and (may_be_history or any(each.is_users for each in new[1:])):
             return None
-        return Guess(end, given[:count], new)
+        return Guess(end, given[:known_count], new)

@@ -29,7 +29,11 @@ class Entries(msgspec.Struct, frozen=True):
         """The records of visible memories: from the hot graph, or else from their rows."""
         context = self.context
         found = {each.id: context.residency.graph.get(each.id) for each in wanted}
-        missing = [x.id for x in wanted if (known := found[x.id]) is None or known.version != x.hlc]
+        missing = []
+        for each in wanted:
+            resident = found[each.id]
+            if resident is None or resident.version != each.hlc:
+                missing.append(each.id)
         if missing:
             viewer = context.agents.viewer(self.agent)
             rows = await memory_lists.visible_by_ids(

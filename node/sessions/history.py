@@ -3,6 +3,11 @@
 Callers send only their new messages, the whole history, or a sliding window of it. After an edit or
 a regenerated answer, the history differs from the stored turns, which are abandoned from there on.
 
+With A B C D stored:
+
+    E F, A B C D E F, or C D E F   each store E and F at the positions 4 and 5
+    A B C X                        stores X at the position 3, and abandons D
+
 A position of the conversation holds a live turn, a removed turn or a gap. A removed turn is still
 recognised by its text, and the caller may have kept or dropped it. A gap is what an erasure leaves.
 Nothing recognises its text, so a message that may belong into a gap is stored only if it is part of
@@ -16,11 +21,11 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-ENOUGH: Final = 3
-"""Equal messages in a row that are taken for a repetition wherever they are."""
-EXCHANGE: Final = 2
+CONCLUSIVE_MATCHES: Final = 3
+"""This many equal messages in a row are taken for resent history, wherever they are."""
+EXCHANGE_TURNS: Final = 2
 """A question and its answer."""
-TRIED: Final = 32
+MAX_ALTERNATIVES: Final = 32
 """Alternatives that are followed where a conversation has the same text many times."""
 
 Fate: TypeAlias = Literal["new", "known", "forgotten", "erased", "unmatched"]
@@ -80,7 +85,9 @@ class _Match(NamedTuple):
     previous: _Match | None = None
 
     def then(self, position: int, fate: Fate) -> _Match:
-        return _Match(self.length + 1, position + 1, self.equal + (fate != "erased"), fate, self)
+        """Extend the match by one message, which is placed at `position`."""
+        equal = self.equal if fate == "erased" else self.equal + 1
+        return _Match(self.length + 1, position + 1, equal, fate, self)
 
     def fates(self) -> list[Fate]:
         found: list[Fate] = []
@@ -113,6 +120,7 @@ class _Alignment:
         self._compares_dates = not has_position and any(each.said_ms for each in given)
         of_user = [index for index, each in enumerate(given) if each.is_users]
         self._last_exchange = of_user[-1] if of_user else max(len(given) - 1, 0)
+        """The index of the user's last message. The messages before it are history."""
         positions = sorted(stored.turns)
         self._places: dict[Hashable, list[int]] = defaultdict(list)
         for position in positions:
@@ -126,12 +134,13 @@ class _Alignment:
 
     def at_position(self, first: int) -> tuple[_Match, int]:
         """The match of messages that begin at `first`, and the position of the others."""
-        match = self._longest(_Match(0, first))
+        match = self._longest_match(_Match(0, first))
         if match.length < self._last_exchange:
             # A caller that has dropped removed turns may count positions without them.
-            shifted = self._places_of(0, first + 1, first + self._stored.end - len(self._live) + 1)
-            for start in shifted[:TRIED]:
-                other = self._longest(_Match(0, start))
+            removed_count = self._stored.end - len(self._live)
+            shifted = self._places_of(0, first + 1, first + removed_count + 1)
+            for start in shifted[:MAX_ALTERNATIVES]:
+                other = self._longest_match(_Match(0, start))
                 if other.length >= self._last_exchange:
                     return other, other.position
         return match, match.position
@@ -140,25 +149,25 @@ class _Alignment:
         """The same for messages without a position."""
         end = self._stored.end
         found = [(_Match(0, end), end)]
-        for start in self._starts():
-            match = self._longest(start)
+        for start in self._possible_starts():
+            match = self._longest_match(start)
             if match.equal and self._is_more_than_chance(start, match):
                 found.append((match, match.position if self._may_abandon(start, match) else end))
         # Of equally long matches, take the one that abandons least.
         return max(found, key=lambda each: (each[0].length, each[0].position, each[0].equal))
 
-    def _starts(self) -> Iterator[_Match]:
+    def _possible_starts(self) -> Iterator[_Match]:
         """Where the list may begin: at the start, in a gap, or with its first known message."""
-        for position in (0, *self._gap_starts[-TRIED:]):
+        for position in (0, *self._gap_starts[-MAX_ALTERNATIVES:]):
             yield _Match(0, position)
         before: Fate = "unmatched" if self._stored.erased_ms is None else "erased"
         for index in range(len(self._given)):
             if places := self._places_of(index, 0, self._stored.end):
-                for position in {places[0], *places[-TRIED:]}:
+                for position in {places[0], *places[-MAX_ALTERNATIVES:]}:
                     yield _Match(index, position, fate=before)
                 return
 
-    def _longest(self, start: _Match) -> _Match:
+    def _longest_match(self, start: _Match) -> _Match:
         """Follow the conversation from `start`, up to the last message that it recognises."""
         best = start
         ways = [start]
@@ -166,7 +175,7 @@ class _Alignment:
             steps = [step for way in ways for step in self._steps(way)]
             steps = steps or self._steps_over_dropped_turns(ways[-1])
             steps.sort(key=lambda step: (step.position, step.equal))
-            ways = list({step.position: step for step in steps}.values())[-TRIED:]
+            ways = list({step.position: step for step in steps}.values())[-MAX_ALTERNATIVES:]
             best = next((way for way in reversed(ways) if way.fate != "erased"), best)
         return best
 
@@ -192,17 +201,19 @@ class _Alignment:
         """
         index = match.length
         is_history = index < self._last_exchange
-        if self._has_position or match.equal < (1 if is_history else EXCHANGE):
+        if self._has_position or match.equal < (1 if is_history else EXCHANGE_TURNS):
             return []
         found = []
-        for position in self._places_of(index, match.position, self._stored.end)[-TRIED:]:
+        for position in self._places_of(index, match.position, self._stored.end)[
+            -MAX_ALTERNATIVES:
+        ]:
             is_removed = self._stored.turns[position].is_removed
             step = match.then(position, "forgotten" if is_removed else "known")
             following = list(self._steps(step)) if step.length < len(self._given) else []
             if is_history:
-                fits = bool(following) or not self._live_after(step)
+                fits = bool(following) or not self._live_turns_after(step)
             else:  # only a repeated call has a last exchange that is stored, and at the end
-                fits = any(not self._live_after(each) for each in following)
+                fits = any(not self._live_turns_after(each) for each in following)
             if fits:
                 found.append(step)
         return found
@@ -210,17 +221,17 @@ class _Alignment:
     def _is_more_than_chance(self, start: _Match, match: _Match) -> bool:
         """People do say the same thing again, so a short match needs a further reason."""
         count = len(self._given)
-        if match.equal >= (EXCHANGE if self._compares_dates else ENOUGH):
+        if match.equal >= (EXCHANGE_TURNS if self._compares_dates else CONCLUSIVE_MATCHES):
             return True
         if start.length and not (start.fate == "erased" and start.length <= self._last_exchange):
             return False  # nothing explains the messages before it
         is_from_start = self._is_from_start(start)
-        if not self._live_after(match):
+        if not self._live_turns_after(match):
             # A forgotten question that comes without its history and gets a new answer is new.
             is_asked_anew = match.fate == "forgotten" and not self._last_exchange
             return match.length == count or is_from_start or not is_asked_anew
-        if count <= EXCHANGE:  # only the first answer is known to have been regenerated
-            return is_from_start and match.length < count and self._live_after(match) == 1
+        if count <= EXCHANGE_TURNS:  # only the first answer is known to have been regenerated
+            return is_from_start and match.length < count and self._live_turns_after(match) == 1
         covers_history = 0 < self._last_exchange <= match.length
         if match.equal == 1:
             return covers_history and not self._given[0].is_users
@@ -228,8 +239,8 @@ class _Alignment:
 
     def _may_abandon(self, start: _Match, match: _Match) -> bool:
         """Canned messages can recur by chance, so a window abandons no more than it could hold."""
-        is_whole_history = self._is_from_start(start) and match.equal >= EXCHANGE
-        return is_whole_history or self._live_after(match) <= len(self._given)
+        is_whole_history = self._is_from_start(start) and match.equal >= EXCHANGE_TURNS
+        return is_whole_history or self._live_turns_after(match) <= len(self._given)
 
     # --- what becomes of the others ----------------------------------------------------------
 
@@ -272,7 +283,7 @@ class _Alignment:
         is_placed = bool(match.length) or self._has_position
         if stored.erased_ms is not None:
             before = stored.turns.get(match.position - 1)
-            continues = is_placed and not self._live_after(match)
+            continues = is_placed and not self._live_turns_after(match)
             return not (continues and before is not None and before.follows_erasure)
         if is_placed:
             return self._is_gap(match.position + index - match.length)
@@ -295,8 +306,8 @@ class _Alignment:
         """The positions from `first` and before `end` whose turn equals a message."""
         places = self._places.get(self._given[index].text, [])
         within = places[bisect_left(places, first) : bisect_left(places, end)]
-        if len(within) > 2 * TRIED:
-            within = within[:TRIED] + within[-TRIED:]
+        if len(within) > 2 * MAX_ALTERNATIVES:
+            within = within[:MAX_ALTERNATIVES] + within[-MAX_ALTERNATIVES:]
         return [position for position in within if self._is_same(index, position)]
 
     def _is_gap(self, position: int) -> bool:
@@ -315,7 +326,7 @@ class _Alignment:
         index = bisect_left(positions, first)
         return positions[index] if index < len(positions) else self._stored.end
 
-    def _live_after(self, match: _Match) -> int:
+    def _live_turns_after(self, match: _Match) -> int:
         return len(self._live) - bisect_left(self._live, match.position)
 
     def _is_from_start(self, start: _Match) -> bool:

@@ -19,7 +19,6 @@ from node.search.query import now_ms
 from node.search.stages import Stages
 from node.sessions.candidates import Candidates, Columns, Floats, Mask, id_of
 from storage import filter_columns, row_table
-from storage.cold.entries import quantised
 from storage.cold.segment import Damaged, keys_of_ids
 from storage.filters import NO_FILTERS, Filters, in_repository
 from storage.kernels.tables import Part, Scope
@@ -33,16 +32,17 @@ from storage.rows.search import cold_rows
 from storage.text.passages import searched_words
 from storage.text.question import NO_QUESTION
 from storage.text.standing import is_own_words
+from storage.vectors.codes import quantised
 
 ScopePlaces = NDArray[np.int32]
 
-NEAREST: Final = 1_500
-"""Of a longer history, so many memories are candidates for being near to the prompt."""
-NEWEST: Final = 200
-"""So many are candidates for being the newest. While the cold index is being rebuilt, older cold
-memories are candidates only if they have a statement or if a recall finds them."""
+MAX_NEAREST: Final = 1_500
+"""Of a longer history, only this many memories nearest to the prompt are candidates."""
+MAX_NEWEST: Final = 200
+"""This many of the newest memories are candidates too. While the cold index is being rebuilt, older
+cold memories are candidates only if they have a standing statement or a recall finds them."""
 _NO_VECTOR: Final = np.zeros(0, np.float32)
-_READ_COLUMNS: Final = tuple(x for x in row_table.COLUMNS if x not in ("expires", "tags"))
+_READ_COLUMNS: Final = tuple(name for name in row_table.COLUMNS if name not in ("expires", "tags"))
 
 
 def resident_turns(
@@ -80,7 +80,7 @@ def _highest(places: ScopePlaces, values: NDArray[np.generic], count: int) -> Sc
 class CandidateReader:
     """Reads the history and the profile, and the memories `given` with the turns next to them.
 
-    `searches` are those of the context's recalls. The given memories need not pass the filters.
+    `queries` are those of the context's recalls. The given memories need not pass the filters.
     """
 
     def __init__(
@@ -88,32 +88,32 @@ class CandidateReader:
         context: SearchContext,
         viewer: Viewer,
         filters: Filters,
-        searches: Sequence[PreparedQuery],
+        queries: Sequence[PreparedQuery],
         given: Sequence[Resident],
     ) -> None:
         self._context = context
         self._viewer = viewer
         self._filters = filters
-        self._searches = searches
+        self._queries = queries
         self._given = {each.id: each for each in given}
         # What people say about themselves holds in every repository.
         anywhere = filters if filters.repository is None else replace(filters, repository=None)
-        writes = searches[0].writes if searches else None
-        question = searches[-1].question if searches else NO_QUESTION
-        search = PreparedQuery(
+        writes = queries[0].writes if queries else None
+        question = queries[-1].question if queries else NO_QUESTION
+        prepared = PreparedQuery(
             _NO_VECTOR, 0, viewer, anywhere, filters.as_of is not None, question, writes=writes
         )
-        self._finder = Finder(context, search, Stages(np.inf), 0)
-        self._passes_anywhere = ResidentFilter(search, now_ms(context))
+        self._finder = Finder(context, prepared, Stages(np.inf), 0)
+        self._passes_anywhere = ResidentFilter(prepared, now_ms(context))
         self.lacks_older_history = False
-        """Whether the cold index was not usable, and the history is longer than NEWEST."""
+        """Whether the cold index was not usable, and the history is longer than MAX_NEWEST."""
 
     async def read_columns(self) -> Candidates:
         """The candidates. Only the given ones have been read."""
         columns = await self._columns_of_all_tiers()
         if filter_columns.needs_records(self._filters):
             records = await self._records(columns, range(len(columns.memories)))
-            columns = columns.taken(np.flatnonzero([each is not None for each in records]))
+            columns = columns.subset(np.flatnonzero([each is not None for each in records]))
             columns = columns._replace(memories=[*filter(None, records)])
         return Candidates(columns, self._viewer, self._given, self._filters.repository)
 
@@ -172,29 +172,33 @@ class CandidateReader:
         """The columns of the candidates in the indexes, and of these records and vectors."""
         residency = self._context.residency
         searcher = residency.graph.searcher
-        postings = residency.words.postings() if self._searches else ()
+        postings = residency.words.postings() if self._queries else ()
         with searcher.lock:
             scope = self._finder.scope(self._finder.parts(postings))
             history, is_whole = self._history(scope)
             pinned = scope.with_traits(PINNED)
             given = self._places_of_given(scope)
 
-            others = {key: x for key, x in unindexed.items() if not searcher.is_resident(key)}
-            located = {*map(id_of, scope.memories_at(given)), *others}
+            outside_indexes = {
+                key: each for key, each in unindexed.items() if not searcher.is_resident(key)
+            }
+            located = {*map(id_of, scope.memories_at(given)), *outside_indexes}
             no_vector = np.zeros(self._context.embedder.dimension, np.float32)
-            others |= {key: (x, no_vector) for key, x in self._given.items() if key not in located}
-            if others:
-                part = _part_of([*others.values()])
+            outside_indexes |= {
+                key: (each, no_vector) for key, each in self._given.items() if key not in located
+            }
+            if outside_indexes:
+                part = _part_of([*outside_indexes.values()])
                 scope = self._finder.scope([*scope.parts, part])
-                added = scope.places_of(part.table, range(len(others)))
-                given = np.append(given, added[[key in self._given for key in others]])
+                added = scope.places_of(part.table, range(len(outside_indexes)))
+                given = np.append(given, added[[key in self._given for key in outside_indexes]])
                 history = np.append(history, added)
 
             neighbours = self._neighbours(scope, given if is_whole else np.append(given, history))
             places = np.sort(np.concatenate([history, pinned, given, neighbours]))
             is_kept = _are_listed(scope, places)
             is_kept[1:] &= places[1:] != places[:-1]
-            return self._copied(scope, places[is_kept], given)
+            return self._copy_columns(scope, places[is_kept], given)
 
     def _history(self, scope: Scope) -> tuple[ScopePlaces, bool]:
         """The candidates from the viewer's history, and whether they are all of that history."""
@@ -207,15 +211,15 @@ class CandidateReader:
         else:
             traits = ANY_STANDING if needs_only_statements else LISTED
             places = scope.with_traits(traits, in_shared_parts=False)
-        if needs_only_statements or len(places) <= NEAREST:
+        if needs_only_statements or len(places) <= MAX_NEAREST:
             return places, not needs_only_statements
 
         created = _column(scope, "created", places)
-        prompts = [each.vector for each in self._searches if each.has_vector]
-        chosen = [_highest(places, created, NEWEST if prompts else NEAREST)]
+        prompts = [each.vector for each in self._queries if each.has_vector]
+        chosen = [_highest(places, created, MAX_NEWEST if prompts else MAX_NEAREST)]
         if prompts:
             nearness = np.max([cosines_at(scope, places, each) for each in prompts], axis=0)
-            chosen.append(_highest(places, nearness, NEAREST))
+            chosen.append(_highest(places, nearness, MAX_NEAREST))
         chosen.append(places[_column(scope, "traits", places) & ANY_STANDING > 0])
         return np.concatenate(chosen), False
 
@@ -240,7 +244,7 @@ class CandidateReader:
         positions = scope.copy_column("positions", places, np.empty(len(places), np.int32))
         return scope.around(sequences, positions, 1, in_shared_parts=has_general)
 
-    def _copied(self, scope: Scope, places: ScopePlaces, given: ScopePlaces) -> Columns:
+    def _copy_columns(self, scope: Scope, places: ScopePlaces, given: ScopePlaces) -> Columns:
         """The columns at ascending places, in the order in which the memories were created."""
         is_given = np.zeros(len(places), np.bool_)
         is_given[places.searchsorted(given[_are_listed(scope, given)])] = True
@@ -248,7 +252,9 @@ class CandidateReader:
         order = np.lexsort(keys)
         places = places[order]
         codes = np.empty((len(places), self._context.embedder.dimension), np.int8)
-        questions = dict.fromkeys(searched_words(x.question.topic_words) for x in self._searches)
+        questions = dict.fromkeys(
+            searched_words(each.question.topic_words) for each in self._queries
+        )
         return Columns(
             scope.memories_at(places),
             is_given[order],
@@ -267,8 +273,8 @@ class CandidateReader:
         await standing.reuse_plans(tx)
         ids = [*self._given, *await standing.pinned(tx, viewer, now, filters.as_of)]
         if filters.repository is None:
-            newest = await standing.history(tx, viewer, NEWEST)
-            self.lacks_older_history = len(newest) == NEWEST
+            newest = await standing.history(tx, viewer, MAX_NEWEST)
+            self.lacks_older_history = len(newest) == MAX_NEWEST
             ids += newest
         stating = await standing.with_statements(tx, viewer, now, filters.as_of, filters.repository)
         await standing.allow_all_plans(tx)

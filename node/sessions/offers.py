@@ -25,29 +25,29 @@ from storage.rows.memory.sessions import Session
 from storage.text.passages import PASSAGE_BYTES, begin_words_of
 from storage.text.question import Words
 
-CLEAR: Final = 0.3
+CLEAR_RELEVANCE: Final = 0.3
 """The relevance from which a hit is clearly relevant."""
-OF_BEST: Final = 0.25
-"""The floor is at least this share of the best relevance."""
-OF_BEST_FOR_ASSISTANTS: Final = 0.5
-REPLY: Final = 0.8
+MIN_SHARE_OF_BEST: Final = 0.25
+"""A hit that has to be relevant needs at least this share of the best hit's relevance."""
+MIN_SHARE_OF_BEST_FOR_ASSISTANTS: Final = 0.5
+REPLY_RELEVANCE_SHARE: Final = 0.8
 """The share of a turn's relevance that a reply to it has, which may use other words."""
-UPDATED: Final = 3
-"""The best entries, which come only with what the same person said later on their subject."""
+ENTRIES_WITH_UPDATE: Final = 3
+"""This many of the best entries come with what the same person later said on their subject."""
 NEWEST_TURNS: Final = 30
 """The turns whose bonus for being recent is large enough to count."""
 ENDING_TURNS: Final = 4
-"""The last exchange of a session, and the thanks after it. Early in the next session, the last of
-them that says much loses no value by the length of its passage."""
+"""The turns that end a session: its last exchange, and the thanks after it. Early in the next
+session, the last substantial one is quoted without a penalty for its length."""
 MATCHING_TEXTS: Final = 8
-"""So many texts with the prompt's rarest words are offered as a passage too."""
+"""The number of texts with the prompt's rarest words that are also offered as a passage."""
 COMPOUND_TEXTS: Final = 4
-"""So many long hits are also read for longer words that begin with one of the prompt's."""
-ASKED_FOR: Final = 0.3
+"""The number of long hits that are searched for compounds, such as "houseboat" for "house"."""
+MIN_COVERAGE_FOR_SECRETS: Final = 0.3
 """The share of the prompt's words from which a text is shown although it has a secret."""
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class ContextRequest(msgspec.Struct, frozen=True):
     """What a caller asks of a context."""
 
     query: str
@@ -99,7 +99,7 @@ class Offers:
         self,
         candidates: Candidates,
         recalls: Sequence[RecallResult],
-        wanted: Wanted,
+        wanted: ContextRequest,
         hidden: Session | None,
         relevance_floor: float,
         *,
@@ -119,31 +119,37 @@ class Offers:
             at: hit
             for memory_id, hit in distinct_hits.items()
             if (at := candidates.index.get(memory_id)) is not None
-            and not (self.is_hidden[at] or self._is_left_out(hit.memory))
+            and not (self.is_hidden[at] or self._is_noise(hit.memory))
         }
         self._relevance = {at: hit.relevance for at, hit in self.hits.items()}
-        self.is_clear = max(self._relevance.values(), default=0.0) >= CLEAR
+        self.has_clear_hit = max(self._relevance.values(), default=0.0) >= CLEAR_RELEVANCE
         """Whether some memory is clearly relevant."""
 
         self.is_offered: Mask = np.zeros(candidates.count, np.bool_)
         """The candidates whose whole text is an option."""
         self.matches: list[WordMatches] = []
-        if "memories" in wanted.sections and any(each.search for each in recalls):
-            self.is_offered = self._offered(relevance_floor)
-            self.matches = [self._matching(*x) for x in candidates.columns.words_held.items()]
-        self.word_shares = self._highest_shares()
+        if "memories" in wanted.sections and any(each.prepared for each in recalls):
+            self.is_offered = self._whole_texts_on_offer(relevance_floor)
+            self.matches = [
+                self._word_matches(words, held)
+                for words, held in candidates.columns.words_held.items()
+            ]
+        self.word_shares = self._best_word_shares()
         """The share of the prompt's words with which a passage from a candidate can be valued."""
 
-    def _is_left_out(self, memory: Resident) -> bool:
-        text = memory.content
-        is_noise = self.wanted.is_for_assistant and is_trace(text)
-        is_noise = is_noise and not is_trace(self.wanted.query)
-        return is_noise or is_pleasantry(text)
+    def _is_noise(self, memory: Resident) -> bool:
+        """Whether a hit is small talk, or a stack trace that a coding prompt does not ask about."""
+        wanted = self.wanted
+        if wanted.is_for_assistant and is_trace(memory.content) and not is_trace(wanted.query):
+            return True
+        return is_pleasantry(memory.content)
 
-    def _offered(self, relevance_floor: float) -> Mask:
+    def _whole_texts_on_offer(self, relevance_floor: float) -> Mask:
         # A user's notes are independent facts, so a clear match rules out the unrelated ones.
-        is_offered = self.is_history & (self.candidates.is_turn | (not self.is_clear))
-        of_best = OF_BEST_FOR_ASSISTANTS if self.wanted.is_for_assistant else OF_BEST
+        is_offered = self.is_history & (self.candidates.is_turn | (not self.has_clear_hit))
+        of_best = (
+            MIN_SHARE_OF_BEST_FOR_ASSISTANTS if self.wanted.is_for_assistant else MIN_SHARE_OF_BEST
+        )
         floor = max(relevance_floor, of_best * max(self._relevance.values(), default=0.0))
         for at in self.hits:
             if not is_offered[at]:
@@ -156,9 +162,12 @@ class Offers:
             return True
         candidates = self.candidates
         is_reply = not candidates.by_user[at] or bool(candidates.is_answer[at])
-        return is_reply and REPLY * self._relevance.get(candidates.before(at), 0.0) >= floor
+        return (
+            is_reply
+            and REPLY_RELEVANCE_SHARE * self._relevance.get(candidates.before(at), 0.0) >= floor
+        )
 
-    def _matching(self, words: Words, held: Mask) -> WordMatches:
+    def _word_matches(self, words: Words, held: Mask) -> WordMatches:
         """Search all offered texts, since a recall favours short ones and the user's own."""
         candidates = self.candidates
         is_searched = self.is_offered | (candidates.has_statement & candidates.applies_here)
@@ -172,10 +181,10 @@ class Offers:
         ranked = matching[np.lexsort((candidates.lengths[matching], -shares[matching]))]
         best: dict[int, float] = {}
         seen = set()
-        for at, likeness in zip(ranked.tolist(), candidates.likenesses(ranked), strict=True):
+        for at, fingerprint in zip(ranked.tolist(), candidates.fingerprints(ranked), strict=True):
             if len(best) == MATCHING_TEXTS:
                 break
-            text_key = (likeness, candidates.columns.scales.item(at))
+            text_key = (fingerprint, candidates.columns.scales.item(at))
             if text_key not in seen:
                 seen.add(text_key)
                 best[at] = shares.item(at)
@@ -194,8 +203,11 @@ class Offers:
                         candidates.memories[at].content, missing_words
                     )
 
-    def _highest_shares(self) -> dict[int, float]:
-        """A user's turn passes its share on to the reply, and an answer also to its question."""
+    def _best_word_shares(self) -> dict[int, float]:
+        """The highest share of the prompt's words for each candidate that may get a passage.
+
+        A user's turn passes its share on to the reply, and a short answer also to its question.
+        """
         candidates = self.candidates
         found: dict[int, float] = {}
         for matches in self.matches:

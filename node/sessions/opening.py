@@ -19,17 +19,17 @@ from storage.rows.memory import memory_lists, sessions, standing
 from storage.rows.memory.sessions import Session
 
 LAST_SESSIONS: Final = 50
-SUMMARIES: Final = 5
-"""Of the last sessions, so many are searched for a summary; old ones without turns are skipped."""
-READ: Final = 50
+SESSIONS_WITH_SUMMARY: Final = 5
+"""This many of the last sessions are searched for a summary. Old ones without turns are skipped."""
+NEWEST_READ: Final = 50
 """The newest memories that are read."""
-RECENT: Final = 12
+NEWEST_SHOWN: Final = 12
 """The newest memories that are shown."""
-LAST_TURNS: Final = 2
+REPOSITORY_TURNS: Final = 2
 """In a repository, the turns among them: the last request and its answer."""
-LONGEST: Final = 600
+MAX_TURN_CHARS: Final = 600
 """Characters up to which such a turn is shown whole."""
-LEAST_WORDS: Final = 4
+MIN_TURN_WORDS: Final = 4
 """In a repository, a shorter turn is a remark such as "run it again"."""
 
 
@@ -53,19 +53,24 @@ async def read_opening(
     hidden: Session | None,
     sections: Collection[Section],
 ) -> Opening:
-    """`hidden` is the session whose turns the model already has."""
+    """Read the opening, without the summary of `hidden`, the session that the model already has."""
     context = entries.context
     agent = entries.agent
     now = context.now()
-    newest = list[Resident]()
+    newest: list[Resident] = []
     await standing.reuse_plans(tx)
     if "recent" in sections or filters.repository is not None:
         newest = await _newest(tx, entries, filters)
     if "summary" not in sections:
         return Opening((), newest)
     last = await _last_sessions(tx, agent, None if filters.repository is None else newest)
-    found = await _summaries(tx, [x for x in last if hidden is None or x.id != hidden.id], now)
-    allowed = [x for x in found if all(passes(entries.resident(y), filters) for y in x.sources)]
+    if hidden is not None:
+        last = [session for session in last if session.id != hidden.id]
+    allowed = [
+        summary
+        for summary in await _latest_summaries(tx, last, now)
+        if all(passes(entries.resident(source), filters) for source in summary.sources)
+    ]
     return Opening(allowed, newest if "recent" in sections else ())
 
 
@@ -75,10 +80,10 @@ async def _newest(tx: Tx, entries: Entries, filters: Filters) -> list[Resident]:
     viewer = context.agents.viewer(agent.for_user(agent.user_id))
     now = context.now()
     if filters == NO_FILTERS:
-        return await entries.records(tx, await standing.newest(tx, viewer, now, READ))
+        return await entries.records(tx, await standing.newest(tx, viewer, now, NEWEST_READ))
     own = replace(filters, agents=filters.agents or frozenset([agent.id]))
     await standing.allow_all_plans(tx)
-    rows = await memory_lists.page(tx, viewer, now, limit=READ, filters=own)
+    rows = await memory_lists.page(tx, viewer, now, limit=NEWEST_READ, filters=own)
     return [*map(entries.resident, rows)]
 
 
@@ -89,12 +94,17 @@ async def _last_sessions(
     if turns is None:
         return await sessions.page(tx, session_key(agent, "any"), LAST_SESSIONS)
     keys = [*dict.fromkeys(_details(each).sequence for each in turns if _is_turn(each))]
-    found = [await sessions.get(tx, session_key(agent, key)) for key in keys[:SUMMARIES] if key]
+    found = [
+        await sessions.get(tx, session_key(agent, key))
+        for key in keys[:SESSIONS_WITH_SUMMARY]
+        if key
+    ]
     return [each for each in found if each is not None]
 
 
-async def _summaries(tx: Tx, last: Sequence[Session], now: datetime) -> Sequence[Summary]:
-    ids = [one.id for at, one in enumerate(last) if at < 2 or one.next_position][:SUMMARIES]
+async def _latest_summaries(tx: Tx, last: Sequence[Session], now: datetime) -> Sequence[Summary]:
+    searched = [session for at, session in enumerate(last) if at < 2 or session.next_position]
+    ids = [session.id for session in searched[:SESSIONS_WITH_SUMMARY]]
     known = await summaries(tx, ids, now) if ids else {}
     return next((known[each] for each in ids if each in known), ())
 
@@ -105,7 +115,7 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
         row = summary.sources[-1]
         return Entry("summary", [row.id], summary.text, None, row.updated_at)
     rows = [
-        each for each in summary.sources if each.id not in left_out and _is_telling(each.content)
+        each for each in summary.sources if each.id not in left_out and _has_substance(each.content)
     ]
     if not rows:
         return None
@@ -119,22 +129,28 @@ def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     """The newest notes, and turns of the last session, that say something; the newest first."""
     found: list[Entry] = []
     turns = 0
-    sequences = list[str | None]()
-    for memory in (each for each in newest if _is_telling(each.content)):
-        if is_turn := _is_turn(memory):
+    sequences: list[str | None] = []
+    for memory in newest:
+        if not _has_substance(memory.content):
+            continue
+        is_turn = _is_turn(memory)
+        if is_turn:
             sequences.append(_details(memory).sequence)
             if sequences[-1] != sequences[0]:
                 continue
         entry = entries.of("recent", memory)
         text = memory.content
         if entries.repository is not None and is_turn:
-            if turns == LAST_TURNS or len(text.split(maxsplit=LEAST_WORDS)) < LEAST_WORDS:
+            if (
+                turns == REPOSITORY_TURNS
+                or len(text.split(maxsplit=MIN_TURN_WORDS)) < MIN_TURN_WORDS
+            ):
                 continue
             turns += 1
-            if len(text) > LONGEST:
+            if len(text) > MAX_TURN_CHARS:
                 entry = entry.quoting(quotation(text))
         found.append(entry)
-        if len(found) == RECENT:
+        if len(found) == NEWEST_SHOWN:
             break
     return found
 
@@ -147,5 +163,5 @@ def _is_turn(memory: Resident) -> bool:
     return _details(memory).source_type == "turn"
 
 
-def _is_telling(text: str) -> bool:
-    return not (is_pleasantry(text) or is_trace(text[:LONGEST]))
+def _has_substance(text: str) -> bool:
+    return not (is_pleasantry(text) or is_trace(text[:MAX_TURN_CHARS]))

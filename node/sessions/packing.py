@@ -21,7 +21,7 @@ from zlib import crc32
 import msgspec
 
 from mnemesh.scrub import TAG
-from node.sessions.tokens import CHARACTERS, count_tokens
+from node.sessions.tokens import CHARS_PER_TOKEN, count_tokens
 from storage.model import EPOCH, MemoryId, Resident
 from storage.text.quotes import GAP
 
@@ -127,7 +127,7 @@ class Packing:
         self._zone = now.tzinfo
         today = f"{now.date()} (UTC)" if now.tzinfo == UTC else now.date()
         self._opening = f"{OPENING} Today is {today}." if with_date else OPENING
-        self._used = count_tokens(self._opening) + 1 + count_tokens(CLOSING)
+        self._used_tokens = count_tokens(self._opening) + 1 + count_tokens(CLOSING)
         self._lines: dict[MemoryId | None, _Line] = {}
         """By memory; a summary is under None."""
         self._days: dict[tuple[Section, str], list[_Line]] = {}
@@ -144,7 +144,7 @@ class Packing:
     @property
     def tokens(self) -> int:
         """The size of `text`, which never exceeds `max_tokens`."""
-        return self._used if self._lines else 0
+        return self._used_tokens if self._lines else 0
 
     def __contains__(self, memory_id: MemoryId) -> bool:
         return memory_id in self._lines
@@ -155,8 +155,8 @@ class Packing:
         return None if line is None else line.entry
 
     def characters_left(self, limit: int) -> int:
-        """The length beyond which a text plainly exceeds a limit, which takes no time to tell."""
-        return (limit - self._used - 1) * CHARACTERS
+        """An upper bound on the length of a text that still fits into `limit` tokens."""
+        return (limit - self._used_tokens - 1) * CHARS_PER_TOKEN
 
     def add(self, entries: Iterable[Entry], limit: int | None = None) -> bool:
         """Add all entries, or change nothing if the context would exceed `limit` tokens.
@@ -173,31 +173,34 @@ class Packing:
                     continue
                 entry = msgspec.structs.replace(entry, section=known.entry.section)
             replaced.append((slot, known))
-            self._set(slot, None)
-            if fits := len(entry.content) <= self.characters_left(limit):
+            self._set_line(slot, None)
+            fits = len(entry.content) <= self.characters_left(limit)
+            if fits:
                 day = "" if entry.at is None else f"{entry.at.astimezone(self._zone).date()}:"
                 place = (entry.moment, next(self._serials))
-                self._set(slot, _Line(entry, day, count_tokens(entry.line) + 1, place))
-            if not fits or self._used > limit:
-                for each in reversed(replaced):
-                    self._set(*each)
+                self._set_line(slot, _Line(entry, day, count_tokens(entry.line) + 1, place))
+            if not fits or self._used_tokens > limit:
+                for changed_slot, former_line in reversed(replaced):
+                    self._set_line(changed_slot, former_line)
                 return False
         return True
 
     def remove(self, keys: Collection[str]) -> None:
         """Take out the entries that have these keys, and quotations from those."""
-        for slot, line in [*self._lines.items()] if keys else ():
+        if not keys:
+            return
+        for slot, line in list(self._lines.items()):
             if line.entry.key in keys or line.entry.whole_key in keys:
-                self._set(slot, None)
+                self._set_line(slot, None)
 
-    def _set(self, slot: MemoryId | None, line: _Line | None) -> None:
+    def _set_line(self, slot: MemoryId | None, line: _Line | None) -> None:
         if (old := self._lines.pop(slot, None)) is not None:
-            self._count(old, -1)
+            self._update_layout(old, -1)
         if line is not None:
             self._lines[slot] = line
-            self._count(line, 1)
+            self._update_layout(line, 1)
 
-    def _count(self, line: _Line, change: int) -> None:
+    def _update_layout(self, line: _Line, change: int) -> None:
         """Insert (1) or remove (-1) a line, with the heading, date and gaps that depend on it."""
         section = "memories" if line.entry.section == "profile" else line.entry.section
         others = self._days.setdefault((section, line.day), [])
@@ -215,7 +218,7 @@ class Packing:
             tokens += DATE_TOKENS
         if not self._under_heading[section]:
             tokens += count_tokens(HEADINGS[section]) + 1
-        self._used += change * tokens
+        self._used_tokens += change * tokens
         if change > 0:
             others.insert(at, line)
             self._under_heading[section] += 1

@@ -18,13 +18,13 @@ from storage.text.passages import (
     listed_options,
     quote_parts,
 )
-from storage.text.quotes import GAP, WHOLE, closing_question
+from storage.text.quotes import GAP, MAX_WHOLE_CHARS, closing_question
 from storage.text.sentences import Span, sentence_breaks
 
-WITH_REPLIES: Final = 3
-"""The replies to so many of the best matches get a passage, since few repeat their question."""
+MATCHES_WITH_REPLY: Final = 3
+"""The replies to this many of the best matches get a passage, since few repeat their question."""
 ENDING_CHARS: Final = 120
-"""Of a long turn that ended the last session, so much is quoted from either end."""
+"""A long turn that ended the last session is quoted up to this length from either end."""
 CHOICE_CHARS: Final = 60
 """The length up to which a user's turn may be a choice such as "the middle one"."""
 
@@ -63,7 +63,7 @@ class PassageOptions:
             self._add(at, keywords)
             best.append(at)
         best.sort(key=lambda at: -self.passages[at].share)
-        for at in [each for each in best if candidates.by_user[each]][:WITH_REPLIES]:
+        for at in [each for each in best if candidates.by_user[each]][:MATCHES_WITH_REPLY]:
             others = [candidates.after(at)]
             if self._may_be_choice(at) and candidates.question(at):
                 others.append(candidates.before(at))
@@ -82,7 +82,7 @@ class PassageOptions:
             start = Span(0, cut_at_space(text, 0, len(text), ENDING_CHARS))
             end = _last_sentences(text, len(text), ENDING_CHARS)
             parts = [start, end, *self._shown_elsewhere(at)]
-            shown = text if len(text) <= WHOLE else quote_parts(text, parts)
+            shown = text if len(text) <= MAX_WHOLE_CHARS else quote_parts(text, parts)
             self.passages[at] = Passage(shown, 0.0)
 
     def _add(self, at: int, keywords: Sequence[Keyword], least_share: float = 0.0) -> None:
@@ -113,7 +113,7 @@ class PassageOptions:
         if listed := listed_options(text):
             return listed
         question = closing_question(text)
-        return [_last_sentences(text, question.start, WHOLE)] if question else []
+        return [_last_sentences(text, question.start, MAX_WHOLE_CHARS)] if question else []
 
     def _may_be_choice(self, at: int) -> bool:
         candidates = self._candidates
@@ -125,9 +125,12 @@ class PassageOptions:
 
 
 def _last_sentences(text: str, end: int, most_chars: int) -> Span:
-    """The whole sentences, or else words, among so many characters before `end`."""
+    """The whole sentences, or else words, within the last `most_chars` characters before `end`."""
     start = max(end - most_chars, 0)
     if start:
         starts = [each.end for each in sentence_breaks(text, start, end) if each.end < end]
-        start = starts[0] if starts else text.find(" ", start, end) + 1 or start
+        if starts:
+            start = starts[0]
+        elif (space := text.find(" ", start, end)) >= 0:
+            start = space + 1
     return Span(start, end)

@@ -12,7 +12,7 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
-from node.search.hits import BETWEEN_PARTS
+from node.search.hits import PATH_SEPARATOR
 from node.sessions.candidates import Candidates
 from node.sessions.entries import Entries
 from node.sessions.packing import Entry, Section
@@ -24,16 +24,16 @@ from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists, standing
 from storage.text.cues import Weight
 from storage.text.entity_names import canonical
-from storage.text.quotes import GAP, WHOLE, in_frame
+from storage.text.quotes import GAP, MAX_WHOLE_CHARS, in_frame
 from storage.text.sentences import Span, split_sentences
 from storage.text.standing import HALF_EXCHANGE, is_own_words, is_vital, statements_of
 
 USER_NAMES: Final = ("user", "the user", "me")
 """Names of the entity that stands for the user, besides the user's id."""
-MOST_ANSWERS: Final = 30
+MAX_ANSWERS: Final = 30
 """The newest answers to the assistant's questions that count, besides those on vital subjects."""
-REPLY: Final = 4
-"""The reply to a message is among so many turns after it; a long one is stored in pieces."""
+MAX_REPLY_TURNS: Final = 4
+"""The reply to a message is within this many turns after it; a long reply is stored in pieces."""
 
 Kind: TypeAlias = Literal["constraint", "pinned", "claim", "statement"]
 
@@ -58,7 +58,7 @@ class Standing(NamedTuple):
         if self.source is None or entry.label != self.path:
             return entry
         # An extracted sentence that names its entity says all that its path does.
-        entity = self.path.partition(BETWEEN_PARTS)[0]
+        entity = self.path.partition(PATH_SEPARATOR)[0]
         return msgspec.structs.replace(entry, shows_label=entity.lower() not in self.text.lower())
 
 
@@ -81,7 +81,7 @@ async def read_claims(entries: Entries, filters: Filters) -> Claims:
 def profile_of(
     entries: Entries, claims: Claims, candidates: Candidates, filters: Filters
 ) -> Profile:
-    """The entries by memory."""
+    """Build the profile from the claims and the candidates that were read."""
     profile: Profile = {}
     for memory, claim in claims:
         if claim.source is not None and has_secret(memory.content):
@@ -93,17 +93,19 @@ def profile_of(
     for memory in _pinned(entries, candidates, filters):
         kind = "constraint" if memory.type == "constraint" else "pinned"
         profile.setdefault(memory.id, Standing(memory, memory.content, kind))
-    answers = {} if entries.repository is not None else _answers(candidates)
+    answers = {} if entries.repository is not None else _answer_weights(candidates)
     wordings: set[object] = set()
     for at in sorted({*candidates.read_among(candidates.has_statement), *answers}, reverse=True):
         memory = candidates.memories[at]
         if memory.id in profile or memory.agent_id != entries.agent.id:
             continue
-        wording = " ".join(memory.content.casefold().split()).rstrip(".!"), candidates.question(at)
-        if wording not in wordings and (
-            quoted := _quoted(entries, candidates, at, answers.get(at))
-        ):
-            profile[memory.id] = quoted
+        normal_text = " ".join(memory.content.casefold().split()).rstrip(".!")
+        wording = (normal_text, candidates.question(at))
+        if wording in wordings:
+            continue
+        entry = _statement_entry(entries, candidates, at, answers.get(at))
+        if entry is not None:
+            profile[memory.id] = entry
             wordings.add(wording)
     return profile
 
@@ -117,21 +119,23 @@ def _pinned(entries: Entries, candidates: Candidates, filters: Filters) -> list[
         if each.agent_id == entries.agent.id
         or (each.type == "constraint" and each.visibility is Visibility.GLOBAL)
     ]
-    chosen.sort(key=lambda x: (x.user_id is None, -x.importance, -x.created_ms, x.id))
+    chosen.sort(
+        key=lambda each: (each.user_id is None, -each.importance, -each.created_ms, each.id)
+    )
     return [each for each in chosen if passes(each, filters)][: standing.MOST]
 
 
-def _answers(candidates: Candidates) -> dict[int, int]:
+def _answer_weights(candidates: Candidates) -> dict[int, int]:
     """The answers that say something about the user when they are read with their questions."""
     found: dict[int, int] = {}
-    weights = candidates.weights
+    weights = candidates.statement_weights
     others = 0
     for at in reversed(candidates.answers):
         text = candidates.memories[at].content
         may_be_vital = weights[at] or weights[candidates.before(at)]
         if may_be_vital and is_vital(f"{candidates.question(at)} {text}"):
             found[at] = Weight.VITAL
-        elif others < MOST_ANSWERS and not (
+        elif others < MAX_ANSWERS and not (
             candidates.ends_in_question[at]
             or is_pleasantry(candidates.question(at) or "")
             or is_pleasantry(text)
@@ -141,30 +145,31 @@ def _answers(candidates: Candidates) -> dict[int, int]:
     return found
 
 
-def _quoted(
-    entries: Entries, candidates: Candidates, at: int, as_answer: int | None
+def _statement_entry(
+    entries: Entries, candidates: Candidates, at: int, answer_weight: int | None
 ) -> Standing | None:
+    """Quote a candidate's standing statements; None if it has none that may be shown."""
     memory = candidates.memories[at]
-    weight = candidates.weights.item(at)
+    weight = candidates.statement_weights.item(at)
     text = memory.content
     repository = entries.repository
     is_elsewhere = repository is not None and not in_repository(memory, repository)
-    if weight and (is_elsewhere or weight == HALF_EXCHANGE or len(text) > WHOLE):
+    if weight and (is_elsewhere or weight == HALF_EXCHANGE or len(text) > MAX_WHOLE_CHARS):
         found = statements_of(memory.details or NO_DETAILS, text)
         if is_elsewhere:
-            # The frame stays behind: it is about another repository, and perhaps another client.
+            # The words around them are about another repository, and perhaps another client.
             found = tuple(each for each in found if each.is_personal)
             text = f" {GAP} ".join(text[each.start : each.end] for each in found)
         elif found:
             text = in_frame(text, (Span(each.start, each.end) for each in found))
         weight = max((each.weight for each in found), default=0)
-    weight = max(weight, as_answer or 0)
+    weight = max(weight, answer_weight or 0)
     if weight and has_secret(text, candidates.question(at)):
-        return _beside_secret(memory, text, candidates.question(at))
+        return _without_secret(memory, text, candidates.question(at))
     return Standing(memory, text, "statement", weight) if weight else None
 
 
-def _beside_secret(memory: Resident, quotation: str, question: str | None) -> Standing | None:
+def _without_secret(memory: Resident, quotation: str, question: str | None) -> Standing | None:
     """The other statements of a quotation that has a secret, without the words around them."""
     harmless = {}
     for sentence in split_sentences(quotation):
@@ -186,8 +191,11 @@ async def exchanges_of(
     rows = await memory_lists.visible_by_ids(tx, [*{*ids}], viewer, now, superseded=True)
     found = {row.id: [row] for row in rows}
     turns = [row for row in rows if row.position is not None and row.who and is_own_words(row)]
-    around = await memory_lists.around(tx, [*map(entries.resident, turns)], REPLY, viewer, now)
+    around = await memory_lists.around(
+        tx, [*map(entries.resident, turns)], MAX_REPLY_TURNS, viewer, now
+    )
     for turn, rows in zip(turns, around, strict=True):
         later = (each for each in rows if (each.position or 0) > (turn.position or 0))
-        found[turn.id] += takewhile(lambda x: not is_own_words(x), dropwhile(is_own_words, later))
+        from_reply_on = dropwhile(is_own_words, later)
+        found[turn.id] += takewhile(lambda each: not is_own_words(each), from_reply_on)
     return found

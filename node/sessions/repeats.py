@@ -1,6 +1,6 @@
 """Keeps a fact from appearing both as an extracted claim and as the turn that it came from.
 
-One of the two is dropped only if the other has all of its telling words. So "The user is deaf"
+One of the two is dropped only if the other has all of its content words. So "The user is deaf"
 replaces "im deaf", but gives way to "dont ring me, im deaf".
 """
 
@@ -33,7 +33,9 @@ class Repeats:
 
     def drop_from(self, packing: Packing, added: Iterable[Entry]) -> None:
         """Remove what the entries that were just `added` have made redundant."""
-        for entry in added if self._claims_of else ():
+        if not self._claims_of:
+            return
+        for entry in added:
             source_id = self._source_of.get(entry.ids[0], entry.ids[0])
             source = packing.get(source_id)
             claims = [*filter(None, map(packing.get, self._claims_of.get(source_id, ())))]
@@ -44,13 +46,13 @@ class Repeats:
 
     def _redundant(self, source: Entry, claims: list[Entry]) -> list[Entry]:
         question = self._candidates.question(self._candidates.index.get(source.ids[0], NONE))
-        said = _telling_words(f"{question or ''} {source.content}")
-        claimed = _telling_words(" ".join(each.content for each in claims))
+        said = _content_words(f"{question or ''} {source.content}")
+        claimed = _content_words(" ".join(each.content for each in claims))
         if said <= claimed and question is None:  # a question must not lose its answer
             return [source]
-        return [each for each in claims if _telling_words(each.content) <= said]
+        return [each for each in claims if _content_words(each.content) <= said]
 
 
-def _telling_words(text: str) -> set[str]:
+def _content_words(text: str) -> set[str]:
     negation = {"not"} if ANY_NEGATIONS.intersection(words_of(text)) else set()
     return topics_of(text) | numbers_in(text) | negation

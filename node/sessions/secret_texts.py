@@ -8,7 +8,7 @@ from typing import Final
 from mnemesh.credentials import without_credentials
 from storage.text.terms import on_clear_caches
 
-CACHED: Final = 20_000
+MAX_CACHED: Final = 20_000
 _THREE_DIGITS: Final = re.compile(r"\d[ -]?\d[ -]?\d")
 """Every card number and short code begins with them, and most texts have none."""
 _LABEL_CHARS: Final = 40
@@ -32,7 +32,7 @@ def has_secret(text: str, question: str | None = None) -> bool:
     key = hash((text, question))
     found = _known.get(key)
     if found is None:
-        if len(_known) >= CACHED:
+        if len(_known) >= MAX_CACHED:
             _known.clear()
         found = _known[key] = _has_secret(text, question or "")
     return found

@@ -12,28 +12,28 @@ from typing import Final
 import numpy as np
 
 from node.sessions.candidates import NONE, Mask, Places, places_in
-from node.sessions.offers import ASKED_FOR, UPDATED, Offers
-from node.sessions.tokens import CHARACTERS
-from node.sessions.values import LABEL
+from node.sessions.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, Offers
+from node.sessions.tokens import CHARS_PER_TOKEN
+from node.sessions.values import ENTRY_OVERHEAD_CHARS
 from storage.text.cues import Weight
 from storage.text.passages import PASSAGE_BYTES
-from storage.text.quotes import ANSWER, WHOLE
+from storage.text.quotes import MAX_ANSWER_CHARS, MAX_WHOLE_CHARS
 from storage.text.standing import HALF_EXCHANGE
 
 FEW_CANDIDATES: Final = 40
-"""Up to so many are all listed, which is faster than choosing among them."""
-BUDGETS: Final = 2
-"""The listed options could fill so many budgets."""
-LEAST_CHARS: Final = 4_000
+"""Up to this many candidates are all listed, which is faster than choosing among them."""
+LISTED_BUDGETS: Final = 2
+"""The listed options could fill the budget this many times."""
+MIN_LISTED_CHARS: Final = 4_000
 """The size of the list for a small budget."""
-FILLERS: Final = 10
+MAX_FILLERS: Final = 10
 """The best short texts beyond the list, for the room that longer ones leave."""
-REMARKS: Final = 3
+REMARK_TURNS: Final = 3
 """Turns after a hit, among which the user may have withdrawn a secret."""
 
 
 class Shortlist:
-    """The candidates to read for a budget. A `depth` above 1 makes the list so much longer."""
+    """The candidates to read for a budget. `depth` multiplies the length of the list."""
 
     def __init__(self, offers: Offers, depth: int = 1) -> None:
         self._offers = offers
@@ -48,8 +48,10 @@ class Shortlist:
         self._weights = self._likely_weights()
         self.is_listed = candidates.is_pinned & candidates.applies_here
         if "memories" in offers.wanted.sections:
-            budget_chars = offers.wanted.max_tokens * CHARACTERS
-            self._add_best(budget_chars, depth * max(BUDGETS * budget_chars, LEAST_CHARS))
+            budget_chars = offers.wanted.max_tokens * CHARS_PER_TOKEN
+            self._add_best(
+                budget_chars, depth * max(LISTED_BUDGETS * budget_chars, MIN_LISTED_CHARS)
+            )
         else:
             self.is_listed |= self._weights > 0
         self._add_neighbours()
@@ -74,11 +76,14 @@ class Shortlist:
     def _likely_weights(self) -> Places:
         """The highest weight that the profile can give to each candidate."""
         candidates = self._candidates
-        weights = candidates.weights * (candidates.has_statement & candidates.by_user)
+        weights = candidates.statement_weights * (candidates.has_statement & candidates.by_user)
         weights[weights == HALF_EXCHANGE] = Weight.POSSIBLE
         if self._offers.wanted.filters.repository is None:
             answers = places_in(candidates.is_answer & candidates.is_own)
-            of_both = candidates.weights[answers] + candidates.weights[candidates.previous[answers]]
+            of_both = (
+                candidates.statement_weights[answers]
+                + candidates.statement_weights[candidates.previous[answers]]
+            )
             weights[answers] = np.where(of_both > 0, Weight.VITAL, Weight.POSSIBLE)
         return weights
 
@@ -98,23 +103,31 @@ class Shortlist:
         shares[of_passages] = [*offers.word_shares.values()]
         lengths = candidates.lengths[places]
         lengths[of_passages] = np.minimum(lengths[of_passages], PASSAGE_BYTES)
-        lengths[of_profile] = np.minimum(lengths[of_profile], WHOLE)
-        values = offers.values.of(places, weights, lengths, shares, is_clear=offers.is_clear)
+        lengths[of_profile] = np.minimum(lengths[of_profile], MAX_WHOLE_CHARS)
+        values = offers.values.of(
+            places, weights, lengths, shares, has_clear_hit=offers.has_clear_hit
+        )
         order = np.lexsort((-places, -values))  # of equal ones, the newest first
 
-        best = order[: list_chars // LABEL]  # a limit for repetitions, which take no room
+        # Repetitions take no room, so the number of options needs a limit of its own.
+        best = order[: list_chars // ENTRY_OVERHEAD_CHARS]
         chars_before = self._chars_before(places[best], lengths[best], list_chars)
         count = len(chars_before)
         rest = order[count:]
         self.is_listed[places[order[:count]]] = True
-        self.is_listed[places[rest[lengths[rest] <= ANSWER][:FILLERS]]] = True
+        short = rest[lengths[rest] <= MAX_ANSWER_CHARS]
+        self.is_listed[places[short[:MAX_FILLERS]]] = True
 
         # Finding a passage takes long, so it needs a place within the first budget.
-        likely = best[: bisect_left(chars_before, list_chars / BUDGETS)]
-        self.with_passage.update(places[likely[likely < len(passages)]].tolist())
+        likely = best[: bisect_left(chars_before, list_chars / LISTED_BUDGETS)]
+        likely_passages = likely[likely < len(passages)]
+        self.with_passage.update(places[likely_passages].tolist())
         self.with_passage.update(passages[~offers.is_history[passages]].tolist())
+
+        # The best entries come with their possible updates, which must be read too.
         is_option = offers.is_offered | (self._weights > 0)
-        for at in [*dict.fromkeys(places[order[:count]].tolist())][: UPDATED + 1]:
+        listed = list(dict.fromkeys(places[order[:count]].tolist()))
+        for at in listed[: ENTRIES_WITH_UPDATE + 1]:
             later = offers.values.successors(at)
             self.is_listed[later[is_option[later]][:2]] = True
 
@@ -124,17 +137,17 @@ class Shortlist:
         A long text may not fit, and general memories have only a share of the budget.
         """
         has_room = self._offers.is_history[places] | (self._weights[places] > 0)
-        chars = (np.minimum(lengths, PASSAGE_BYTES) + LABEL) * has_room
+        chars = (np.minimum(lengths, PASSAGE_BYTES) + ENTRY_OVERHEAD_CHARS) * has_room
         seen = set()
         before = []
         total = 0
-        likenesses = self._candidates.likenesses(places).tolist()
-        for likeness, own_chars in zip(likenesses, chars.tolist(), strict=True):
+        fingerprints = self._candidates.fingerprints(places).tolist()
+        for fingerprint, own_chars in zip(fingerprints, chars.tolist(), strict=True):
             if total >= list_chars:
                 break
             before.append(total)
-            if likeness not in seen:
-                seen.add(likeness)
+            if fingerprint not in seen:
+                seen.add(fingerprint)
                 total += own_chars
         return before
 
@@ -143,7 +156,9 @@ class Shortlist:
         candidates = self._candidates
         offers = self._offers
         self.is_listed[offers.ending_turns] = True
-        asked_for = [at for at, hit in offers.hits.items() if hit.coverage >= ASKED_FOR]
+        asked_for = [
+            at for at, hit in offers.hits.items() if hit.coverage >= MIN_COVERAGE_FOR_SECRETS
+        ]
         quoted = np.array([*offers.word_shares], np.intp)
         self.is_listed[quoted[candidates.by_user[quoted]]] = True
         self.is_listed[[*self.with_passage]] = True
@@ -153,9 +168,9 @@ class Shortlist:
         self.is_listed[candidates.previous[answers]] = True
 
     def _add_remarks_after(self, at: int) -> None:
-        for _ in range(REMARKS):
+        for _ in range(REMARK_TURNS):
             at = self._candidates.following.item(at)
             if at == NONE:
                 return
-            if self._candidates.lengths.item(at) <= ANSWER:
+            if self._candidates.lengths.item(at) <= MAX_ANSWER_CHARS:
                 self.is_listed[at] = True

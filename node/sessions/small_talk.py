@@ -7,8 +7,7 @@ from typing import Final
 
 from storage.text.languages import plain
 
-LONGEST: Final = 80
-"""Characters of a pleasantry."""
+MAX_PLEASANTRY_CHARS: Final = 80
 _PHRASES: Final = (
     "hi|hello|hey|hiya|yo|good (?:morning|afternoon|evening|night|day)|(?:good)?bye|see (?:you|ya)|"
     "take care|cheers|thanks?|thank you|thx|ty|many thanks|ok(?:ay)?|k|yes|yeah|yep|yup|"
@@ -42,7 +41,7 @@ _TRACE: Final = re.compile(
 
 def is_pleasantry(text: str) -> bool:
     """Whether a text is only greetings, thanks and acknowledgements."""
-    return len(text) <= LONGEST and _PLEASANTRY.fullmatch(plain(text)) is not None
+    return len(text) <= MAX_PLEASANTRY_CHARS and _PLEASANTRY.fullmatch(plain(text)) is not None
 
 
 def is_trace(text: str) -> bool:

@@ -53,9 +53,9 @@ REWATCH_S: Final = 60.0
 """Seconds after which the folder is watched anew, in case it was replaced."""
 CATCH_UP_S: Final = 0.25
 """How long a read waits for events that are not stored yet."""
-KEPT: Final = timedelta(days=30)
+MAX_EVENT_AGE: Final = timedelta(days=30)
 """How long an event that cannot be stored is tried again."""
-ABANDONED: Final = timedelta(minutes=1)
+ABANDONED_AFTER: Final = timedelta(minutes=1)
 """The age at which an unfinished file is taken for that of a hook that was killed."""
 RETRY_S: Final = 30.0
 _NAME: Final = re.compile(r"(\d{20})-\d+\.(json|part)")
@@ -118,7 +118,8 @@ class Spool:
         async with self._storing:
             self._waiting = {}
             await self._store_until(float("inf"))
-        for _, error in self._waiting.values():
+        if self._waiting:
+            _, error = next(iter(self._waiting.values()))
             raise Unavailable(f"{len(self._waiting)} events wait in {self._folder}: {error}")
 
     async def catch_up(self) -> None:
@@ -144,20 +145,22 @@ class Spool:
                 return
             path = self._folder / name
             age = self._context.now() - written_at(name)
-            if name in self._waiting or (name.endswith(".part") and age < ABANDONED):
+            if name in self._waiting or (name.endswith(".part") and age < ABANDONED_AFTER):
                 continue
             event = await trio.to_thread.run_sync(read_event, path)
             if event is None:
                 log.warning("an unreadable event of a hook was deleted")
-            elif error := blocked.get(event.session) or await self._try(event, written_at(name)):
-                if age < KEPT:
+            elif error := blocked.get(event.session) or await self._try_to_store(
+                event, written_at(name)
+            ):
+                if age < MAX_EVENT_AGE:
                     self._waiting[name] = (event.session, error)
                     blocked[event.session] = error
                     continue
                 log.warning("an event of a hook was deleted after 30 days: %s", error)
             path.unlink(missing_ok=True)
 
-    async def _try(self, event: Event, at: datetime) -> MnemeshError | None:
+    async def _try_to_store(self, event: Event, at: datetime) -> MnemeshError | None:
         """Store an event; returns the error if another attempt could succeed."""
         now = self._context.now()
         try:
@@ -237,15 +240,14 @@ def spool_tier(
 
     These are the spooled events, and what the hook keeps about each session.
     """
-    folders = (workspace.spool, workspace.root / progress.FOLDER)
+    progress_folder = workspace.root / progress.FOLDER
 
     def belongs(target: Target, path: Path) -> bool:
         fence = target.fence
         scope = target.scope
         try:
-            written_ns = (
-                int(path.name[:20]) if path.parent == folders[0] else path.stat().st_mtime_ns
-            )
+            is_event = path.parent == workspace.spool
+            written_ns = int(path.name[:20]) if is_event else path.stat().st_mtime_ns
             owned = msgspec.json.decode(path.read_bytes(), type=Owned)
         except (FileNotFoundError, msgspec.DecodeError):
             return False
@@ -260,11 +262,12 @@ def spool_tier(
         return target.whole_scope and scope.id in (agent.id, agent.project_id)
 
     def found(target: Target) -> list[str]:
-        paths = [*(folders[0] / name for name in file_names(folders[0])), *folders[1].glob("*")]
+        paths = [workspace.spool / name for name in file_names(workspace.spool)]
+        paths += progress_folder.glob("*")
         return [path.name for path in paths if belongs(target, path)]
 
     def remove(_: Target, names: Collection[str]) -> None:
-        for folder in folders:
+        for folder in (workspace.spool, progress_folder):
             for name in names:
                 (folder / name).unlink(missing_ok=True)
             if names and folder.exists():

@@ -37,13 +37,13 @@ from storage.rows.knowledge.graph_walk import MAX_FOCAL
 from storage.rows.memory import sessions
 from storage.rows.memory.sessions import Activity, LoggedContext, Session, SessionKey
 
-IDLE: Final = timedelta(hours=1)
+MAX_IDLE_TIME: Final = timedelta(hours=1)
 """A session without activity for this long is ended; its next turn reopens it."""
-SUMMARISED: Final = 1_000
-"""The first and the last so many turns are considered for an extractive summary."""
+SUMMARISED_TURNS: Final = 1_000
+"""An extractive summary chooses from this many turns at each end of a session."""
 MAX_WAITING: Final = 1_000
 """Contexts that wait to be recorded; beyond this the oldest records are dropped."""
-MAX_KNOWN: Final = 10_000
+MAX_CACHED_SESSIONS: Final = 10_000
 """Sessions whose rows a context finds in RAM."""
 
 
@@ -77,7 +77,7 @@ class Sessions:
         self._locks: WeakValueDictionary[SessionKey, trio.Lock] = WeakValueDictionary()
         self._contexts: deque[LoggedContext] = deque(maxlen=MAX_WAITING)
         self._recording = trio.Lock()
-        self._known: dict[int, Session] = {}
+        self._cached: dict[int, Session] = {}
         """Recent rows by the hash of their key, without anything that names a user."""
         self._endings = Endings()
         self._commits = TurnCommits(context)
@@ -88,7 +88,7 @@ class Sessions:
         return self._locks.setdefault(SessionKey(*key.identity), trio.Lock())
 
     async def get(self, key: SessionKey) -> Session:
-        """Raises NotFound."""
+        """Read a session's row. Raises NotFound."""
         session = await self._context.db.read(sessions.get, key)
         if session is None:
             raise NotFound("session not found")
@@ -96,7 +96,7 @@ class Sessions:
 
     def last_known(self, key: SessionKey) -> Session | None:
         """The row as this process last saw it. The caller checks that its last turn is current."""
-        known = self._known.get(hash(key.identity))
+        known = self._cached.get(hash(key.identity))
         return known and msgspec.structs.replace(known, user_id=key.user_id, key=key.key)
 
     async def read(self, key: SessionKey, *, keep: bool) -> Session | None:
@@ -105,14 +105,15 @@ class Sessions:
         version = db.changes.version("sessions")
         session = await db.read_committed(sessions.get, key)
         if keep and session is not None and version == db.changes.version("sessions"):
-            self._keep(session)
+            self._cache(session)
         return session
 
-    def _keep(self, session: Session) -> None:
-        self._known.pop(number := hash(session.identity), None)
-        self._known[number] = msgspec.structs.replace(session, user_id=None, key="", harness=None)
-        if len(self._known) > MAX_KNOWN:
-            del self._known[next(iter(self._known))]
+    def _cache(self, session: Session) -> None:
+        number = hash(session.identity)
+        self._cached.pop(number, None)  # so that the session becomes the newest entry
+        self._cached[number] = msgspec.structs.replace(session, user_id=None, key="", harness=None)
+        if len(self._cached) > MAX_CACHED_SESSIONS:
+            del self._cached[next(iter(self._cached))]
 
     async def start(
         self,
@@ -206,14 +207,15 @@ class Sessions:
     async def _append_as_guessed(
         self, activity: Activity, draft: Draft, turns: Sequence[Turn], guess: Guess
     ) -> Appended | None:
-        """None if the guess turns out to be wrong."""
+        """Store the turns that the guess takes for new; None if the commit finds the guess
+        wrong."""
         end = guess.end + len(guess.new)
         drafts = turn_drafts(draft, turns[len(guess.known) :], activity.key.key, guess.end)
         committed = await self._commits.store(activity._replace(next_position=end), drafts, guess)
         if committed is None:
             return None
         session, stored = committed
-        self._keep(session)
+        self._cache(session)
         self._endings.note(session, end, guess.new[-1])
         fates = Counter[Fate]({"known": len(guess.known), "new": len(guess.new)})
         return Appended(session, stored, fates)
@@ -221,7 +223,7 @@ class Sessions:
     async def _append_as_compared(
         self, activity: Activity, draft: Draft, turns: Sequence[Turn], comparison: Comparison
     ) -> Appended | None:
-        """None if no turn is new."""
+        """Store the turns that the comparison has found to be new; None if there are none."""
         key = activity.key
         found = comparison.continuation
         if "new" not in found.fates:
@@ -240,7 +242,7 @@ class Sessions:
             assert committed is not None  # only a guess can be wrong
             session, memories = committed
             stored += memories
-            self._keep(session)
+            self._cache(session)
         return Appended(session, stored, Counter(found.fates), len(abandoned))
 
     async def _unchanged(
@@ -290,7 +292,7 @@ class Sessions:
         It belongs to `repository`, by default that of the last turn. Raises as `remember` does.
         """
         context = self._context
-        turns = await context.db.read(_ends, session, context.now())
+        turns = await context.db.read(_first_and_last_turns, session, context.now())
         repository = repository or (repository_of(turns[-1].metadata) if turns else None)
         is_shared = turns and all(turn.visibility is Visibility.GLOBAL for turn in turns)
         expiries = [turn.expires_at for turn in turns if turn.expires_at]
@@ -315,7 +317,7 @@ class Sessions:
         try:
             await context.db.transact(sessions.mark_summarised, session.id)
         finally:
-            self._known.pop(hash(session.identity), None)
+            self._cached.pop(hash(session.identity), None)
         return stored.memory
 
     async def end(self, key: SessionKey, at: datetime | None = None) -> Session:
@@ -329,7 +331,7 @@ class Sessions:
             if session.ended_at is not None:
                 return session
             await self.store_contexts()
-            turns = await context.db.read(_ends, session, context.now())
+            turns = await context.db.read(_first_and_last_turns, session, context.now())
             extract = await trio.to_thread.run_sync(summaries.extract, turns)
             ended = await context.db.transact(_close, session, at or context.now(), extract)
         if ended is None:
@@ -341,7 +343,7 @@ class Sessions:
     async def end_idle(self) -> None:
         """End the sessions that their callers left open."""
         context = self._context
-        for each in await context.db.read(sessions.idle, context.now() - IDLE, MAX_BATCH):
+        for each in await context.db.read(sessions.idle, context.now() - MAX_IDLE_TIME, MAX_BATCH):
             await self.end(each, each.active_at)
 
     async def forget(self, agent: AgentProfile, key: SessionKey, actor: str) -> int:
@@ -399,12 +401,12 @@ def _new_batches(turns: Sequence[Turn], found: Continuation) -> Iterator[tuple[i
                 yield position, [turns[index] for index in indexes]
 
 
-async def _ends(tx: Tx, session: Session, now: datetime) -> list[Memory]:
-    """The first and the last SUMMARISED turns."""
-    turns = await sessions.turns(tx, session, now, SUMMARISED)
-    if len(turns) == SUMMARISED:
-        first = max((turns[-1].position or 0) + 1, session.next_position - SUMMARISED)
-        turns += await sessions.turns(tx, session, now, SUMMARISED, first)
+async def _first_and_last_turns(tx: Tx, session: Session, now: datetime) -> list[Memory]:
+    """The first and the last SUMMARISED_TURNS turns."""
+    turns = await sessions.turns(tx, session, now, SUMMARISED_TURNS)
+    if len(turns) == SUMMARISED_TURNS:
+        first = max((turns[-1].position or 0) + 1, session.next_position - SUMMARISED_TURNS)
+        turns += await sessions.turns(tx, session, now, SUMMARISED_TURNS, first)
     return turns
 
 

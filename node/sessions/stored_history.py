@@ -19,9 +19,9 @@ from storage.rows.memory import sessions
 from storage.rows.memory.sessions import Fingerprint, SessionKey
 from storage.text.question import USERS
 
-EDGE: Final = 8
+EDGE_TURNS: Final = 8
 """Turns at each end of a session that tell whether messages may repeat stored ones."""
-SLACK: Final = 200
+MAX_DROPPED_TURNS: Final = 200
 """Turns that a history may have dropped, such as answers that were regenerated."""
 
 
@@ -90,7 +90,7 @@ async def compare(
     unseen = [each for each in forgotten if draft.seen is not None and each.stamp >= draft.seen]
     if new and new <= {each.digest for each in unseen}:
         raise late_writes.late_write(context, max(each.stamp for each in unseen))
-    has_removals = has_forgotten or erased_stamp is not None or any(x.is_removed for x in rows)
+    has_removals = has_forgotten or erased_stamp is not None or any(row.is_removed for row in rows)
     return Comparison(end, found, has_removals)
 
 
@@ -98,18 +98,18 @@ async def _are_all_new(
     tx: Tx, context: WriteContext, key: SessionKey, given: Sequence[Message], end: int
 ) -> bool:
     """A cheap test for a long session: neither of its ends has a gap or one of the messages."""
-    if end <= 2 * EDGE:
+    if end <= 2 * EDGE_TURNS:
         return False
-    edges = await sessions.fingerprints(tx, key, range(EDGE, end - EDGE), context.now())
-    is_whole = sum(not each.is_removed for each in edges) == 2 * EDGE
+    edges = await sessions.fingerprints(tx, key, range(EDGE_TURNS, end - EDGE_TURNS), context.now())
+    is_whole = sum(not each.is_removed for each in edges) == 2 * EDGE_TURNS
     return is_whole and {each.text for each in given}.isdisjoint(each.digest for each in edges)
 
 
 def _unread_positions(count: int, end: int, first: int | None) -> range:
     """The part of a long session that so many messages cannot reach."""
-    reach = count + SLACK
+    reach = count + MAX_DROPPED_TURNS
     if first is not None:
-        return range(max(min(first, end) - SLACK, 0))
+        return range(max(min(first, end) - MAX_DROPPED_TURNS, 0))
     return range(reach, end - reach) if end > 2 * reach else range(0)
 
 

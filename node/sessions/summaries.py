@@ -22,9 +22,9 @@ from storage.text.sentences import sentence_breaks
 
 GIVEN: Final = "given"
 EXTRACTIVE: Final = "extractive"
-QUOTED: Final = 4
+QUOTED_TURNS: Final = 4
 """Turns that an extractive summary quotes."""
-QUOTE: Final = 200
+QUOTATION_CHARS: Final = 200
 """Characters of a quotation."""
 _WORD: Final = re.compile(r"\w{4,}")
 
@@ -46,10 +46,12 @@ async def summaries(tx: Tx, ids: Sequence[bytes], now: datetime) -> dict[bytes, 
 
 def _summaries_of(rows: Sequence[Memory]) -> list[Summary]:
     quoted = [row for row in rows if row.position is not None]
-    found = [
-        Summary(row.content, str(metadata_object(row.metadata).get("summary", GIVEN)), [row])
-        for row in rows[len(quoted) :][-1:]
-    ]
+    stored = rows[len(quoted) :]
+    found = []
+    if stored:
+        row = stored[-1]
+        kind = str(metadata_object(row.metadata).get("summary", GIVEN))
+        found.append(Summary(row.content, kind, [row]))
     if quoted:
         text = "\n".join(f"{row.who}: {quotation(row.content)}" for row in quoted)
         found.append(Summary(text, EXTRACTIVE, quoted))
@@ -58,12 +60,17 @@ def _summaries_of(rows: Sequence[Memory]) -> list[Summary]:
 
 def quotation(text: str) -> str:
     """The leading sentences of a text, on one line; an ellipsis marks what is left out."""
-    line = " ".join(text[: 4 * QUOTE].split())
-    if len(line) <= QUOTE and len(text) <= 4 * QUOTE:
+    line = " ".join(text[: 4 * QUOTATION_CHARS].split())
+    if len(line) <= QUOTATION_CHARS and len(text) <= 4 * QUOTATION_CHARS:
         return line
-    ends = [each.start for each in sentence_breaks(line, QUOTE // 4 + 1, QUOTE + 1)]
-    space = line.rfind(" ", QUOTE // 2, QUOTE)
-    return line[: ends[-1] if ends else space if space > 0 else QUOTE] + " …"
+    ends = [
+        each.start for each in sentence_breaks(line, QUOTATION_CHARS // 4 + 1, QUOTATION_CHARS + 1)
+    ]
+    if ends:
+        return line[: ends[-1]] + " …"
+    space = line.rfind(" ", QUOTATION_CHARS // 2, QUOTATION_CHARS)
+    end = space if space > 0 else QUOTATION_CHARS
+    return line[:end] + " …"
 
 
 def extract(turns: Sequence[Memory]) -> list[int]:
@@ -71,14 +78,16 @@ def extract(turns: Sequence[Memory]) -> list[int]:
     words = [set(_WORD.findall(quotation(turn.content).lower())) for turn in turns]
     counts = Counter(word for each in words for word in each)
     # Words in more than half of the turns of a long conversation are function words.
-    weights = {word: n - 1 for word, n in counts.items() if n <= max(3, len(turns) // 2)}
-    telling = [at for at, each in enumerate(words) if len(each) >= 3] or list(range(len(turns)))
-    chosen = {*telling[:1], *telling[-1:]}
-    while len(chosen) < min(QUOTED, len(telling)):
+    weights = {
+        word: count - 1 for word, count in counts.items() if count <= max(3, len(turns) // 2)
+    }
+    substantial = [at for at, each in enumerate(words) if len(each) >= 3] or list(range(len(turns)))
+    chosen = {*substantial[:1], *substantial[-1:]}
+    while len(chosen) < min(QUOTED_TURNS, len(substantial)):
         covered = set[str]().union(*(words[at] for at in chosen))
         chosen.add(
             max(
-                (at for at in telling if at not in chosen),
+                (at for at in substantial if at not in chosen),
                 key=lambda at: sum(weights.get(word, 0) + 1 for word in words[at] - covered),
             )
         )

@@ -20,7 +20,7 @@ from storage.postgres.pool import Tx
 from storage.rows.memory import sessions
 from storage.rows.memory.sessions import Activity, Session
 
-MOST_SHARING_TURNS: Final = 16
+MAX_TURNS_IN_SHARED_COMMIT: Final = 16
 """An append of more turns has a commit of its own, which no other caller waits for."""
 
 
@@ -52,7 +52,7 @@ class TurnCommits:
     ) -> tuple[Session, list[Memory]] | None:
         """Store all turns or none; None if the guess is wrong. Raises as `remember` does."""
         context = self._context
-        is_large = len(drafts) > MOST_SHARING_TURNS or has_long(drafts)
+        is_large = len(drafts) > MAX_TURNS_IN_SHARED_COMMIT or has_long(drafts)
         # A refusal repeats the other appends of its commit, which quotas would count twice.
         is_alone = is_large or context.settings.quotas != Quotas()
         commits = GroupCommit[_Append, _Result]() if is_alone else self._shared

@@ -33,9 +33,9 @@ from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile
 from gossip.cores.round_trip import RoundTrips
-from node.search.mesh.ranking import _part as merged_part
+from node.search.mesh.ranking import _table_of_hits as merged_part
 from node.search.prepared_query import PreparedQuery
-from node.search.ranking.reader import Reader, Weigh
+from node.search.ranking.reader import QuestionReader, Weigh
 from node.search.settings import SearchSettings
 from ops.bench.synthetic import Vectors
 from storage.filters import NO_FILTERS
@@ -138,7 +138,7 @@ class Corpus:
         """A query in the form that the ranking takes; speakers and dates are not looked for."""
         question = RankedQuestion(text, text, tuple(query_words(text, self._languages)))
         search = PreparedQuery(vector, TOP, VIEWER, NO_FILTERS, False, question)
-        reader = Reader(search, lambda _, row: memories[row])
+        reader = QuestionReader(search, lambda _, row: memories[row])
         return reader.query(SETTINGS, limit, limit, len(memories), weigh)
 
 

@@ -33,49 +33,52 @@ class ColdMarks:
     @property
     def is_behind(self) -> bool:
         """Whether `segments` would take long."""
-        if (rows := self._residents.moved) is None:
+        rows = self._residents.moved
+        if rows is None:
             return True
-        for each in self._index.segments:
-            rows += each.size - (each.marks.known if each.marks.epoch == self._epoch else 0)
+        for segment in self._index.segments:
+            known = segment.marks.known if segment.marks.epoch == self._epoch else 0
+            rows += segment.size - known
         return rows > BLOCK_ROWS
 
     def catch_up(self) -> None:
         """Do the work of `segments` in small steps. For a worker thread; raises Damaged."""
-        is_done = False
-        while not is_done:
+        while True:
             with self._residents.lock:
-                segments = self._follow_moves()
-                behind = next((x for x in segments if x.marks.known < x.size), None)
-                if not (is_done := behind is None):
-                    self._look_up(behind, min(behind.marks.known + BLOCK_ROWS, behind.size))
+                behind = [each for each in self._follow_moves() if each.marks.known < each.size]
+                if not behind:
+                    return
+                segment = behind[0]
+                self._mark_rows_up_to(segment, min(segment.marks.known + BLOCK_ROWS, segment.size))
 
     def segments(self) -> Sequence[Segment]:
         """The segments, with current marks. Needs the graph's lock; raises Damaged."""
         segments = self._follow_moves()
-        for each in segments:
-            if each.marks.known < each.size:
-                self._look_up(each, each.size)
+        for segment in segments:
+            if segment.marks.known < segment.size:
+                self._mark_rows_up_to(segment, segment.size)
         return segments
 
     def _follow_moves(self) -> Sequence[Segment]:
+        """Update the marks of the memories that were loaded or evicted; returns the segments."""
         segments = self._index.readable()
         moved = self._residents.take_moved()
         if moved is None:
             self._epoch = next(_EPOCHS)
-        for each in segments:
-            if each.marks.epoch != self._epoch:
-                each.marks = Marks(np.zeros(each.size, np.bool_), 0, self._epoch)
+        for segment in segments:
+            if segment.marks.epoch != self._epoch:
+                segment.marks = Marks(np.zeros(segment.size, np.bool_), 0, self._epoch)
         if moved:
             keys = keys_of_ids(moved)
             are_cold = ~np.fromiter(map(self._residents.is_resident, moved), np.bool_)
-            for each in segments:
-                found, rows = each.find(keys)
-                if (each.marks.is_cold[rows] != are_cold[found]).any():
-                    each.marks.is_cold[rows] = are_cold[found]
-                    each.views = {}
+            for segment in segments:
+                found, rows = segment.find(keys)
+                if (segment.marks.is_cold[rows] != are_cold[found]).any():
+                    segment.marks.is_cold[rows] = are_cold[found]
+                    segment.views = {}
         return segments
 
-    def _look_up(self, segment: Segment, stop: int) -> None:
+    def _mark_rows_up_to(self, segment: Segment, stop: int) -> None:
         marks = segment.marks
         ids = segment.memory_ids(np.arange(marks.known, stop))
         are_resident = np.fromiter(map(self._residents.is_resident, ids), np.bool_, len(ids))

@@ -25,12 +25,16 @@ from storage.model import AgentId, Details, MemoryId, MemoryKind, ProjectId, Res
 from storage.text import terms
 from storage.text.languages import name_words
 from storage.text.question import ROLES
+from storage.vectors.codes import quantised
 from storage.words.bm25 import MAX_WEIGHT, impacts
 
-GLOBAL, SUPERSEDED, EXPIRES, PERSONAL = 1, 2, 4, 8
-"""The flags of an access class; PERSONAL is for users' memories."""
+# The flags of an access class.
+GLOBAL: Final = 1
+SUPERSEDED: Final = 2
+EXPIRES: Final = 4
+PERSONAL: Final = 8  # the memories of users
+
 NO_PROJECT: Final = 0
-MAX_CODE: Final = 127
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
@@ -113,29 +117,37 @@ def _value_label(key: str, value: object) -> int:
 
 
 def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> Segment:
-    """A segment in memory with distinct entries, at least one; adds their texts to `totals`."""
+    """Build a segment in memory from one or more distinct entries, and count them in `totals`."""
     keys = keys_of_ids(each.id for each in entries)
     order = keys.argsort()
     entries = [entries[at] for at in order.tolist()]
-    term_keys, made, lengths = _postings(entries, totals)
+    term_keys, posting_impacts, postings_per_row = _postings(entries, totals)
     by_term = term_keys.argsort()
-    distinct, counts = np.unique(term_keys, return_counts=True)
-    owners = [_owner(each) for each in entries]
-    numbers = {owner: at for at, owner in enumerate(dict.fromkeys(owners), 1)}
-    sizes = Sizes(dimension, len(entries), len(numbers) + 1, len(distinct) + 1, len(term_keys) + 1)
+    distinct_terms, counts = np.unique(term_keys, return_counts=True)
+    owners = [_access_class(each) for each in entries]
+    class_numbers = {owner: at for at, owner in enumerate(dict.fromkeys(owners), 1)}
+
+    sizes = Sizes(
+        dimension,
+        rows=len(entries),
+        classes=len(class_numbers) + 1,
+        terms=len(distinct_terms) + 1,
+        postings=len(term_keys) + 1,
+    )
     segment = Segment(sizes)
     segment.owners[1:] = [
         (key_of_id(agent), NO_PROJECT if project is None else key_of_id(project), flags)
-        for agent, project, flags in numbers
+        for agent, project, flags in class_numbers
     ]
     segment.keys[:] = keys[order]
-    segment.ids[:] = np.frombuffer(b"".join(x.id for x in entries), np.uint64).reshape(-1, 2)
-    segment.classes[:] = [numbers[owner] for owner in owners]
+    id_bytes = b"".join(entry.id for entry in entries)
+    segment.ids[:] = np.frombuffer(id_bytes, np.uint64).reshape(-1, 2)
+    segment.classes[:] = [class_numbers[owner] for owner in owners]
     described = row_table.describe([*map(_record, entries)])
     for name in row_table.COLUMNS:
         getattr(segment, name)[:] = described[name]
     _put_vectors(segment, entries)
-    segment.put_postings(distinct, counts, by_term, lengths, made)
+    segment.put_postings(distinct_terms, counts, by_term, postings_per_row, posting_impacts)
     segment.seal()
     return segment
 
@@ -165,7 +177,7 @@ def _record(entry: Entry) -> Resident:
     )
 
 
-def _owner(entry: Entry) -> tuple[AgentId, ProjectId | None, int]:
+def _access_class(entry: Entry) -> tuple[AgentId, ProjectId | None, int]:
     flags = GLOBAL * entry.is_global + SUPERSEDED * entry.is_superseded
     flags += EXPIRES * (entry.expires_ms is not None) + PERSONAL * (entry.user_id is not None)
     return entry.agent_id, entry.project_id, flags
@@ -178,23 +190,23 @@ def _postings(
     found = [terms.text_terms(each.text) for each in entries]
     keys = array("q")
     weights = array("I")
-    lengths: list[int] = []
+    postings_per_row: list[int] = []
     for entry, text in zip(entries, found, strict=True):
         labels = _labels(entry)
         keys += text.keys
         keys.extend(labels)
         weights += text.key_weights
         weights.extend([1] * len(labels))
-        lengths.append(len(text.keys) + len(labels))
+        postings_per_row.append(len(text.keys) + len(labels))
     totals.words += sum(each.words for each in found)
     totals.documents += len(found)
     totals.languages = dict(Counter(totals.languages) + Counter(each.language for each in found))
-    made = impacts(
+    posting_impacts = impacts(
         np.array(weights, np.float32).clip(max=MAX_WEIGHT),
-        np.array([each.words for each in found], np.float32).repeat(lengths),
+        np.array([each.words for each in found], np.float32).repeat(postings_per_row),
         totals.words / totals.documents,
     )
-    return np.array(keys, np.int64), made, lengths
+    return np.array(keys, np.int64), posting_impacts, postings_per_row
 
 
 def _put_vectors(segment: Segment, entries: Sequence[Entry]) -> None:
@@ -202,10 +214,3 @@ def _put_vectors(segment: Segment, entries: Sequence[Entry]) -> None:
     nothing = np.zeros(dimension, np.float32)
     vectors = np.array([nothing if each.vector is None else each.vector for each in entries])
     segment.codes[:, :dimension], segment.scales[:] = quantised(vectors)
-
-
-def quantised(vectors: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDArray[np.float32]]:
-    """The int8 code and the scale of each vector."""
-    scales = np.abs(vectors).max(axis=1) / np.float32(MAX_CODE)
-    steps = np.where(scales > 0, scales, np.float32(1))
-    return np.rint(vectors / steps[:, np.newaxis]).astype(np.int8), scales

@@ -21,7 +21,7 @@ import sys
 import zlib
 from collections.abc import Collection
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -39,9 +39,9 @@ MAGIC: Final = b"mnemesh cold 5\n\0"
 _HEADER: Final = struct.Struct("<16s5q")
 ALIGNMENT: Final = 64
 ZEROS: Final = bytes(1 << 18)
-PREFETCH: Final = 1 << 17
+PREFETCH_BYTES: Final = 1 << 17
 """Bytes that are prefetched per call; Linux ignores what exceeds its read-ahead limit."""
-MIN_FREE: Final = 16 << 20
+MIN_FREE_BYTES: Final = 16 << 20
 """Free bytes below which no mapped file is changed: on a copy-on-write file system even
 overwriting needs space, and a write to a mapping can report its lack only by SIGBUS."""
 
@@ -58,7 +58,8 @@ class Progress(msgspec.Struct, frozen=True):
     unchecked: bytes | None = None
     """Rows after this id may be missing, since a failover may have undone their removal."""
     mark: bytes = b""
-    """In a manifest: a mark of the database from after all that the files have."""
+    """In a manifest, a mark that was committed after everything in the files was read. A database
+    without that mark has gone back in time; see `storage/rows/local/generations.py`."""
     rows: int = 0
     """In a manifest: the rows that the files had before that mark."""
 
@@ -73,6 +74,14 @@ class Manifest(msgspec.Struct, frozen=True):
     segments: list[str]
 
 
+class _FileStamp(NamedTuple):
+    """Tells whether a file was replaced or changed."""
+
+    inode: int
+    size: int
+    modified_ns: int
+
+
 class SegmentFile(Segment):
     """A segment whose arrays are a shared mapping of a file. Raises OSError and Damaged."""
 
@@ -84,8 +93,8 @@ class SegmentFile(Segment):
         if is_new:
             self._map.madvise(mmap.MADV_RANDOM)  # until its first `sync`
         else:
-            for start in range(0, len(self._map), PREFETCH):
-                self._map.madvise(mmap.MADV_WILLNEED, start, PREFETCH)
+            for start in range(0, len(self._map), PREFETCH_BYTES):
+                self._map.madvise(mmap.MADV_WILLNEED, start, PREFETCH_BYTES)
         super().__init__(sizes, _arrays(self._map, sizes))
         self._stamp = _stamp(path)
         self.is_dirty = False
@@ -94,7 +103,7 @@ class SegmentFile(Segment):
     @classmethod
     def create(cls, path: Path, sizes: Sizes) -> SegmentFile:
         """A zeroed segment. Its blocks are allocated now, so that a full disk is an OSError."""
-        size = _offsets(sizes)[1]
+        _, size = _offsets(sizes)
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(_HEADER.pack(MAGIC, *sizes))
             if sys.platform == "linux":
@@ -110,7 +119,7 @@ class SegmentFile(Segment):
         return len(self._map)
 
     @property
-    def is_cut(self) -> bool:
+    def is_truncated(self) -> bool:
         """Whether the file was truncated; reading the missing part would kill the process."""
         return self._map.size() < len(self._map)
 
@@ -123,7 +132,7 @@ class SegmentFile(Segment):
             stamp = _stamp(self.path)
         except FileNotFoundError:
             raise Damaged(f"{self.path.name} is missing") from None
-        if stamp[:2] != self._stamp[:2]:
+        if stamp.inode != self._stamp.inode or stamp.size != self._stamp.size:
             raise Damaged(f"{self.path.name} was replaced or truncated")
         return stamp != self._stamp and not self.is_dirty
 
@@ -133,7 +142,7 @@ class SegmentFile(Segment):
             disk.sync(file.fileno())  # `flush` holds the GIL, but some systems need it
         self._map.flush()
         self._map.madvise(mmap.MADV_NORMAL)
-        self._stamp = (*self._stamp[:2], _stamp(self.path)[2])
+        self._stamp = self._stamp._replace(modified_ns=_stamp(self.path).modified_ns)
         self.is_dirty = False
 
 
@@ -155,7 +164,7 @@ class ColdFolder:
         except FileNotFoundError:
             return None
         body = data[len(MAGIC) + 4 :]
-        if data != _framed(body):
+        if data != _with_header(body):
             raise Damaged("the manifest is damaged, or of another version")
         try:
             return msgspec.msgpack.decode(body, type=Manifest)
@@ -165,7 +174,7 @@ class ColdFolder:
     def write(self, manifest: Manifest) -> None:
         """Replace the manifest."""
         self.path.mkdir(mode=0o700, exist_ok=True)
-        write_file(self.path / MANIFEST, _framed(msgspec.msgpack.encode(manifest)))
+        write_file(self.path / MANIFEST, _with_header(msgspec.msgpack.encode(manifest)))
 
     def names(self) -> list[str]:
         """The names of all files."""
@@ -186,16 +195,16 @@ class ColdFolder:
     def is_full(self) -> bool:
         """Whether the disk is too full to change a mapped file safely."""
         try:
-            return shutil.disk_usage(self.path).free < MIN_FREE
+            return shutil.disk_usage(self.path).free < MIN_FREE_BYTES
         except FileNotFoundError:
             raise Damaged("the folder is missing") from None
 
 
 def count_keys(path: Path, memories: Collection[int], owner: int | None) -> int:
-    """How many of these memory keys, and classes of an owner's key, a file on disk contains.
+    """Count the rows with these memory keys in a file, and the access classes of an owner's key.
 
-    For the verification of an erasure, so it uses neither the open index nor its search. A file
-    that is no segment counts as one.
+    This verifies an erasure, so it uses neither the open index nor its search. A file that is not a
+    segment counts as one finding.
     """
     try:
         with path.open("rb") as file:
@@ -210,17 +219,21 @@ def count_keys(path: Path, memories: Collection[int], owner: int | None) -> int:
     found = 0
     for key in memories:
         at = bisect.bisect_left(keys, key)
-        found += at < len(keys) and keys[at] == key
-    return found + (0 if owner is None else int((arrays["owners"][:, :2] == owner).sum()))
+        if at < len(keys) and keys[at] == key:
+            found += 1
+    if owner is not None:
+        agents_and_projects = arrays["owners"][:, :2]
+        found += int((agents_and_projects == owner).sum())
+    return found
 
 
-def _framed(body: bytes) -> bytes:
+def _with_header(body: bytes) -> bytes:
     return MAGIC + zlib.crc32(body).to_bytes(4, "little") + body
 
 
-def _stamp(path: Path) -> tuple[int, int, int]:
+def _stamp(path: Path) -> _FileStamp:
     found = path.stat()
-    return found.st_ino, found.st_size, found.st_mtime_ns
+    return _FileStamp(found.st_ino, found.st_size, found.st_mtime_ns)
 
 
 def _read_sizes(header: bytes, file_size: int) -> Sizes:
@@ -237,7 +250,8 @@ def _offsets(sizes: Sizes) -> tuple[dict[str, int], int]:
     offsets = {}
     end = _HEADER.size
     for name, (kind, shape) in sizes.layout().items():
-        offsets[name] = end + -end % ALIGNMENT
+        padding = -end % ALIGNMENT
+        offsets[name] = end + padding
         end = offsets[name] + np.dtype(kind).itemsize * math.prod(shape)
     return offsets, end
 

@@ -36,11 +36,11 @@ UNSAVED_POSTINGS: Final = 1 << 19
 FULL_ROWS: Final = 1 << 17
 FULL_POSTINGS: Final = 1 << 23
 """Rows or postings from which a segment is no longer merged with others."""
-GROWTH: Final = 2
+MERGE_RATIO: Final = 2
 """A segment with fewer than this many times the rows of all smaller ones is merged with them."""
-MOST_REMOVED: Final = 0.2
+MAX_REMOVED_SHARE: Final = 0.2
 """Share of removed rows above which a segment is rewritten at once."""
-GAPS_S: Final = 3_600.0
+MAX_GAP_AGE_S: Final = 3_600.0
 """Seconds after which a segment with any removed row is rewritten. Until then the gaps in its
 posting lists show which of the remaining words some removed row had."""
 
@@ -67,7 +67,7 @@ class ColdIndex:
         self.progress: Progress | None = None
         """How far `segments` have followed the database at least; the caller sets it."""
         self.saved: Progress | None = None
-        """How far the files have."""
+        """How far the files have followed the database."""
         self.writing: str | None = None
         """The file of the running merge."""
         self._lock = threading.Lock()
@@ -130,7 +130,8 @@ class ColdIndex:
     def clear(self) -> None:
         """Drop all segments and delete the files."""
         with self._interrupting(), self._lock:
-            self.segments, self.totals = (), TextTotals()
+            self.segments = ()
+            self.totals = TextTotals()
             self.progress = self.saved = None
             self.folder.keep_only(())
 
@@ -142,14 +143,18 @@ class ColdIndex:
 
     def apply(self, removed: Keys, added: Sequence[Entry]) -> None:
         """Hide the rows with these keys, then add entries. From one thread at a time."""
-        made = segment_of(added, self.dimension, self.totals) if added else None
+        segment = segment_of(added, self.dimension, self.totals) if added else None
         with self._lock:
             self._hide(removed)
-            if made is not None:
-                new = [made, *filter(self._is_new, self.segments)]
-                if chosen := _similar(new):
-                    made = Merge(chosen if made in chosen else [*chosen, made]).run(Segment)
-                self.segments = (*(each for each in self.segments if each not in chosen), made)
+            if segment is None:
+                return
+            unsaved = [segment, *filter(self._is_unsaved_and_idle, self.segments)]
+            chosen = _similar_in_size(unsaved)
+            if chosen:
+                sources = chosen if segment in chosen else [*chosen, segment]
+                segment = Merge(sources).run(Segment)
+            unmerged = [each for each in self.segments if each not in chosen]
+            self.segments = (*unmerged, segment)
 
     @property
     def unsaved_segments(self) -> list[Segment]:
@@ -157,11 +162,12 @@ class ColdIndex:
         return [each for each in self.segments if not isinstance(each, SegmentFile)]
 
     def holds(self, ids: Sequence[bytes], owner: bytes | None = None) -> set[bytes]:
-        """Those of these memories that have a row, and all of an agent or project."""
+        """The ids among these that have a row, and all ids of the agent or project `owner`."""
         keys = keys_of_ids(ids)
         found = set()
         for segment in self.readable():
-            found.update(segment.memory_ids(segment.find(keys)[1]))
+            _, rows = segment.find(keys)
+            found.update(segment.memory_ids(rows))
             if owner is not None:
                 is_theirs = (segment.owners[:, :2] == key_of_id(owner)).any(axis=1)
                 if is_theirs.any():
@@ -171,7 +177,7 @@ class ColdIndex:
     def readable(self) -> tuple[Segment, ...]:
         """The segments, for a search. Raises Damaged if reading one would kill the process."""
         segments = self.segments
-        if any(isinstance(each, SegmentFile) and each.is_cut for each in segments):
+        if any(isinstance(each, SegmentFile) and each.is_truncated for each in segments):
             raise Damaged("a segment was truncated")
         return segments
 
@@ -206,12 +212,12 @@ class ColdIndex:
     ) -> None:
         """Write the segments in memory to a file, and record the progress with a new mark."""
         with self._merging:
-            self._rewrite(lambda: [*filter(self._is_new, self.segments)], check, mark)
+            self._rewrite(lambda: [*filter(self._is_unsaved_and_idle, self.segments)], check, mark)
 
     def merge(self, check: Callable[[], object] = lambda: None) -> bool:
         """Do one merge of files that is due; False when none was done. `check` may raise."""
         with self._merging:
-            chosen = self._due()
+            chosen = self._files_to_merge()
             return bool(chosen) and self._rewrite(lambda: chosen, check)
 
     def rewrite_gaps(self, check: Callable[[], object] = lambda: None) -> None:
@@ -229,7 +235,7 @@ class ColdIndex:
             known = {self.writing, *(each.path.name for each in self.files)}
             return [name for name in self.folder.names() if name not in known and _is_data(name)]
 
-    def _is_new(self, segment: Segment) -> bool:
+    def _is_unsaved_and_idle(self, segment: Segment) -> bool:
         return not isinstance(segment, SegmentFile) and segment not in self._sources
 
     def _hide(self, keys: Keys) -> None:
@@ -256,7 +262,7 @@ class ColdIndex:
         for each in self.files:
             with self._lock:
                 if each.is_dirty and each in self.segments:
-                    each.was_changed()
+                    each.was_changed()  # raises if the file was replaced
                     each.sync()
 
     @contextmanager
@@ -267,7 +273,7 @@ class ColdIndex:
             self._interrupts.remove(threading.get_ident())
             yield
 
-    def _due(self) -> Sequence[Segment]:
+    def _files_to_merge(self) -> Sequence[Segment]:
         files = self.files
         now = time.monotonic()
         self._gaps_since = {
@@ -276,10 +282,10 @@ class ColdIndex:
             if each.live < each.size
         }
         for each in files:
-            is_old = now - self._gaps_since.get(each.path, now) >= GAPS_S
-            if is_old or each.size - each.live > MOST_REMOVED * each.size:
+            is_old = now - self._gaps_since.get(each.path, now) >= MAX_GAP_AGE_S
+            if is_old or each.size - each.live > MAX_REMOVED_SHARE * each.size:
                 return [each]
-        return _similar(files)
+        return _similar_in_size(files)
 
     def _rewrite(
         self,
@@ -299,7 +305,7 @@ class ColdIndex:
                 raise _Interrupted
 
         with self._lock:
-            self.readable()
+            self.readable()  # raises if a file was truncated
             progress = self.progress if mark else self.saved
             totals = copy.copy(self.totals)
             if progress is None:
@@ -310,13 +316,13 @@ class ColdIndex:
             path = self.folder.new_name()
             self._sources = chosen
             self.writing = path.name
-        made: list[SegmentFile] = []
+        written: list[SegmentFile] = []
         try:
             if merge is not None:
-                made.append(merge.run(partial(SegmentFile.create, path), step))
+                written.append(merge.run(partial(SegmentFile.create, path), step))
             if mark is not None:
                 progress = structs.replace(progress, mark=mark(progress.server), rows=rows)
-            self._commit(chosen, made, progress, totals)
+            self._commit(chosen, written, progress, totals)
         except BaseException as error:
             if path.exists():
                 path.unlink()
@@ -328,14 +334,16 @@ class ColdIndex:
                 return False
             raise
         with self._lock:
-            self.segments = (*(each for each in self.segments if each not in chosen), *made)
+            self.segments = (*(each for each in self.segments if each not in chosen), *written)
             self._sources = ()
             self.writing = None
             self.saved = progress
-            for each in made:
-                if merge is not None and len(gone := each.find(merge.removed_since())[1]):
-                    each.is_dirty = True
-                    each.hide(gone)
+            if merge is not None:
+                (merged,) = written
+                _, removed_rows = merged.find(merge.removed_since())
+                if len(removed_rows):
+                    merged.is_dirty = True
+                    merged.hide(removed_rows)
             self.folder.keep_only([MANIFEST, *(each.path.name for each in self.files)])
         return True
 
@@ -361,15 +369,23 @@ def _is_data(name: str) -> bool:
     return name.endswith(SUFFIX) or MANIFEST not in name
 
 
-def _similar(segments: Sequence[Segment]) -> list[Segment]:
-    """The smallest segments, if GROWTH asks for their merge; at most twice a full one in all."""
-    small = [x for x in segments if x.size < FULL_ROWS and x.sizes.postings < FULL_POSTINGS]
+def _similar_in_size(segments: Sequence[Segment]) -> list[Segment]:
+    """The smallest segments, as far as MERGE_RATIO calls for merging them.
+
+    Of segments with 10, 15 and 100 rows, these are the first two. Together they have at most twice
+    the size of a full segment.
+    """
+    small = [
+        each for each in segments if each.size < FULL_ROWS and each.sizes.postings < FULL_POSTINGS
+    ]
     by_size = sorted(small, key=lambda each: each.size)
-    count = rows = postings = 0
+    count = 0
+    rows = 0
+    postings = 0
     for at, each in enumerate(by_size):
         if rows >= FULL_ROWS or postings >= FULL_POSTINGS:
             break
-        if at and each.size < GROWTH * rows:
+        if at and each.size < MERGE_RATIO * rows:
             count = at + 1
         rows = rows + each.size
         postings = postings + each.sizes.postings

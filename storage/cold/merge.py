@@ -12,7 +12,7 @@ from typing import TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.cold.segment import COLUMNS, LOWEST, Rows, Segment, Sizes, blocks
+from storage.cold.segment import COLUMNS, LOWEST_KEY, Rows, Segment, Sizes, blocks
 
 S = TypeVar("S", bound=Segment)
 
@@ -23,11 +23,11 @@ class Merge:
     def __init__(self, sources: Sequence[Segment]) -> None:
         self.sources = sources
         self._classes = [each.classes.copy() for each in sources]
-        self._kept = [np.flatnonzero(each) for each in self._classes]
+        self._kept_rows = [np.flatnonzero(each) for each in self._classes]
 
     def removed_since(self) -> NDArray[np.int64]:
         """The keys of the merged rows that were hidden in their sources afterwards."""
-        pairs = zip(self.sources, self._kept, strict=True)
+        pairs = zip(self.sources, self._kept_rows, strict=True)
         return np.concatenate([each.keys[rows[each.classes[rows] == 0]] for each, rows in pairs])
 
     def run(
@@ -37,45 +37,55 @@ class Merge:
     ) -> S:
         """Fill the zeroed segment that `create` returns. `check` is called between steps."""
         sources = self.sources
-        kept = self._kept
+        kept = self._kept_rows
+
+        # Sort the kept rows of all sources by key. `targets` has their new numbers, by source.
         keys = np.concatenate([each.keys[rows] for each, rows in zip(sources, kept, strict=True)])
         order = keys.argsort(kind="stable")
-        numbers = np.empty(len(keys), np.intp)
-        numbers[order] = np.arange(len(keys))
-        targets = np.split(numbers, np.cumsum([len(rows) for rows in kept])[:-1])
-        counts = [self._term_counts(at, check) for at in range(len(sources))]
-        used = [each.terms[count > 0] for each, count in zip(sources, counts, strict=True)]
-        terms, _ = np.unique(np.concatenate([[LOWEST], *used]), return_counts=True)
-        owners, classes = self._owners()
-        postings = 1 + sum(int(count.sum()) for count in counts)
-        made = create(
-            Sizes(sources[0].sizes.dimension, len(keys), len(owners), len(terms), postings)
-        )
-        made.keys[:] = keys[order]
-        made.terms[:] = terms
-        made.owners[:] = owners
-        made.classes[numbers] = classes
-        lengths = np.zeros(len(keys), np.int64)
-        frequencies = np.zeros(len(terms), np.int64)
-        places = [terms.searchsorted(each) for each in used]
-        for at, source in enumerate(sources):
-            lengths[targets[at]] = np.diff(source.starts)[kept[at]]
-            frequencies[places[at]] += counts[at][counts[at] > 0]
-        frequencies[0] = 1
-        made.starts[:] = np.append(1, lengths).cumsum()
-        made.offsets[1:] = frequencies.cumsum()
-        free = made.offsets[:-1].copy()
-        for at, source in enumerate(sources):
-            firsts = np.zeros(len(source.terms), np.int64)
-            firsts[counts[at] > 0] = free[places[at]]
-            free[places[at]] += counts[at][counts[at] > 0]
-            firsts -= counts[at].cumsum() - counts[at]
-            moved = self._moved(at, firsts)
-            _copy(source, kept[at], made, targets[at], moved, check)
-        made.seal()
-        return made
+        new_rows = np.empty(len(keys), np.intp)
+        new_rows[order] = np.arange(len(keys))
+        source_ends = np.cumsum([len(rows) for rows in kept])
+        targets = np.split(new_rows, source_ends[:-1])
 
-    def _is_kept(self, at: int) -> NDArray[np.bool_]:
+        # Keep the terms that still have postings.
+        counts = [self._term_counts(at, check) for at in range(len(sources))]
+        used_terms = [each.terms[count > 0] for each, count in zip(sources, counts, strict=True)]
+        terms, _ = np.unique(np.concatenate([[LOWEST_KEY], *used_terms]), return_counts=True)
+        new_terms = [terms.searchsorted(each) for each in used_terms]
+        postings = 1 + sum(int(count.sum()) for count in counts)
+
+        owners, classes = self._access_classes()
+        dimension = sources[0].sizes.dimension
+        merged = create(Sizes(dimension, len(keys), len(owners), len(terms), postings))
+        merged.keys[:] = keys[order]
+        merged.terms[:] = terms
+        merged.owners[:] = owners
+        merged.classes[new_rows] = classes
+
+        # Lay out the postings by row and by term. Posting 0 is a placeholder.
+        postings_per_row = np.zeros(len(keys), np.int64)
+        postings_per_term = np.zeros(len(terms), np.int64)
+        for at, source in enumerate(sources):
+            postings_per_row[targets[at]] = np.diff(source.starts)[kept[at]]
+            postings_per_term[new_terms[at]] += counts[at][counts[at] > 0]
+        postings_per_term[0] = 1
+        merged.starts[:] = np.append(1, postings_per_row).cumsum()
+        merged.offsets[1:] = postings_per_term.cumsum()
+
+        # Each source appends its postings to the list of each term.
+        next_free = merged.offsets[:-1].copy()
+        for at, source in enumerate(sources):
+            is_used = counts[at] > 0
+            list_starts = np.zeros(len(source.terms), np.int64)
+            list_starts[is_used] = next_free[new_terms[at]]
+            next_free[new_terms[at]] += counts[at][is_used]
+            postings_before = counts[at].cumsum() - counts[at]
+            moved = self._new_places(at, list_starts - postings_before)
+            _copy_rows(source, kept[at], merged, targets[at], moved, check)
+        merged.seal()
+        return merged
+
+    def _kept_postings(self, at: int) -> NDArray[np.bool_]:
         """Which postings of a source belong to a merged row."""
         source = self.sources[at]
         is_live = self._classes[at] > 0
@@ -86,23 +96,23 @@ class Merge:
         return is_kept
 
     def _term_counts(self, at: int, check: Callable[[], object]) -> NDArray[np.int64]:
+        """The number of kept postings for each term of a source."""
         check()
-        offsets = self.sources[at].offsets
-        return np.diff(self._is_kept(at).cumsum(dtype=np.int32)[offsets[1:] - 1], prepend=0).astype(
-            np.int64
-        )
+        last_of_term = self.sources[at].offsets[1:] - 1
+        kept_so_far = self._kept_postings(at).cumsum(dtype=np.int32)
+        return np.diff(kept_so_far[last_of_term], prepend=0).astype(np.int64)
 
-    def _moved(self, at: int, shifts: NDArray[np.int64]) -> NDArray[np.int32]:
+    def _new_places(self, at: int, shifts: NDArray[np.int64]) -> NDArray[np.int32]:
         """The new place of each kept posting: its rank among them plus the shift of its term."""
-        moved = self._is_kept(at).cumsum(dtype=np.int32)
+        moved = self._kept_postings(at).cumsum(dtype=np.int32)
         moved += np.repeat((shifts - 1).astype(np.int32), np.diff(self.sources[at].offsets))
         return moved
 
-    def _owners(self) -> tuple[NDArray[np.int64], NDArray[np.int32]]:
-        """The distinct access classes, and the number of that of each merged row."""
+    def _access_classes(self) -> tuple[NDArray[np.int64], NDArray[np.int32]]:
+        """The distinct access classes, and the new class number of each merged row."""
         numbers: dict[tuple[int, ...], int] = {}
         classes = []
-        for source, old, rows in zip(self.sources, self._classes, self._kept, strict=True):
+        for source, old, rows in zip(self.sources, self._classes, self._kept_rows, strict=True):
             renamed = np.zeros(len(source.owners), np.int32)
             for number in np.flatnonzero(np.bincount(old[rows])).tolist():
                 owner = tuple(source.owners[number].tolist())
@@ -111,10 +121,10 @@ class Merge:
         return np.array([(0, 0, 0), *numbers], np.int64), np.concatenate(classes)
 
 
-def _copy(
+def _copy_rows(
     source: Segment,
     rows: Rows,
-    made: Segment,
+    merged: Segment,
     targets: Rows,
     moved: NDArray[np.int32],
     check: Callable[[], object],
@@ -126,10 +136,11 @@ def _copy(
         old = rows[part]
         new = targets[part]
         for name in ("ids", "codes", *COLUMNS):
-            getattr(made, name)[new] = getattr(source, name).take(old, axis=0)
+            getattr(merged, name)[new] = getattr(source, name).take(old, axis=0)
         at, lengths = source.forward(old)
         old_places = source.places[at].astype(np.intp)
         new_places = moved[old_places].astype(np.intp)
-        made.places[made.forward(new)[0]] = new_places
-        made.documents[new_places] = new.repeat(lengths)
-        made.impacts[new_places] = source.impacts[old_places]
+        new_at, _ = merged.forward(new)
+        merged.places[new_at] = new_places
+        merged.documents[new_places] = new.repeat(lengths)
+        merged.impacts[new_places] = source.impacts[old_places]

@@ -32,12 +32,14 @@ from storage.model import ProjectId, Viewer
 
 Mask = NDArray[np.bool_]
 
-SPARSE: Final = 4
-"""Rows that are fewer than a segment's divided by this are listed rather than masked."""
+SPARSE_RATIO: Final = 4
+"""If a viewer sees fewer than one in this many rows, they are listed instead of masked."""
 MAX_VIEWS: Final = 64
 EXACT_ROWS: Final = 2_048
 """Up to this many rows of a segment are compared by their int8 codes, without the sign bits."""
-BESIDES_USERS: Final = attrgetter(*(each.name for each in fields(Viewer) if each.name != "users"))
+RIGHTS_WITHOUT_USERS: Final = attrgetter(
+    *(each.name for each in fields(Viewer) if each.name != "users")
+)
 
 
 class _View(NamedTuple):
@@ -62,7 +64,7 @@ class Selection:
         self._superseded = superseded
         self._only_cold = only_cold
         users = viewer.users
-        rights = BESIDES_USERS(viewer), users.general, users.all_users
+        rights = RIGHTS_WITHOUT_USERS(viewer), users.general, users.all_users
         self._key = *rights, filters.agents, superseded, only_cold
         is_filtered = filters.has_other_filters
         self._labels = required_labels(filters) if is_filtered else []
@@ -73,20 +75,22 @@ class Selection:
         parts = []
         user_id = self._viewer.user_id
         for segment in segments:
-            view: _View = segment.views.get(self._key) or self._view(segment)
-            if (shared := view.part) is not None:
-                if (chosen := self._chosen(segment)) is not None:
-                    shared = self._shared(segment, view.shared, shared.visible, chosen)
+            view: _View = segment.views.get(self._key) or self._build_view(segment)
+            shared = view.part
+            if shared is not None:
+                chosen = self._rows_passing_filters(segment)
+                if chosen is not None:
+                    shared = self._shared_part(segment, view.shared, shared.visible, chosen)
                 parts.append(shared)
             if view.personal is not None and user_id is not None:
                 own = segment.by_term.holders(user_label(user_id))
-                if own is not None and (part := self._own(segment, view.personal, own)):
+                if own is not None and (part := self._personal_part(segment, view.personal, own)):
                     parts.append(part)
         return parts
 
-    def _view(self, segment: Segment) -> _View:
+    def _build_view(self, segment: Segment) -> _View:
         users = self._viewer.users
-        allowed = self._allowed(segment)
+        allowed = self._allowed_classes(segment)
         views = segment.views
         is_personal = segment.owners[:, 2] & PERSONAL > 0
         shared = allowed & np.where(is_personal, users.all_users, users.general)
@@ -103,17 +107,17 @@ class Selection:
         view = views[self._key] = _View(
             shared,
             personal if counts[personal].any() and not users.all_users else None,
-            self._shared(segment, shared, visible) if visible else None,
+            self._shared_part(segment, shared, visible) if visible else None,
         )
         return view
 
-    def _shared(
+    def _shared_part(
         self, segment: Segment, seen: Mask, visible: int, chosen: Mask | None = None
     ) -> Part:
         mask = segment.marks.is_cold if self._only_cold else None
         rows = None
         count = visible if chosen is None else min(visible, int(np.count_nonzero(chosen)))
-        if SPARSE * count < segment.size:
+        if SPARSE_RATIO * count < segment.size:
             listed = np.flatnonzero(seen.take(segment.classes) if chosen is None else chosen)
             rows = (listed if mask is None else listed[mask[listed]]).astype(np.int32)
         return Part(
@@ -129,10 +133,13 @@ class Selection:
             is_exact=count <= EXACT_ROWS,
         )
 
-    def _own(self, segment: Segment, seen: Mask, rows: NDArray[np.int32]) -> Part | None:
+    def _personal_part(self, segment: Segment, seen: Mask, rows: NDArray[np.int32]) -> Part | None:
         if self._only_cold:
             rows = rows[segment.marks.is_cold.take(rows)]
-        if not (len(rows) and len(rows := rows[seen.take(segment.classes.take(rows))])):
+            if not len(rows):
+                return None
+        rows = rows[seen.take(segment.classes.take(rows))]
+        if not len(rows):
             return None
         return Part(
             segment.table,
@@ -141,29 +148,31 @@ class Selection:
             len(rows),
             [segment.by_row],
             rows=rows,
-            chosen=self._chosen(segment, rows),
+            chosen=self._rows_passing_filters(segment, rows),
             ids=segment.ids,
             is_personal=True,
         )
 
-    def _allowed(self, segment: Segment) -> Mask:
+    def _allowed_classes(self, segment: Segment) -> Mask:
         """`storage.filters.visible` for each access class, apart from users."""
         agents, projects, flags = segment.owners.T
         viewer = self._viewer
         in_project = projects == _project_key(viewer.project)
         is_global = flags & GLOBAL > 0
-        own = in_project | (not viewer.confined)
+        may_see_own = in_project | (not viewer.confined)
         is_own = agents == key_of_id(viewer.agent_id)
-        allowed: Mask = np.where(is_own, own, is_global & in_project)
+        allowed: Mask = np.where(is_own, may_see_own, is_global & in_project)
         allowed &= _is_in(projects, {NO_PROJECT, *map(key_of_id, viewer.projects)})
         if (authors := readable_agents(viewer, self._filters.agents)) is not None:
             allowed &= _is_in(agents, set(map(key_of_id, authors)))
         if not self._superseded:
             allowed &= flags & SUPERSEDED == 0
-        allowed[0] = False
+        allowed[0] = False  # the class of removed rows
         return allowed
 
-    def _chosen(self, segment: Segment, rows: NDArray[np.int32] | None = None) -> Mask | None:
+    def _rows_passing_filters(
+        self, segment: Segment, rows: NDArray[np.int32] | None = None
+    ) -> Mask | None:
         """Which of these rows, or of all, pass the filters that the index knows, if any are set."""
         if not (self._labels or self._conditions):
             return None
@@ -179,41 +188,42 @@ class Selection:
         return chosen
 
 
-def decides(filters: Filters) -> bool:
+def knows_all_filters(filters: Filters) -> bool:
     """Whether the index can tell by itself which rows pass."""
     return not (filters.metadata or filters.as_of)
 
 
-def measure(segments: Sequence[Segment], rng: random.Random) -> tuple[float, int] | None:
-    """Recall@10 of one search between two stored vectors, and about how many rows it compared.
+def sample_accuracy(segments: Sequence[Segment], rng: random.Random) -> tuple[float, int] | None:
+    """Measure recall@10 for one random query, and estimate how many rows its search compared.
 
-    None while searches compare all rows anyway.
+    The query is a mix of two stored vectors. Returns None while searches compare all rows anyway.
     """
     large = [each for each in segments if each.table.has_signs and each.live > EXACT_ROWS]
     if not large:
         return None
     segment = rng.choice(large)
-    first, second = (
-        segment.vectors(slice(x, x + 1))[0] for x in rng.sample(range(segment.size), 2)
-    )
-    probe = 2 * first + second
+    first, second = rng.sample(range(segment.size), 2)
+    probe = 2 * segment.vectors(slice(first, first + 1))[0]
+    probe += segment.vectors(slice(second, second + 1))[0]
     if not probe.any():
         return None
     probe /= np.linalg.norm(probe)
 
     def cosines(exact_rows: float) -> list[float]:
-        parts = [
-            Part(
-                x.table, x.size, np.arange(len(x.owners)) > 0, x.live, is_exact=x.live <= exact_rows
-            )
-            for x in segments
-        ]
-        return [cosine for *_, cosine in nearest(Scope(parts, -1 << 62), probe, 10)]
+        parts = []
+        for each in segments:
+            live_classes = np.arange(len(each.owners)) > 0
+            is_exact = each.live <= exact_rows
+            parts.append(Part(each.table, each.size, live_classes, each.live, is_exact=is_exact))
+        before_any_expiry = -(1 << 62)
+        return [cosine for _, _, cosine in nearest(Scope(parts, before_any_expiry), probe, 10)]
 
     found = cosines(EXACT_ROWS)
     exact = cosines(np.inf)
-    total = sum(x.live for x in segments)
-    compared = sum(short_list_size(x.live, total, 10) if x in large else x.live for x in segments)
+    total = sum(each.live for each in segments)
+    compared = sum(
+        short_list_size(each.live, total, 10) if each in large else each.live for each in segments
+    )
     return sum(each >= exact[-1] for each in found) / len(exact), round(compared)
 
 

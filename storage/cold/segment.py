@@ -1,5 +1,8 @@
 """A segment of the cold index: the codes and postings of some memories, in flat arrays.
 
+A code is a vector in int8, and a posting says that a row has a term. Rows with the same agent,
+project and flags share an access class, so that a viewer's rights are checked once for all of them.
+
 The arrays are in memory or in a mapped file. They are built once, and afterwards only removal
 changes them, in two steps. `hide` marks rows, which excludes them from searches. `wipe` overwrites
 everything of the marked rows; it finds their postings through a forward index, so it takes time in
@@ -29,8 +32,8 @@ Keys = NDArray[np.int64]
 Layout = dict[str, tuple[str, tuple[int, ...]]]
 """The type and shape of each array."""
 
-LOWEST: Final = np.iinfo(np.int64).min
-HIDDEN: Final = np.uint64(0xDEADDEADDEADDEAE)
+LOWEST_KEY: Final = np.iinfo(np.int64).min
+HIDDEN_CHECKSUM: Final = np.uint64(0xDEADDEADDEADDEAE)
 """The checksum of a removed row. Real ones are odd, and a zeroed page has neither."""
 BLOCK_BYTES: Final = 480 << 10
 """Size of the temporary arrays of a step; larger ones need fresh pages from the system."""
@@ -193,7 +196,7 @@ class Segment:
         lengths = np.asarray(lengths)
         self.starts[:] = np.append(1, lengths).cumsum()
         self.places[1:][by_term] = np.arange(1, self.sizes.postings)
-        self.terms[0] = LOWEST
+        self.terms[0] = LOWEST_KEY
         self.terms[1:] = terms
         self.offsets[1:] = np.append(1, counts).cumsum()
         self.documents[1:] = np.repeat(np.arange(self.size), lengths)[by_term]
@@ -202,7 +205,8 @@ class Segment:
     def seal(self) -> None:
         """Compute what follows from the other arrays: sign bits and counts."""
         step = -(-self.size // signs.CENTRE_ROWS)
-        if self.size > 2 * signs.CENTRE_ROWS:  # of fewer rows, the medians would tell too much
+        # The centre outlasts an erasure, and that of a few rows would reveal their vectors.
+        if self.size > 2 * signs.CENTRE_ROWS:
             self.centre[:] = signs.centre_of(self.vectors(slice(None, None, step)))
             for part in blocks(self.size, 4 * len(self.centre)):
                 self.signs[:, part] = signs.encode(self.vectors(part), self.centre)
@@ -214,7 +218,7 @@ class Segment:
 
     def hide(self, rows: Rows) -> None:
         """Exclude distinct live rows from searches."""
-        self.checks[rows] = HIDDEN
+        self.checks[rows] = HIDDEN_CHECKSUM
         np.subtract.at(self.counts, self.classes[rows], 1)
         self.counts[0] += len(rows)
         self.classes[rows] = 0
@@ -231,47 +235,57 @@ class Segment:
             places = self.places[at]
             self.impacts[places] = 0
             self.documents[places] = 0
-            terms, _ = np.unique(self.offsets.searchsorted(places, "right") - 1, return_counts=True)
-            _blank(self.terms, self._unused(terms[terms > 0]))
+            term_of_posting = self.offsets.searchsorted(places, "right") - 1
+            terms, _ = np.unique(term_of_posting, return_counts=True)
+            _blank_keys(self.terms, self._unused_terms(terms[terms > 0]))
             self.places[at] = 0
         self.signs[:, rows] = 0
         for name in ("codes", *COLUMNS):
             getattr(self, name)[rows] = 0
-        self.owners[np.flatnonzero((self.counts == 0) & self.owners.any(axis=1))] = 0
+        emptied_classes = np.flatnonzero((self.counts == 0) & self.owners.any(axis=1))
+        self.owners[emptied_classes] = 0
         self.ids[rows] = 0
-        _blank(self.keys, rows)
+        _blank_keys(self.keys, rows)
         self.unwiped = []
 
     def check(self) -> None:
         """Verify every row, and finish removals that a crash interrupted. Raises Damaged."""
         try:
-            is_hidden = self.checks == HIDDEN
+            is_hidden = self.checks == HIDDEN_CHECKSUM
             sums = self._posting_sums()
             if ((self._checksums(sums) != self.checks) & ~is_hidden).any():
                 raise Damaged("a row differs from its checksum")
             hidden = np.flatnonzero(is_hidden)
             self.classes[hidden[self.classes[hidden] != 0]] = 0
             self.counts = np.bincount(self.classes, minlength=self.sizes.classes)
-            before = np.where(hidden > 0, self.keys[hidden - 1], LOWEST)
-            is_left = (self.keys[hidden] != before) | (sums[hidden] != 0)
-            is_left |= self.ids[hidden].any(axis=1) | self.signs[:, hidden].any(axis=0)
-            for name in COLUMNS:
-                is_left |= getattr(self, name)[hidden] != 0
-            for part in blocks(len(hidden), self.codes.shape[1]):
-                is_left[part] |= self.codes[hidden[part]].any(axis=1)
+            is_left = self._has_bytes_left(hidden, sums)
             self.unwiped = [hidden[is_left]] if is_left.any() else []
             if self.unwiped:
                 self.wipe()
                 if self._posting_sums()[hidden].any():
                     raise Damaged("a removed row has postings")
             is_used = np.maximum.reduceat(self.impacts, self.offsets[:-1]) > 0
-            _blank(self.terms, np.flatnonzero(~is_used[1:] & (np.diff(self.terms) != 0)) + 1)
+            is_blank = np.diff(self.terms) == 0
+            _blank_keys(self.terms, np.flatnonzero(~is_used[1:] & ~is_blank) + 1)
         except (IndexError, ValueError) as error:
             raise Damaged("the arrays do not fit together") from error
         if (self.keys[1:] < self.keys[:-1]).any() or (self.terms[1:] < self.terms[:-1]).any():
             raise Damaged("the keys are not in order")
 
-    def _unused(self, terms: Rows) -> Rows:
+    def _has_bytes_left(self, hidden: Rows, posting_sums: NDArray[np.uint64]) -> NDArray[np.bool_]:
+        """Which of the hidden rows were not wiped completely."""
+        previous_keys = np.where(hidden > 0, self.keys[hidden - 1], LOWEST_KEY)
+        is_left: NDArray[np.bool_] = self.keys[hidden] != previous_keys
+        is_left |= posting_sums[hidden] != 0
+        is_left |= self.ids[hidden].any(axis=1)
+        is_left |= self.signs[:, hidden].any(axis=0)
+        for name in COLUMNS:
+            is_left |= getattr(self, name)[hidden] != 0
+        for part in blocks(len(hidden), self.codes.shape[1]):
+            is_left[part] |= self.codes[hidden[part]].any(axis=1)
+        return is_left
+
+    def _unused_terms(self, terms: Rows) -> Rows:
         """Those of these terms that have no posting left."""
         starts = self.offsets[terms]
         stops = self.offsets[terms + 1]
@@ -290,13 +304,15 @@ class Segment:
                 raise Damaged("the postings are cut")
         sums = np.zeros(self.size, np.uint64)
         for part in blocks(len(self.impacts), 8):
-            values = self.terms.view(np.uint64)[_owners(offsets, part)]
+            values = self.terms.view(np.uint64)[_spans_containing(offsets, part)]
             values += np.arange(part.start, part.stop, dtype=np.uint64)
             values *= self.impacts[part]
             np.add.at(sums, self.documents[part], values)
         for part in blocks(len(self.places) - 1, 8):
             real = slice(part.start + 1, part.stop + 1)
-            np.add.at(sums, _owners(starts, real), self.places[real].astype(np.uint64) << 20)
+            np.add.at(
+                sums, _spans_containing(starts, real), self.places[real].astype(np.uint64) << 20
+            )
         return sums
 
     def _checksums(self, posting_sums: NDArray[np.uint64]) -> NDArray[np.uint64]:
@@ -325,7 +341,7 @@ def blocks(count: int, item_bytes: int) -> Iterator[slice]:
     return (slice(start, min(start + step, count)) for start in range(0, count, step))
 
 
-def _owners(bounds: NDArray[np.int64], part: slice) -> Rows:
+def _spans_containing(bounds: NDArray[np.int64], part: slice) -> Rows:
     """For each position in `part`, the index of the span between `bounds` that contains it."""
     first, last = bounds.searchsorted([part.start, part.stop - 1], "right") - 1
     lengths = np.diff(bounds[first : last + 2].clip(part.start, part.stop))
@@ -339,12 +355,12 @@ def _hashed(words: NDArray[np.uint64]) -> NDArray[np.uint64]:
     return hashes
 
 
-def _blank(keys: Keys, places: Rows) -> None:
-    """Overwrite sorted keys, at ascending places, with their predecessors.
+def _blank_keys(keys: Keys, places: Rows) -> None:
+    """Erase sorted keys, at ascending places, by overwriting each with its predecessor.
 
-    The order holds, and a binary search finds the first of equal keys. Those blanked earlier may
-    be copies of a key that goes now.
+    Erasing 5 from [2, 5, 5, 9] gives [2, 2, 2, 9]; the second 5 is what an earlier erasure left.
+    The keys stay sorted, and a binary search finds the first of equal keys, which is the real one.
     """
     ends = keys.searchsorted(keys[places], "right")
     for place, end in zip(places.tolist(), ends.tolist(), strict=True):
-        keys[place:end] = keys[place - 1] if place else LOWEST
+        keys[place:end] = keys[place - 1] if place else LOWEST_KEY

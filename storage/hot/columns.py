@@ -30,13 +30,13 @@ from storage.hot.settings import MAX_CEILING
 from storage.kernels import vectors
 from storage.kernels.tables import Table
 from storage.vectors import signs
+from storage.vectors.codes import quantised
 
 ROW_BITS: Final = (MAX_CEILING - 1).bit_length()  # ceiling: the limit on residents
 ROW_MASK: Final = (1 << ROW_BITS) - 1
 FREE: Final = 0
 """Label of a free row; serial numbers start at 1."""
 
-MAX_CODE: Final = 127  # largest int8 component
 BLOCK_BYTES: Final = 480 << 10
 """Size of a temporary array; a larger one needs a new mmap (MAPPED_BYTES in `run.py`)."""
 CENTRE_GROWTH: Final = 3
@@ -242,9 +242,7 @@ class Int8Codes:
 
     def put(self, rows: NDArray[np.intp], units: NDArray[np.float32]) -> None:
         """Encode vectors of shape (n, dim) into these rows; a zero vector has the scale 0."""
-        scales = np.abs(units).max(axis=1) / np.float32(MAX_CODE)
-        steps = np.where(scales > 0, scales, np.float32(1))
-        codes = np.rint(units / steps[:, np.newaxis]).astype(np.int8)
+        codes, scales = quantised(units)
         self.codes[rows] = codes
         self.scales[rows] = scales
         if self.signs is not None:

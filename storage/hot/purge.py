@@ -13,7 +13,7 @@ from storage.hot.state import HotState
 from storage.hot.writer import Writer, parts_of
 from storage.vectors.linked_index import LabelIndex
 
-INSERTED: Final = 16
+INSERTS_PER_OVERWRITE: Final = 16
 """Vectors that a rebuild inserts in the time that overwriting one slot takes."""
 FEW_SLOTS: Final = 64
 """Up to this many slots are overwritten one by one, however small the graph is."""
@@ -59,7 +59,7 @@ class Purger:
         found = sum(slots.values())
         if not found and not (rebuild and is_being_linked):
             return PurgeReport("untouched", slots, vectors)
-        many = found > max(FEW_SLOTS, state.index.live // INSERTED)
+        many = found > max(FEW_SLOTS, state.index.live // INSERTS_PER_OVERWRITE)
         if rebuild or (many and state.index.used > COPIED_SLOTS):
             # A rebuild that was running may have inserted the vectors, and overwritten them.
             is_new = self._rebuilder.rebuild(check, lambda: rebuild or self.occupants(chosen))

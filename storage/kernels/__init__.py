@@ -1,5 +1,8 @@
 """The compiled loops of the search. Each module is Cython, which `hatch_build.py` compiles.
 
+Start with `tables.py` for the data and `search.py` for the steps. The `.pxd` file beside a module
+has its C types. A function that always returns 0 does so because Cython reports an exception as -1.
+
 Python would run the source of a module whose extension is missing, slowly and with other
 arithmetic, so the package cannot be imported without its extensions.
 

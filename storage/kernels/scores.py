@@ -1,13 +1,23 @@
 # cython: cdivision=True, auto_pickle=False
-"""The score of a candidate: a weighted mean of the signals in `node/search/ranking/signals.py`.
+"""Scores the candidates of a search. `node/search/ranking/signals.py` describes each signal.
 
-A note, a memory outside a sequence, is its own context. For a question with no speaker or date its
-score is therefore `alpha * cosine + (1 - alpha) * words`.
+A candidate's own match mixes its cosine with its BM25 score, divided by the best BM25 score. That
+division would give full marks to a text that shares one accidental word with the question. So words
+count only as far as the best matches cover the question, by the rarity of its words:
 
-BM25 scores are divided by the best one, so the best match always gets the full word score, even if
-it shares one accidental word with the question. Coverage is the absolute measure: the share of the
-question's words that a text has, weighted by rarity. Words count only as far as a best match covers
-the question, and the cosine gets the rest.
+    match_weight = query.alpha + (1 - query.alpha) * best_coverage
+    alpha        = query.alpha / match_weight
+    own_match    = alpha * cosine + (1 - alpha) * bm25 / best_bm25
+
+With `query.alpha` at 0.7, the cosine has the weight 0.7 if some text has all words, and nearly 1 if
+only one common word is found. The score is a weighted mean of that match and the other signals:
+
+    score = sqrt(match_weight) * sum(weight * value) / sum(weight)
+
+Signals that the question does not call for, such as `period` without a date, are left out of both
+sums. Bonuses that few turns get count less in the divisor; see `Pool.add_up_signals`. A note, which
+is a memory outside a conversation or document, has no neighbours, and its own match stands in for
+their signals. For a question without speaker or date, it scores `sqrt(match_weight) * own_match`.
 """
 
 import cython
@@ -22,47 +32,82 @@ SUMMED = (
     *("meaning", "words", "neighbours", "session", "substance", "opening", "reply", "exact"),
     *("speaker", "period", "mention", "when"),
 )
-RARE = 5
+MAX_RARE_ROWS = 5
 """A word in at most this many memories is rare."""
-REACH = 2
+WINDOW_REACH = 2
 """How many positions before and after a memory its window extends."""
-CROWD = 4
-"""So many hits that seem to repeat one fact give way to others."""
+MIN_CROWD = 4
+"""From this many hits that seem to repeat one fact, they make room for other hits."""
 
 ASKS = cython.declare(uint64_t, traits.ASKS)
 MAY_NAME_DATE = cython.declare(uint64_t, traits.MAY_NAME_DATE)
 LENGTH = cython.declare(uint64_t, traits.LENGTH)
 RARE_IDF = cython.declare(cython.double, 5.3)  # a word in one of 200 memories is rare, too
-BEST_MATCHES = cython.declare(cython.int, 10)  # which decide how far a question is covered
-SHORTLIST = cython.declare(cython.int, 32)  # candidates whose dates are read, at least
-FULL_STATEMENT = cython.declare(cython.double, 140)  # characters
+# The best coverage is sought among this many of the best matches by words.
+BEST_MATCHES = cython.declare(cython.int, 10)
+# For a question with a period, at least this many texts are read for the dates that they name.
+MIN_READ_FOR_DATES = cython.declare(cython.int, 32)
+# From this length on, a turn counts fully as a statement in `substance`.
+FULL_STATEMENT_CHARS = cython.declare(cython.double, 140)
 DAY_MS = cython.declare(cython.double, 86_400_000)
 # How quickly `period` fades before and after the period: people report events afterwards.
 DAYS_BEFORE = cython.declare(cython.double, 2)
 DAYS_AFTER = cython.declare(cython.double, 7)
 # The weight in `reply` of the turn before the previous one, which usually has the same speaker.
-TWO_BACK = cython.declare(cython.double, 0.55)
-FADING = cython.declare(cython.double[5], [0.8, 0.9, 1.0, 0.8, 0.7])  # within a window
+TWO_BACK_WEIGHT = cython.declare(cython.double, 0.55)
+# The weights in `neighbours` of the two turns before a turn, the turn itself, and the two after it.
+WINDOW_WEIGHTS = cython.declare(cython.double[5], [0.8, 0.9, 1.0, 0.8, 0.7])
 # The part of `opening` and `reply` that counts toward a full score, since few turns have them. It
 # puts turns and notes on one scale.
-USUAL_BONUS = cython.declare(cython.double, 0.25)
-KNEE = cython.declare(
-    cython.double, 0.9
-)  # above it, scores of turns are compressed to stay below 1
+USUAL_BONUS_SHARE = cython.declare(cython.double, 0.25)
+# Above this score, those of turns are compressed so that they stay below 1.
+KNEE = cython.declare(cython.double, 0.9)
 
 
 class Query:
-    """A question as numbers; see the stub for the fields."""
+    """A question in the form that the kernels read. All arguments are inputs.
+
+    What is asked:
+        vector: The unit vector of the question, or zeros to search by words alone.
+        words: For each word, the terms that match it, such as ("dogs", "dog").
+        background_words: How many words at the end come from the text around the topic.
+        speaker_mask: The words that name a speaker. In each mask, bit n stands for word n.
+        marked_mask: The words that are written like a name or an identifier.
+        identifier_mask: The identifiers that were picked from a long prompt.
+        wording: The `traits.signature` of the words, for `Pool.may_fold`.
+        speakers: The labels of the speakers that the question asks about.
+        periods: The (start, end) of each named period, in milliseconds since 1970.
+        language: The index of the question's language in `LANGUAGES`.
+
+    Which rules apply:
+        keeps_alpha: Words have their full weight, however few of them are found.
+        asks_when: The question asks for a time, so texts with a time word gain.
+        is_plain: It names no speaker or date, so notes rank by meaning and words alone.
+        is_yearly: Its periods have no year, as in "in July", and may move to an earlier one.
+        follows_names: Rare names in the best match lead to further candidates.
+
+    How many rows each step takes:
+        candidate_count: The nearest rows, and about as many matches by words.
+        word_pool_size: The matches by words from which those candidates are chosen.
+        depth: The hits to return.
+        limit: The hits that the caller will keep of those.
+
+    How rows are scored:
+        alpha: The weight of the cosine if some text has all words, from 0 to 1.
+        weights: The weight of each signal, by name.
+        weigh: Computes the weights of the terms; see `Matches`.
+        text_rules: The callbacks for the rules that need a text; see `QuestionReader`.
+    """
 
     def __init__(
         self,
         *,
         vector,
         words,
-        aside,
-        names,
-        marked,
-        codes,
+        background_words,
+        speaker_mask,
+        marked_mask,
+        identifier_mask,
         wording,
         speakers,
         periods,
@@ -72,37 +117,37 @@ class Query:
         is_plain,
         is_yearly,
         follows_names,
-        wanted,
-        pool,
-        limit,
+        candidate_count,
+        word_pool_size,
         depth,
+        limit,
         alpha,
         weights,
         weigh,
-        reader,
+        text_rules,
     ):
         self.probe = Probe(vector)
         self.words = words
-        self.weigh = weigh
-        self.reader = reader
-        self.topic = min(len(words) - aside, 64)
-        self.names = names
-        self.marked = marked
-        self.codes = codes
+        self.topic_words = min(len(words) - background_words, 64)
+        self.speaker_mask = speaker_mask
+        self.marked_mask = marked_mask
+        self.identifier_mask = identifier_mask
         self.wording = wording
-        self.personal = traits.PERSONAL << language
-        self.timely = traits.TIMELY << language
+        self.first_person_trait = traits.PERSONAL << language
+        self.time_word_trait = traits.TIMELY << language
         self.keeps_alpha = keeps_alpha
         self.asks_when = asks_when
         self.is_plain = is_plain
         self.is_yearly = is_yearly
         self.follows_names = follows_names
-        self.wanted = wanted
-        self.pool = pool
-        self.limit = limit
+        self.candidate_count = candidate_count
+        self.word_pool_size = word_pool_size
         self.depth = depth
+        self.limit = limit
         self.alpha = alpha
-        self.link = weights["link"]
+        self.link_weight = weights["link"]
+        self.weigh = weigh
+        self.text_rules = text_rules
         self.speakers = speakers
         for start, end in periods:
             self.periods.push_back(Period(start, end))
@@ -110,7 +155,7 @@ class Query:
         for signal in range(SIGNALS):
             self.weights[signal] = weights[SUMMED[signal]]
 
-    def is_by(self, speaker):
+    def asks_about(self, speaker):
         """Whether the question asks for what this speaker said."""
         at: cython.size_t
         for at in range(self.speakers.size()):
@@ -118,7 +163,7 @@ class Query:
                 return True
         return False
 
-    def fit(self, created):
+    def period_fit(self, created):
         """1 for a time in a period of the question, less with its distance."""
         best: cython.double = 0
         at: cython.size_t
@@ -141,17 +186,19 @@ class Pool:
         for word in range(min(matches.frequencies.size(), 64)):
             rarity: cython.double = matches.rarities[word]
             rows: cython.Py_ssize_t = matches.frequencies[word]
-            is_rare: cython.bint = 0 < rows <= RARE
-            self.keeps_alpha |= is_rare and query.codes >> word & 1
-            if word >= query.topic:
+            is_rare: cython.bint = 0 < rows <= MAX_RARE_ROWS
+            self.keeps_alpha |= is_rare and query.identifier_mask >> word & 1
+            if word >= query.topic_words:
                 continue
-            self.full += rarity
+            self.total_rarity += rarity
             if rows and rarity:
-                self.least = min(self.least or rarity, rarity)
-                self.most = self.most + rarity
+                self.min_rarity = min(self.min_rarity or rarity, rarity)
+                self.found_rarity = self.found_rarity + rarity
                 # A rare name or identifier counts in full, however long the question around it is.
-                self.keeps_alpha |= (is_rare or rarity >= RARE_IDF) and query.marked >> word & 1
-        self.full = self.full or 1.0
+                self.keeps_alpha |= (
+                    is_rare or rarity >= RARE_IDF
+                ) and query.marked_mask >> word & 1
+        self.total_rarity = self.total_rarity or 1.0
 
     def add(self, place):
         """Add a row unless it is a candidate already; returns its index."""
@@ -162,8 +209,8 @@ class Pool:
         new = cython.declare(Candidate)
         memset(cython.address(new), 0, cython.sizeof(new))
         new.place = place
-        new.part = self.scope.number_of(place)
-        new.row = row = place - self.scope.firsts[new.part]
+        new.part = self.scope.part_index_of(place)
+        new.row = row = place - self.scope.first_places[new.part]
         table: Table = cython.cast(Part, self.scope.parts[new.part]).table
         new.label = 0 if table.labels == cython.NULL else table.labels[row]
         new.created = table.created[row]
@@ -180,7 +227,7 @@ class Pool:
             new.held = tally.held
             # In what someone said, a name is mostly the listener's: "Thanks, Ann!"
             if new.speaker and new.sequence:
-                new.held &= ~self.query.names
+                new.held &= ~self.query.speaker_mask
                 new.bm25 = tally.score - tally.of_names if new.held else 0
         self.best_bm25 = max(self.best_bm25, new.bm25)
         self.candidates.push_back(new)
@@ -203,39 +250,45 @@ class Pool:
         self.candidates.swap(kept)
         return 0
 
-    def words_of(self, each):
-        """The word score, from 0 to 1. BM25 prefers short texts even to the query's own."""
+    def word_score(self, candidate):
+        """BM25 as a share of the best. The query's own text gets 1, even if a shorter one beats
+        it."""
         if not self.best_bm25:
             return 0
-        return 1 if each.cosine == 1 else each.bm25 / self.best_bm25
+        return 1 if candidate.cosine == 1 else candidate.bm25 / self.best_bm25
 
-    def own_match(self, each):
-        return self.alpha * each.cosine + (1 - self.alpha) * self.words_of(each)
+    def own_match(self, candidate):
+        return self.alpha * candidate.cosine + (1 - self.alpha) * self.word_score(candidate)
 
-    def coverage(self, each):
-        """Estimated from BM25. Neither repetition nor length takes it beyond what words allow."""
-        return min(max(each.bm25, self.least), self.most) / self.full if each.bm25 else 0
+    def coverage(self, candidate):
+        """Estimate from BM25 which share of the question's words a candidate has, by their rarity.
 
-    def whole_among(self, origins):
-        """What meaning and words weigh together, for the hits of these nodes, or else for all."""
+        The bounds keep repeated words and the length of a text from distorting the estimate.
+        """
+        if not candidate.bm25:
+            return 0
+        return min(max(candidate.bm25, self.min_rarity), self.found_rarity) / self.total_rarity
+
+    def weight_of_match(self, origins):
+        """The `match_weight` among the hits of the nodes in the mask `origins`; 0 is for all."""
         if self.keeps_alpha:
             return 1
         best: BestFirst = BestFirst(BEST_MATCHES)
         at: cython.size_t
         for at in range(self.candidates.size()):
-            each = cython.address(self.candidates[at])
-            table: Table = cython.cast(Part, self.scope.parts[each.part]).table
-            if each.bm25 > 0 and (not origins or table.origins[each.row] & origins):
-                best.keys.push_back(sort_key(each.bm25, at))
-        cover: cython.double = 0
+            candidate = cython.address(self.candidates[at])
+            table: Table = cython.cast(Part, self.scope.parts[candidate.part]).table
+            if candidate.bm25 > 0 and (not origins or table.origins[candidate.row] & origins):
+                best.keys.push_back(sort_key(candidate.bm25, at))
+        best_coverage: cython.double = 0
         word: cython.Py_ssize_t
         while best.at < cython.cast(cython.size_t, BEST_MATCHES) and best.advance():
             held: cython.double = 0
-            for word in range(self.query.topic):
+            for word in range(self.query.topic_words):
                 if self.candidates[best.place].held >> word & 1:
                     held += self.matches.rarities[word]
-            cover = max(cover, held / self.full)
-        return self.query.alpha + (1 - self.query.alpha) * cover
+            best_coverage = max(best_coverage, held / self.total_rarity)
+        return self.query.alpha + (1 - self.query.alpha) * best_coverage
 
     def balance(self):
         """Set the weight of the cosine, and a factor on all scores.
@@ -243,20 +296,21 @@ class Pool:
         The factor takes back about half of what the cosine gained, so that `min_score` still drops
         unrelated texts but lets a match by meaning alone pass.
         """
-        whole: cython.double = self.whole_among(0)
-        self.alpha = self.query.alpha / whole if self.query.probe.dimension else 0
-        self.scale = sqrt(whole)
+        match_weight: cython.double = self.weight_of_match(0)
+        self.alpha = self.query.alpha / match_weight if self.query.probe.dimension else 0
+        self.scale = sqrt(match_weight)
         return 0
 
-    def rare_keys(self):
+    def rare_word_mask(self):
         """A bit for each rare word that is marked as a name or code, or is the whole question."""
         query: Query = self.query
-        keys: uint64_t = 0
+        key_mask: uint64_t = 0
         word: cython.Py_ssize_t
-        for word in range(query.topic):
-            if 0 < self.matches.frequencies[word] <= RARE:
-                keys |= cython.cast(uint64_t, query.topic == 1 or query.marked >> word & 1) << word
-        return keys
+        for word in range(query.topic_words):
+            is_rare: cython.bint = 0 < self.matches.frequencies[word] <= MAX_RARE_ROWS
+            if is_rare and (query.topic_words == 1 or query.marked_mask >> word & 1):
+                key_mask |= cython.cast(uint64_t, 1) << word
+        return key_mask
 
     def find_context(self):
         """Set what its conversation or document says about each turn.
@@ -266,16 +320,16 @@ class Pool:
         each word, and for the meaning.
         """
         query: Query = self.query
-        keys: uint64_t = self.rare_keys()
+        key_mask: uint64_t = self.rare_word_mask()
         word: cython.Py_ssize_t
-        reach: cython.int = REACH
+        reach: cython.int = WINDOW_REACH
         by_offset = cython.declare(uint64_t[5])
         at: cython.size_t
         other: cython.size_t
         offset: cython.int
         for at in range(self.candidates.size()):
-            each = cython.address(self.candidates[at])
-            if not each.sequence:
+            candidate = cython.address(self.candidates[at])
+            if not candidate.sequence:
                 continue
             memset(by_offset, 0, cython.sizeof(by_offset))
             in_window: cython.double = 0
@@ -284,60 +338,69 @@ class Pool:
             reply: cython.double = 0
             for other in range(self.candidates.size()):
                 turn = cython.address(self.candidates[other])
-                if turn.sequence != each.sequence:
+                if turn.sequence != candidate.sequence:
                     continue
                 in_session = max(in_session, turn.cosine)
                 held = held | turn.held
-                offset = turn.position - each.position
+                offset = turn.position - candidate.position
                 if not -reach <= offset <= reach or (not offset and other != at):
                     continue
-                in_window = max(in_window, FADING[offset + reach] * turn.cosine)
+                in_window = max(in_window, WINDOW_WEIGHTS[offset + reach] * turn.cosine)
                 by_offset[offset + reach] |= turn.held
                 if offset == -2 or (offset == -1 and turn.traits & ASKS):
-                    reply += self.own_match(turn) * (TWO_BACK if offset == -2 else 1)
+                    reply += self.own_match(turn) * (TWO_BACK_WEIGHT if offset == -2 else 1)
             in_window = self.alpha * in_window
             in_session = self.alpha * in_session
-            for word in range(query.topic):
+            for word in range(query.topic_words):
                 if held >> word & 1:
-                    share = (1 - self.alpha) * self.matches.rarities[word] / self.full
+                    share = (1 - self.alpha) * self.matches.rarities[word] / self.total_rarity
                     nearest: cython.double = 0
                     for offset in range(2 * reach + 1):
                         if by_offset[offset] >> word & 1:
-                            nearest = max(nearest, FADING[offset])
+                            nearest = max(nearest, WINDOW_WEIGHTS[offset])
                     in_window = in_window + nearest * share
                     in_session = in_session + share
-            each.context[0] = in_window
-            each.context[1] = in_session
-            each.context[2] = min(reply / (1 + TWO_BACK), 1)
-            each.context[3] = bit_count(each.held & keys) / max(1.0 * bit_count(keys), 1.0)
+            candidate.context[OF_NEIGHBOURS] = in_window
+            candidate.context[OF_SESSION] = in_session
+            candidate.context[OF_REPLY] = min(reply / (1 + TWO_BACK_WEIGHT), 1)
+            candidate.context[OF_EXACT] = bit_count(candidate.held & key_mask) / max(
+                1.0 * bit_count(key_mask), 1.0
+            )
             self.has_context = True
         return 0
 
-    def take_context(self):
+    def use_sent_context(self):
         """Set the context of turns that nodes have sent; one without any is its own context.
 
         A node computes it with the alpha for its own best word match. Where that is worse than the
         best of all, its cosines counted too much, and the context is reduced accordingly. Likewise,
         a word may be rare at each node although many of the hits have it.
         """
-        keys: uint64_t = self.rare_keys()
+        key_mask: uint64_t = self.rare_word_mask()
         at: cython.size_t
         signal: cython.int
         for at in range(self.candidates.size()):
-            each = cython.address(self.candidates[at])
-            table: Table = cython.cast(Part, self.scope.parts[each.part]).table
-            if not each.sequence or table.contexts == cython.NULL or table.origins == cython.NULL:
+            candidate = cython.address(self.candidates[at])
+            table: Table = cython.cast(Part, self.scope.parts[candidate.part]).table
+            if (
+                not candidate.sequence
+                or table.contexts == cython.NULL
+                or table.origins == cython.NULL
+            ):
                 continue
             self.has_context = True
-            sent = table.contexts + 4 * each.row
-            if sent[0] < 0:
-                each.context[0] = each.context[1] = self.own_match(each)
+            sent = table.contexts + CONTEXT_SIGNALS * candidate.row
+            if sent[OF_NEIGHBOURS] < 0:
+                candidate.context[OF_NEIGHBOURS] = candidate.context[OF_SESSION] = self.own_match(
+                    candidate
+                )
                 continue
-            origins: uint64_t = table.origins[each.row]
-            factor = self.whole_among(origins & -origins) / (self.scale * self.scale)
-            for signal in range(3):
-                each.context[signal] = sent[signal] * factor
-            each.context[3] = sent[3] if each.held & keys else 0
+            origins: uint64_t = table.origins[candidate.row]
+            first_sender: uint64_t = origins & -origins  # the lowest bit
+            factor = self.weight_of_match(first_sender) / (self.scale * self.scale)
+            for signal in range(OF_EXACT):
+                candidate.context[signal] = sent[signal] * factor
+            candidate.context[OF_EXACT] = sent[OF_EXACT] if candidate.held & key_mask else 0
         return 0
 
     def score(self):
@@ -345,24 +408,28 @@ class Pool:
         query: Query = self.query
         at: cython.size_t
         for at in range(self.candidates.size()):
-            each = cython.address(self.candidates[at])
-            _set_values(each, query, self.words_of(each), self.has_context)
-        self.add_up()
+            candidate = cython.address(self.candidates[at])
+            _set_values(candidate, query, self.word_score(candidate), self.has_context)
+        self.add_up_signals()
         if not query.periods.empty():
-            self.keep_best(max(SHORTLIST, query.depth + query.depth // 2))
+            self.keep_best(max(MIN_READ_FOR_DATES, query.depth + query.depth // 2))
             for at in range(self.candidates.size()):
-                each = cython.address(self.candidates[at])
+                candidate = cython.address(self.candidates[at])
                 # A note is about its own day; in a conversation, that day is when it was told.
-                if (not each.sequence and each.values[PERIOD] == 1) or (
-                    each.traits & MAY_NAME_DATE
-                    and query.reader.names_period(self.scope.parts[each.part], each.row)
+                if (not candidate.sequence and candidate.values[PERIOD] == 1) or (
+                    candidate.traits & MAY_NAME_DATE
+                    and query.text_rules.names_period(
+                        self.scope.parts[candidate.part], candidate.row
+                    )
                 ):
-                    each.values[PERIOD] = each.values[MENTION] = 1
-            self.add_up()
+                    candidate.values[PERIOD] = candidate.values[MENTION] = 1
+            self.add_up_signals()
         self.keep_best(query.depth)
-        return self.refine() if self.scope.exact is not None and query.probe.dimension else 0
+        if self.scope.exact is not None and query.probe.dimension:
+            self.rescore_exactly()
+        return 0
 
-    def refine(self):
+    def rescore_exactly(self):
         """Score the residents again by their exact cosines."""
         labels = []
         at: cython.size_t
@@ -371,14 +438,14 @@ class Pool:
                 labels.append(self.candidates[at].label)
         cosines: dict = self.scope.exact(labels, self.query.probe.array)
         for at in range(self.candidates.size()):
-            each = cython.address(self.candidates[at])
-            exact: cython.float = cosines.get(each.label, each.cosine)
-            each.values[MEANING] = each.cosine = max(exact, 0)
-        self.add_up()
+            candidate = cython.address(self.candidates[at])
+            exact: cython.float = cosines.get(candidate.label, candidate.cosine)
+            candidate.values[MEANING] = candidate.cosine = max(exact, 0)
+        self.add_up_signals()
         return self.keep_best(self.query.depth)
 
-    def add_up(self):
-        """Set each signal's share of each score."""
+    def add_up_signals(self):
+        """Compute the `shares` and the `score` of each candidate from its `values`."""
         query: Query = self.query
         weights = cython.declare(cython.double[SIGNALS])
         signal: cython.int
@@ -386,37 +453,41 @@ class Pool:
             weights[signal] = query.weights[signal]
         weights[MEANING] *= self.alpha
         weights[WORDS] *= 1 - self.alpha
-        weights[SPEAKER] *= not query.speakers.empty()
-        weights[PERIOD] *= not query.periods.empty()
-        weights[MENTION] *= not query.periods.empty()
-        weights[WHEN] *= query.asks_when
-        own: cython.double = max(weights[MEANING] + weights[WORDS], 1e-9)
-        full = own + weights[NEIGHBOURS] + weights[SESSION] + weights[SUBSTANCE]
-        full += USUAL_BONUS * (weights[OPENING] + weights[REPLY])
-        asked = weights[SPEAKER] + weights[PERIOD] + weights[MENTION] + weights[WHEN]
-        unit: cython.double = (full + asked) / self.scale
+        if query.speakers.empty():
+            weights[SPEAKER] = 0
+        if query.periods.empty():
+            weights[PERIOD] = 0
+            weights[MENTION] = 0
+        if not query.asks_when:
+            weights[WHEN] = 0
+        note_weight: cython.double = max(weights[MEANING] + weights[WORDS], 1e-9)
+        turn_weight = note_weight + weights[NEIGHBOURS] + weights[SESSION] + weights[SUBSTANCE]
+        turn_weight += USUAL_BONUS_SHARE * (weights[OPENING] + weights[REPLY])
+        asked_weight = weights[SPEAKER] + weights[PERIOD] + weights[MENTION] + weights[WHEN]
+        divisor: cython.double = (turn_weight + asked_weight) / self.scale
         best: cython.double = 0
         at: cython.size_t
         for at in range(self.candidates.size()):
-            each = cython.address(self.candidates[at])
-            is_turn: cython.bint = self.has_context and each.sequence != 0
-            each.score = 0
+            candidate = cython.address(self.candidates[at])
+            is_turn: cython.bint = self.has_context and candidate.sequence != 0
+            candidate.score = 0
             for signal in range(SIGNALS):
-                each.shares[signal] = each.values[signal] * weights[signal] / unit
+                candidate.shares[signal] = candidate.values[signal] * weights[signal] / divisor
                 if signal <= WORDS and not is_turn:  # its match by itself stands in for its context
-                    each.shares[signal] *= full / own
-                each.score += each.shares[signal]
-            if is_turn and each.score > KNEE:
-                above: cython.double = (each.score - KNEE) / (1 - KNEE)
+                    candidate.shares[signal] *= turn_weight / note_weight
+                candidate.score += candidate.shares[signal]
+            if is_turn and candidate.score > KNEE:
+                above: cython.double = (candidate.score - KNEE) / (1 - KNEE)
                 compressed: cython.double = KNEE + (1 - KNEE) * above / (1 + above)
                 for signal in range(SIGNALS):
-                    each.shares[signal] *= compressed / each.score
-                each.score = compressed
-            best = max(best, each.score)
-        for at in range(self.candidates.size()):  # a link lifts none to the score of the best
-            each = cython.address(self.candidates[at])
-            each.gain = min(best * each.link, KNEE * (best - each.score))
-            each.score += each.gain
+                    candidate.shares[signal] *= compressed / candidate.score
+                candidate.score = compressed
+            best = max(best, candidate.score)
+        # A link never lifts a candidate as high as the best one.
+        for at in range(self.candidates.size()):
+            candidate = cython.address(self.candidates[at])
+            candidate.link_gain = min(best * candidate.link, KNEE * (best - candidate.score))
+            candidate.score += candidate.link_gain
         return 0
 
     def hits(self):
@@ -426,27 +497,43 @@ class Pool:
         at: cython.size_t
         signal: cython.int
         for at in range(self.candidates.size()):
-            each = cython.address(self.candidates[at])
-            part: Part = self.scope.parts[each.part]
-            if part.table.labels != cython.NULL and part.table.labels[each.row] != each.label:
+            candidate = cython.address(self.candidates[at])
+            part: Part = self.scope.parts[candidate.part]
+            if (
+                part.table.labels != cython.NULL
+                and part.table.labels[candidate.row] != candidate.label
+            ):
                 continue  # it has left the graph during the search
             signals = {}
             for signal in range(SIGNALS):
-                if each.shares[signal]:
-                    signals[names[signal]] = each.shares[signal]
-            if each.gain:
-                signals["link"] = each.gain
+                if candidate.shares[signal]:
+                    signals[names[signal]] = candidate.shares[signal]
+            if candidate.link_gain:
+                signals["link"] = candidate.link_gain
             context = ()
-            if self.has_context and each.sequence:
-                context = (each.context[0], each.context[1], each.context[2], each.context[3])
-            scores = min(each.score, 1.0), each.cosine, self.words_of(each), self.coverage(each)
-            found.append((part, each.row, scores, signals, context))
+            if self.has_context and candidate.sequence:
+                context = (
+                    candidate.context[OF_NEIGHBOURS],
+                    candidate.context[OF_SESSION],
+                    candidate.context[OF_REPLY],
+                    candidate.context[OF_EXACT],
+                )
+            scores = (
+                min(candidate.score, 1.0),
+                candidate.cosine,
+                self.word_score(candidate),
+                self.coverage(candidate),
+            )
+            found.append((part, candidate.row, scores, signals, context))
         return found
 
     def may_fold(self):
-        """Whether two hits may say the same, or a crowd may repeat one fact; see `rewordings`."""
+        """Whether `ranking/folding.py` may find anything to fold, judging by the signatures.
+
+        False lets the caller skip that step, which has to read the texts.
+        """
         size: cython.Py_ssize_t = self.candidates.size()
-        crowd: cython.int = CROWD if size >= self.query.limit else size + 1
+        crowd: cython.int = MIN_CROWD if size >= self.query.limit else size + 1
         at: cython.Py_ssize_t
         other: cython.Py_ssize_t
         for at in range(size):
@@ -456,9 +543,9 @@ class Pool:
                 if self.candidates[at].wording == self.candidates[other].wording:
                     return True
                 theirs: uint64_t = self.candidates[other].wording & ~self.query.wording
-                members += not (own and theirs) or (
-                    5 * bit_count(own & theirs) >= bit_count(own) + bit_count(theirs)
-                )
+                shared: cython.int = bit_count(own & theirs)
+                if not (own and theirs) or 5 * shared >= bit_count(own) + bit_count(theirs):
+                    members += 1
             if members >= crowd:
                 return True
         return False
@@ -466,24 +553,31 @@ class Pool:
 
 @cython.cfunc
 def _set_values(
-    each: cython.pointer[Candidate], query: Query, words: cython.double, has_context: cython.bint
+    candidate: cython.pointer[Candidate],
+    query: Query,
+    words: cython.double,
+    has_context: cython.bint,
 ) -> cython.void:
     """Set the value of each signal, from 0 to 1, except for the dates that its text names."""
-    values = each.values
-    values[MEANING] = each.cosine
+    values = candidate.values
+    values[MEANING] = candidate.cosine
     values[WORDS] = words
-    if has_context and each.sequence:
-        is_personal: cython.bint = (each.traits & query.personal) != 0
-        only_asks: cython.bint = not is_personal and (each.traits & ASKS) != 0
-        length: cython.double = min((each.traits & LENGTH) / FULL_STATEMENT, 1.0)
-        values[NEIGHBOURS] = each.context[0]
-        values[SESSION] = each.context[1]
-        values[REPLY] = each.context[2]
-        values[EXACT] = each.context[3]
+    if has_context and candidate.sequence:
+        is_personal: cython.bint = (candidate.traits & query.first_person_trait) != 0
+        only_asks: cython.bint = not is_personal and (candidate.traits & ASKS) != 0
+        length: cython.double = min((candidate.traits & LENGTH) / FULL_STATEMENT_CHARS, 1.0)
+        values[NEIGHBOURS] = candidate.context[OF_NEIGHBOURS]
+        values[SESSION] = candidate.context[OF_SESSION]
+        values[REPLY] = candidate.context[OF_REPLY]
+        values[EXACT] = candidate.context[OF_EXACT]
         substance: cython.double = 0.425 * (length + (not only_asks)) + 0.15 * is_personal
         values[SUBSTANCE] = values[NEIGHBOURS] * substance
-        values[OPENING] = values[NEIGHBOURS] / (1 + each.position / 2.0)
-    values[SPEAKER] = query.is_by(each.speaker) or (each.held & query.names) != 0
-    values[PERIOD] = query.fit(each.created)
-    if query.asks_when and each.traits & query.timely:  # it says nothing in an unrelated text
+        values[OPENING] = values[NEIGHBOURS] / (1 + candidate.position / 2.0)
+    values[SPEAKER] = (
+        query.asks_about(candidate.speaker) or (candidate.held & query.speaker_mask) != 0
+    )
+    values[PERIOD] = query.period_fit(candidate.created)
+    if (
+        query.asks_when and candidate.traits & query.time_word_trait
+    ):  # it says nothing in an unrelated text
         values[WHEN] = min(2 * max(values[MEANING], words, values[NEIGHBOURS]), 1.0)

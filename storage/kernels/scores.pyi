@@ -7,11 +7,11 @@ from numpy.typing import NDArray
 from storage.kernels.tables import Part
 
 SUMMED: Final[tuple[str, ...]]
-RARE: Final[int]
-REACH: Final[int]
-CROWD: Final[int]
+MAX_RARE_ROWS: Final[int]
+WINDOW_REACH: Final[int]
+MIN_CROWD: Final[int]
 
-class _Reader(Protocol):
+class _TextRules(Protocol):
     def anchor(self, newest_ms: int) -> Sequence[tuple[int, int]] | None: ...
     def names_period(self, part: Part, row: int) -> bool: ...
     def names_in(self, part: Part, row: int, coverage: float) -> Sequence[tuple[str, ...]]: ...
@@ -21,27 +21,27 @@ class Query:
     def __init__(
         self,
         *,
-        vector: NDArray[np.float32],  # zeros to search by words alone
+        vector: NDArray[np.float32],
         words: Sequence[tuple[str, ...]],
-        aside: int,  # the number of words at the end that are no part of the topic
-        names: int,  # a bit for each word that names a speaker
-        marked: int,  # for each that is written like a name or an identifier
-        codes: int,  # for each code from a long query
-        wording: int,  # the signature of its words
-        speakers: Sequence[int],  # their labels
+        background_words: int,
+        speaker_mask: int,
+        marked_mask: int,
+        identifier_mask: int,
+        wording: int,
+        speakers: Sequence[int],
         periods: Sequence[tuple[int, int]],
-        language: int,  # an index of LANGUAGES
-        keeps_alpha: bool,  # whether words count in full, however little of them is found
+        language: int,
+        keeps_alpha: bool,
         asks_when: bool,
         is_plain: bool,
         is_yearly: bool,
         follows_names: bool,
-        wanted: int,  # candidates by vector, and by words
-        pool: int,  # matches by words whose cosines are compared
-        limit: int,  # hits of the answer
-        depth: int,  # hits to return
+        candidate_count: int,
+        word_pool_size: int,
+        limit: int,
+        depth: int,
         alpha: float,
         weights: Mapping[str, float],
         weigh: Callable[[list[int], int], Sequence[float]],
-        reader: _Reader,
+        text_rules: _TextRules,
     ) -> None: ...

@@ -2,7 +2,7 @@
 """One call from a query's vector and words to ranked rows, whichever tables they are in.
 
 `rank` reads from top to bottom as the steps of a search. Only the rules that need a text call back
-into Python, through the query's `reader`.
+into Python, through the query's `text_rules`.
 """
 
 from time import perf_counter
@@ -26,18 +26,19 @@ from cython.cimports.storage.kernels.tables import (
 from cython.cimports.storage.kernels.vectors import Near
 from cython.cimports.storage.kernels.words import Matches, Tally
 
-from storage.kernels.scores import REACH
+from storage.kernels.scores import WINDOW_REACH
 from storage.kernels.words import weigh_equally
 
-SEEDS = cython.declare(cython.Py_ssize_t, 40)  # the best candidates, whose neighbours are added
+# The seeds are the best candidates, whose neighbouring turns become candidates too.
+SEEDS = cython.declare(cython.Py_ssize_t, 40)
 SEED_BONUS = cython.declare(cython.double, 0.3)  # for the right speaker, and again for the period
 # The rows of a period or speaker are compared with the query only if there are at most this many.
 # Where there are more, the ordinary searches find enough of them.
-MOST_COMPARED = cython.declare(cython.size_t, 4_000)
+MAX_COMPARED_ROWS = cython.declare(cython.size_t, 4_000)
 # More matches become candidates if the best is a turn, since speaker and date decide among those.
-IN_SEQUENCES = cython.declare(cython.Py_ssize_t, 2)
-LINKED = cython.declare(cython.Py_ssize_t, 10)  # the most rows that the best one's names lead to
-MOST_NAMED = cython.declare(cython.Py_ssize_t, 100)  # cold speakers whom one question can name
+MATCH_FACTOR_FOR_TURNS = cython.declare(cython.Py_ssize_t, 2)
+MAX_LINKED_ROWS = cython.declare(cython.Py_ssize_t, 10)  # that the best candidate's names lead to
+MAX_NAMED_SPEAKERS = cython.declare(cython.Py_ssize_t, 100)  # in one question
 
 
 @cython.cclass
@@ -48,9 +49,9 @@ class Ranking:
     weights = cython.declare(list, visibility="readonly")
     seeds = cython.declare(list, visibility="readonly")
     may_fold = cython.declare(cython.bint, visibility="readonly")
-    near = cython.declare(cython.Py_ssize_t, visibility="readonly")
-    matched = cython.declare(cython.Py_ssize_t, visibility="readonly")
-    cold = cython.declare(cython.Py_ssize_t, visibility="readonly")
+    nearest_count = cython.declare(cython.Py_ssize_t, visibility="readonly")
+    matched_count = cython.declare(cython.Py_ssize_t, visibility="readonly")
+    cold_count = cython.declare(cython.Py_ssize_t, visibility="readonly")
     near_seconds = cython.declare(cython.double, visibility="readonly")
     word_seconds = cython.declare(cython.double, visibility="readonly")
 
@@ -60,16 +61,16 @@ def rank(scope: Scope, query: Query) -> Ranking:
     result: Ranking = Ranking()
     started: cython.double = perf_counter()
     near = cython.declare(vector[Near])
-    query.probe.nearest(scope, query.wanted, near)
+    query.probe.nearest(scope, query.candidate_count, near)
     result.near_seconds = perf_counter() - started
 
-    pool: Pool = Pool(scope, query, Matches(scope, query.words, query.weigh, query.names))
-    for each in near:
-        pool.add(each.place)
-    result.near = near.size()
-    result.matched = _add_matches(pool)
+    pool: Pool = Pool(scope, query, Matches(scope, query.words, query.weigh, query.speaker_mask))
+    for neighbour in near:
+        pool.add(neighbour.place)
+    result.nearest_count = near.size()
+    result.matched_count = _add_word_matches(pool)
     result.word_seconds = perf_counter() - started - result.near_seconds
-    result.cold = _count_cold(pool)
+    result.cold_count = _count_cold(pool)
 
     if query.words:
         _add_periods(pool)
@@ -82,23 +83,23 @@ def rank(scope: Scope, query: Query) -> Ranking:
     _follow_names(pool)
     if result.seeds:
         pool.find_context()
-    return _scored(pool, result)
+    return _finish_ranking(pool, result)
 
 
 def rank_given(scope: Scope, query: Query) -> Ranking:
-    """The score of `rank` for all rows of one part: hits whose nodes have found their context."""
-    pool: Pool = Pool(scope, query, Matches(scope, query.words, query.weigh, query.names))
+    """Score all rows of one part as `rank` would. They are hits that several nodes have found."""
+    pool: Pool = Pool(scope, query, Matches(scope, query.words, query.weigh, query.speaker_mask))
     row: cython.int
     for row in range(cython.cast(Part, scope.parts[0]).size):
         pool.add(row)
     pool.balance()
     _follow_names(pool)
-    pool.take_context()
-    return _scored(pool, Ranking())
+    pool.use_sent_context()
+    return _finish_ranking(pool, Ranking())
 
 
 @cython.cfunc
-def _scored(pool: Pool, result: Ranking) -> Ranking:
+def _finish_ranking(pool: Pool, result: Ranking) -> Ranking:
     pool.score()
     result.hits = pool.hits()
     result.may_fold = pool.may_fold()
@@ -107,7 +108,7 @@ def _scored(pool: Pool, result: Ranking) -> Ranking:
 
 
 @cython.cfunc
-def _add_matches(pool: Pool) -> cython.Py_ssize_t:
+def _add_word_matches(pool: Pool) -> cython.Py_ssize_t:
     """Add the best rows by words; returns their number.
 
     Hundreds of texts with the same word have nearly the same BM25 score, so a third of the places
@@ -116,53 +117,58 @@ def _add_matches(pool: Pool) -> cython.Py_ssize_t:
     scope: Scope = pool.scope
     query: Query = pool.query
     found = cython.declare(vector[Tally])
-    pool.matches.best(query.pool, query.wanted, found)
+    pool.matches.best(query.word_pool_size, query.candidate_count, found)
     if found.empty():
         return 0
     size: cython.Py_ssize_t = found.size()
     first: cython.int = pool.add(found[0].place)
-    count: cython.Py_ssize_t = query.wanted
-    count *= IN_SEQUENCES if pool.candidates[first].sequence else 1
-    sure: cython.Py_ssize_t = size if size <= count else 2 * count // 3
+    count: cython.Py_ssize_t = query.candidate_count
+    if pool.candidates[first].sequence:
+        count *= MATCH_FACTOR_FOR_TURNS
+    by_words_alone: cython.Py_ssize_t = size if size <= count else 2 * count // 3
     at: cython.Py_ssize_t
-    for at in range(sure):
+    for at in range(by_words_alone):
         pool.add(found[at].place)
-    best: BestFirst = BestFirst(count - sure)
+    if by_words_alone == size:
+        return size
+
+    best: BestFirst = BestFirst(count - by_words_alone)
     rows = cython.declare(vector[cython.int])
     scores = cython.declare(vector[cython.float])
-    number: cython.Py_ssize_t
-    for number in range(len(scope.parts) if sure < size else 0):
+    part_index: cython.Py_ssize_t
+    for part_index in range(len(scope.parts)):
         rows.clear()
         scores.clear()
-        for at in range(sure, size):
-            if scope.number_of(found[at].place) == number:
-                rows.push_back(found[at].place - scope.firsts[number])
+        for at in range(by_words_alone, size):
+            if scope.part_index_of(found[at].place) == part_index:
+                rows.push_back(found[at].place - scope.first_places[part_index])
                 scores.push_back((1 - query.alpha) * found[at].score / found[0].score)
-        _add_cosines(pool, number, rows, scores, query.alpha, best)
-    while cython.cast(cython.Py_ssize_t, best.at) < count - sure and best.advance():
+        _offer_with_cosines(pool, part_index, rows, scores, query.alpha, best)
+    while cython.cast(cython.Py_ssize_t, best.at) < count - by_words_alone and best.advance():
         pool.add(best.place)
-    return sure + best.at
+    return by_words_alone + best.at
 
 
 @cython.cfunc
-def _add_cosines(
+def _offer_with_cosines(
     pool: Pool,
-    number: cython.Py_ssize_t,
+    part_index: cython.Py_ssize_t,
     rows: vector[cython.int],
     scores: vector[cython.float],
     weight: cython.double,
     best: BestFirst,
 ) -> cython.int:
-    """Offer rows of a part to `best`, each by its score, if any, and its weighted cosine."""
+    """Add rows of a part to the output `best`, by `score + weight * cosine`. `scores` may be
+    empty."""
     cosines = cython.declare(vector[cython.float])
     cosines.resize(rows.size())
     scores.resize(rows.size())
-    part: Part = pool.scope.parts[number]
+    part: Part = pool.scope.parts[part_index]
     pool.query.probe.compare(part.table, rows.data(), rows.size(), cosines.data())
     at: cython.size_t
     for at in range(rows.size()):
         score: cython.float = scores[at] + weight * max(cosines[at], 0)
-        best.keys.push_back(sort_key(score, pool.scope.firsts[number] + rows[at]))
+        best.keys.push_back(sort_key(score, pool.scope.first_places[part_index] + rows[at]))
     return 0
 
 
@@ -188,7 +194,7 @@ def _add_periods(pool: Pool) -> cython.int:
     newest: int64_t = INT64_MIN
     for at in range(pool.candidates.size()):
         newest = max(newest, pool.candidates[at].created)
-    periods = query.reader.anchor(newest)
+    periods = query.text_rules.anchor(newest)
     if periods is not None:
         query.periods.clear()
         for start, end in periods:
@@ -200,11 +206,11 @@ def _add_periods(pool: Pool) -> cython.int:
 @cython.cfunc
 def _add_speakers(pool: Pool) -> cython.int:
     """Add the nearest rows of the named speakers, unless enough of them are candidates."""
-    said: cython.Py_ssize_t = 0
+    of_speakers: cython.Py_ssize_t = 0
     at: cython.size_t
     for at in range(pool.candidates.size()):
-        said += pool.query.is_by(pool.candidates[at].speaker)
-    if said < pool.query.limit and not pool.query.speakers.empty():
+        of_speakers += pool.query.asks_about(pool.candidates[at].speaker)
+    if of_speakers < pool.query.limit and not pool.query.speakers.empty():
         _add_nearest(pool, cython.NULL)
     return 0
 
@@ -215,23 +221,23 @@ def _add_nearest(pool: Pool, period: cython.pointer[Period]) -> cython.int:
     scope: Scope = pool.scope
     best: BestFirst = BestFirst(SEEDS)
     rows = cython.declare(vector[cython.int])
-    number: cython.Py_ssize_t
+    part_index: cython.Py_ssize_t
     at: cython.Py_ssize_t
-    for number in range(len(scope.parts)):
-        part: Part = scope.parts[number]
+    for part_index in range(len(scope.parts)):
+        part: Part = scope.parts[part_index]
         rows.clear()
         for at in range(part.count):
             row: cython.Py_ssize_t = row_at(part, at)
             if period != cython.NULL:
                 if not period.start <= part.table.created[row] < period.end:
                     continue
-            elif not (part.table.speakers[row] and pool.query.is_by(part.table.speakers[row])):
+            elif not (part.table.speakers[row] and pool.query.asks_about(part.table.speakers[row])):
                 continue
             if passes(scope, part, row):
                 rows.push_back(row)
-                if best.keys.size() + rows.size() > MOST_COMPARED:
+                if best.keys.size() + rows.size() > MAX_COMPARED_ROWS:
                     return 0
-        _add_cosines(pool, number, rows, [], 1, best)
+        _offer_with_cosines(pool, part_index, rows, [], 1, best)
     added: cython.Py_ssize_t = 0
     while added < SEEDS and best.advance():
         if scope.accepts(best.place):
@@ -255,10 +261,12 @@ def _keep_seeds(pool: Pool) -> cython.int:
     query: Query = pool.query
     at: cython.size_t
     for at in range(pool.candidates.size()):
-        each: cython.pointer[Candidate] = cython.address(pool.candidates[at])
-        each.values[PERIOD] = query.fit(each.created)
-        each.score = pool.own_match(each)
-        each.score += SEED_BONUS * (query.is_by(each.speaker) + each.values[PERIOD])
+        candidate: cython.pointer[Candidate] = cython.address(pool.candidates[at])
+        candidate.values[PERIOD] = query.period_fit(candidate.created)
+        candidate.score = pool.own_match(candidate)
+        candidate.score += SEED_BONUS * (
+            query.asks_about(candidate.speaker) + candidate.values[PERIOD]
+        )
     return pool.keep_best(max(SEEDS, query.limit))
 
 
@@ -270,14 +278,14 @@ def _add_neighbours(pool: Pool) -> list:
     in_shared_parts: cython.bint = False
     at: cython.size_t
     for at in range(pool.candidates.size()):
-        each: cython.pointer[Candidate] = cython.address(pool.candidates[at])
-        if each.sequence:
-            part: Part = pool.scope.parts[each.part]
-            seeds.append((part, each.row))
-            turns.push_back(Turn(each.sequence, each.position))
+        candidate: cython.pointer[Candidate] = cython.address(pool.candidates[at])
+        if candidate.sequence:
+            part: Part = pool.scope.parts[candidate.part]
+            seeds.append((part, candidate.row))
+            turns.push_back(Turn(candidate.sequence, candidate.position))
             in_shared_parts |= not part.is_personal
     places = cython.declare(vector[cython.int])
-    pool.scope.beside(turns, REACH, in_shared_parts, places)
+    pool.scope.collect_neighbours(turns, WINDOW_REACH, in_shared_parts, places)
     for place in places:
         pool.add(place)
     return seeds
@@ -287,29 +295,31 @@ def _add_neighbours(pool: Pool) -> list:
 def _follow_names(pool: Pool) -> cython.int:
     """Add the rows that share rare names with the best candidate; see `ranking/links.py`."""
     query: Query = pool.query
-    if not (query.follows_names and query.link and pool.best_bm25):
+    if not (query.follows_names and query.link_weight and pool.best_bm25):
         return 0
     best: cython.pointer[Candidate] = cython.address(pool.candidates[0])
     at: cython.size_t
-    for at in range(pool.candidates.size() if best.score == 0 else 0):  # unless they are in order
-        if pool.own_match(cython.address(pool.candidates[at])) > pool.own_match(best):
-            best = cython.address(pool.candidates[at])
+    are_sorted: cython.bint = best.score != 0  # only `_keep_seeds` has set scores by now
+    if not are_sorted:
+        for at in range(pool.candidates.size()):
+            if pool.own_match(cython.address(pool.candidates[at])) > pool.own_match(best):
+                best = cython.address(pool.candidates[at])
     if best.speaker and best.sequence:  # the neighbours of a turn serve the same purpose
         return 0
     leader: cython.int = best.place
-    names = query.reader.names_in(pool.scope.parts[best.part], best.row, pool.coverage(best))
+    names = query.text_rules.names_in(pool.scope.parts[best.part], best.row, pool.coverage(best))
     if not names:
         return 0
     found = cython.declare(vector[Tally])
-    matches: Matches = Matches(pool.scope, names, query.reader.weigh_names)
-    matches.best(LINKED + 1, LINKED + 1, found)
+    matches: Matches = Matches(pool.scope, names, query.text_rules.weigh_names)
+    matches.best(MAX_LINKED_ROWS + 1, MAX_LINKED_ROWS + 1, found)
     highest: cython.double = 0
     linked: cython.Py_ssize_t = 0
     for at in range(found.size()):
-        if found[at].place != leader and linked < LINKED:
+        if found[at].place != leader and linked < MAX_LINKED_ROWS:
             highest = highest or found[at].score
             index: cython.int = pool.add(found[at].place)
-            pool.candidates[index].link = query.link * found[at].score / highest
+            pool.candidates[index].link = query.link_weight * found[at].score / highest
             linked += 1
     return 0
 
@@ -324,12 +334,13 @@ def named_speakers(scope: Scope, terms, known: set):
     at: cython.size_t
     for at in range(matches.tallies.size()):
         place: cython.int = matches.tallies[at].place
-        number: cython.Py_ssize_t = scope.number_of(place)
-        part: Part = scope.parts[number]
-        speaker = part.table.speakers[place - scope.firsts[number]]
+        part_index: cython.Py_ssize_t = scope.part_index_of(place)
+        part: Part = scope.parts[part_index]
+        speaker = part.table.speakers[place - scope.first_places[part_index]]
         if speaker not in by_speaker and speaker not in known:
             by_speaker[speaker] = (-bit_count(matches.tallies[at].held), place)
-    places: vector[cython.int] = [each[1] for each in sorted(by_speaker.values())[:MOST_NAMED]]
+    best = sorted(by_speaker.values())[:MAX_NAMED_SPEAKERS]
+    places: vector[cython.int] = [its_place for _, its_place in best]
     return as_array(places)
 
 

@@ -15,14 +15,14 @@ class Ranking:
     hits: list[Scored]
     """By descending score."""
     weights: list[float]
-    """Of each term of each word."""
+    """The weight of each term, in the order of the words."""
     seeds: list[tuple[Part, int]]
     """The candidates whose neighbours were looked for."""
     may_fold: bool
     """False if no hit can be a rewording of another."""
-    near: int
-    matched: int
-    cold: int
+    nearest_count: int
+    matched_count: int
+    cold_count: int
     """The candidates by vector, those by words, and those of either kind that are cold."""
     near_seconds: float
     word_seconds: float

@@ -55,7 +55,7 @@ cdef class Part:
 
 cdef class Scope:
     cdef readonly list parts
-    cdef vector[int] firsts
+    cdef vector[int] first_places
     cdef readonly Py_ssize_t visible
     cdef Py_ssize_t size
     cdef int64_t now, since, until
@@ -64,9 +64,9 @@ cdef class Scope:
     cdef object accept, exact
     cdef unordered_map[int, bint] verdicts
 
-    cdef Py_ssize_t number_of(self, int place) noexcept
+    cdef Py_ssize_t part_index_of(self, int place) noexcept
     cdef bint accepts(self, int place) except -1
-    cdef int beside(
+    cdef int collect_neighbours(
         self, vector[Turn]& turns, int reach, bint in_shared_parts, vector[int]& places
     ) except -1
 
@@ -118,5 +118,6 @@ cdef inline uint64_t sort_key(float score, int place) noexcept:
     """An integer that sorts by descending score, and then by place."""
     cdef uint32_t bits
     memcpy(&bits, &score, sizeof(bits))
+    # Inverting the magnitude of a positive float makes higher scores sort first.
     bits ^= 0 if bits >> 31 else 0x7FFFFFFF
     return <uint64_t>bits << 32 | <uint32_t>place

@@ -1,9 +1,11 @@
 # cython: cdivision=True, auto_pickle=False
 """The rows that one search reads: tables, the parts of them that a viewer sees, and their order.
 
-The hot graph, each cold segment and a few rows from elsewhere are all a `Table` with the columns of
-`storage/row_table.py`. A search numbers the rows of its parts in one range; that number is a row's
-place. Arrays may come from a damaged file, so every row number that is read from one is checked.
+The hot graph, each cold segment and any few rows from elsewhere are all a `Table` with the columns
+of `storage/row_table.py`. A `Scope` numbers the rows of its parts consecutively, and that number is
+a row's place. If the first part has 100 rows, row 5 of the second part has the place 105.
+
+Arrays may come from a damaged file, so every row number that is read from one is checked.
 """
 
 import cython
@@ -17,13 +19,14 @@ from cython.cimports.libc.stdint import INT32_MAX, INT64_MAX, INT64_MIN
 from cython.cimports.libc.string import memcpy
 from cython.cimports.libcpp.algorithm import binary_search, nth_element, partial_sort, sort
 
-SIEVE = cython.declare(int64_t, 1023)
+SIEVE_MASK = cython.declare(int64_t, 1023)
 ID_BYTES = cython.declare(cython.Py_ssize_t, 16)
-FEW = cython.declare(cython.size_t, 50)  # a heap is faster for the best one in so many
+# A heap sorts faster than a partition if there are more keys than this for each wanted one.
+HEAP_RATIO = cython.declare(cython.size_t, 50)
 
 
 def address(array, item_bytes, count):
-    """Where a NumPy array of at least `count` items begins; NULL for None. The caller keeps it."""
+    """Point to a NumPy array of at least `count` items, which the caller keeps; NULL for None."""
     if array is None:
         return cython.NULL
     view = cython.declare(Py_buffer)
@@ -103,22 +106,30 @@ def as_array(values):
 
 def checked_rows(array, size):
     """The `address` of an int32 array, all of whose values must be from 0 to below `size`."""
+    if array is None:
+        return cython.NULL
     rows = cython.cast(cython.p_const_int, address(array, 4, 0))
     at: cython.Py_ssize_t
-    for at in range(0 if array is None else len(array)):
+    for at in range(len(array)):
         if not 0 <= rows[at] < size:
             raise IndexError("no such row")
     return rows
 
 
 class Part:
-    """The first `size` rows of a table, as far as one viewer sees them.
+    """The rows of a table that one viewer sees.
 
-    A row is visible if `seen` is set for its access class, and `mask` for the row itself. About
-    `visible` rows are, and only they count for the weights of words. `chosen` has the rows that can
-    pass the filters. With `rows`, no others are looked at; a personal part must have them. `near`
-    are the neighbours that the HNSW graph has found, and `is_exact` rules out a short list. `words`
-    are the `Postings` of the rows. `records`, or else the `ids` of cold rows, are for the caller.
+    table, size: The table, and how many of its rows are in use.
+    seen: For each access class, whether the viewer may see its rows.
+    visible: About how many rows are visible. Only those count for the weights of words.
+    words: The `Postings` of the rows.
+    rows: If given, the only rows that are looked at. A personal part must have them.
+    mask: If given, a row is visible only where it is set.
+    chosen: If given, the rows that can pass the query's filters.
+    near: The nearest rows, if the HNSW graph has already found them.
+    records, ids: For the caller, the record of each row, or else the id of each cold row.
+    is_personal: The rows are one user's.
+    is_exact: All rows are compared by their codes, without a short list by sign bits.
     """
 
     def __init__(
@@ -140,7 +151,7 @@ class Part:
     ):
         if not 0 <= size <= table.size or (is_personal and rows is None):
             raise IndexError("the part does not fit its table")
-        self.arrays = seen, rows, mask, chosen, near
+        self.arrays = seen, rows, mask, chosen, near  # keeps the pointers below valid
         self.table = table
         self.size = size
         self.visible = visible
@@ -163,10 +174,12 @@ class Part:
 class Scope:
     """The parts of one search, and the conditions on their rows. Times are in milliseconds.
 
-    `accept(part, row)` decides what the columns cannot. It is asked at most once for a row, and
-    only about the rows that would otherwise become candidates. `exact(labels, unit)` gives the
-    exact cosines of residents by label, for the hits of a ranking. `hidden` is a sequence label
-    and a position; no turn of that sequence passes from that position on.
+    now: Rows that expire by this time do not pass.
+    since, until: Only rows that were created in this period pass.
+    accept(part, row): Decides what the columns cannot. It is called at most once for a row, and
+        only for rows that would otherwise become candidates.
+    exact(labels, unit): Returns the exact cosines of residents by label, for the final hits.
+    hidden: A sequence label and a position, from which on the turns of that sequence do not pass.
     """
 
     def __init__(self, parts, now, since=None, until=None, accept=None, exact=None, hidden=None):
@@ -182,65 +195,73 @@ class Scope:
         first: cython.Py_ssize_t = 0
         part: Part
         for part in self.parts:
-            self.firsts.push_back(first)
+            self.first_places.push_back(first)
             first += part.size
             self.visible += part.visible
         self.size = first
         if first > INT32_MAX:
             raise OverflowError("too many rows for one search")
 
-    def number_of(self, place):
-        """The index in `parts` of a place."""
-        number: cython.Py_ssize_t = self.firsts.size() - 1
-        while self.firsts[number] > place:
-            number -= 1
-        return number
+    def part_index_of(self, place):
+        """The index of the part that contains a place."""
+        part_index: cython.Py_ssize_t = self.first_places.size() - 1
+        while self.first_places[part_index] > place:
+            part_index -= 1
+        return part_index
 
     def accepts(self, place):
         """Whether a row that `passes` may be a hit."""
         if self.accept is None:
             return True
         if not self.verdicts.count(place):
-            number: cython.Py_ssize_t = self.number_of(place)
-            verdict: cython.bint = self.accept(self.parts[number], place - self.firsts[number])
+            part_index: cython.Py_ssize_t = self.part_index_of(place)
+            verdict: cython.bint = self.accept(
+                self.parts[part_index], place - self.first_places[part_index]
+            )
             self.verdicts[place] = verdict
         return self.verdicts[place]
 
-    def beside(self, turns, reach, in_shared_parts, places):
-        """Add the rows up to `reach` positions from these turns, and the turns themselves.
+    def collect_neighbours(self, turns, reach, in_shared_parts, places):
+        """Add to the output `places` these turns, and the rows up to `reach` positions from them.
 
-        Unless `in_shared_parts`, the turns are a user's, and the large parts need not be read.
+        Without `in_shared_parts`, the turns are a user's, and the large parts need not be read.
         """
-        wanted = cython.declare(vector[int64_t])  # a label is a hash, so adding a position is a key
-        sieve = cython.declare(vector[uint8_t])  # rules out nearly all rows in one step
-        sieve.resize(SIEVE + 1)
+        if turns.empty():
+            return 0
+        # A sequence label is a hash, so its sum with a position identifies a turn.
+        wanted = cython.declare(vector[int64_t])
+        # The sieve marks the low bits of the wanted labels, which rules out most rows in one step.
+        sieve = cython.declare(vector[uint8_t])
+        sieve.resize(SIEVE_MASK + 1)
         at: cython.Py_ssize_t
         offset: cython.int
         for at in range(turns.size()):
-            sieve[turns[at].sequence & SIEVE] = True
+            sieve[turns[at].sequence & SIEVE_MASK] = True
             for offset in range(-reach, reach + 1):
                 wanted.push_back(turns[at].sequence + turns[at].position + offset)
         sort(wanted.begin(), wanted.end())
-        number: cython.Py_ssize_t
-        for number in range(len(self.parts) if turns.size() else 0):
-            part: Part = self.parts[number]
+        part_index: cython.Py_ssize_t
+        for part_index in range(len(self.parts)):
+            part: Part = self.parts[part_index]
             is_own: cython.bint = part.is_personal or part.table.cosines != cython.NULL
-            for at in range(part.count if in_shared_parts or is_own else 0):
+            if not (in_shared_parts or is_own):
+                continue
+            for at in range(part.count):
                 row: cython.Py_ssize_t = row_at(part, at)
                 sequence: int64_t = part.table.sequences[row]
-                if not (sequence and sieve[sequence & SIEVE]):
+                if not (sequence and sieve[sequence & SIEVE_MASK]):
                     continue
                 key: int64_t = sequence + part.table.positions[row]
                 if (
                     binary_search(wanted.begin(), wanted.end(), key)
                     and passes(self, part, row)
-                    and self.accepts(self.firsts[number] + row)
+                    and self.accepts(self.first_places[part_index] + row)
                 ):
-                    places.push_back(self.firsts[number] + row)
+                    places.push_back(self.first_places[part_index] + row)
         return 0
 
     def around(self, sequences, positions, reach: cython.int, *, in_shared_parts=True):
-        """The places of what stands up to `reach` from the turns with these two columns."""
+        """Return the result of `collect_neighbours` for turns that are given as two arrays."""
         count: cython.Py_ssize_t = len(sequences)
         labels = _integers(sequences, count)
         numbers = cython.cast(cython.p_const_int, address(positions, 4, count))
@@ -250,35 +271,35 @@ class Scope:
             if labels[at]:
                 turns.push_back(Turn(labels[at], numbers[at]))
         places = cython.declare(vector[cython.int])
-        self.beside(turns, reach, in_shared_parts, places)
+        self.collect_neighbours(turns, reach, in_shared_parts, places)
         return as_array(places)
 
     def with_traits(self, traits: uint64_t, *, in_shared_parts: cython.bint = True):
         """The places of the rows that pass and have any of these traits."""
         places = cython.declare(vector[cython.int])
-        number: cython.Py_ssize_t
+        part_index: cython.Py_ssize_t
         at: cython.Py_ssize_t
-        for number in range(len(self.parts)):
-            part: Part = self.parts[number]
+        for part_index in range(len(self.parts)):
+            part: Part = self.parts[part_index]
             if not (in_shared_parts or part.is_personal):
                 continue
             for at in range(part.count):
                 row: cython.Py_ssize_t = row_at(part, at)
                 if part.table.traits[row] & traits and passes(self, part, row):
-                    places.push_back(self.firsts[number] + row)
+                    places.push_back(self.first_places[part_index] + row)
         return as_array(places)
 
     def places_of(self, table: Table, rows):
         """The places of those rows of a table that are visible, whether or not they pass."""
         places = cython.declare(vector[cython.int])
-        number: cython.Py_ssize_t
+        part_index: cython.Py_ssize_t
         row: cython.Py_ssize_t
-        for number in range(len(self.parts)):
-            part: Part = self.parts[number]
+        for part_index in range(len(self.parts)):
+            part: Part = self.parts[part_index]
             if part.table is table:
                 for row in rows:
                     if 0 <= row < part.size and is_visible(part, row):
-                        places.push_back(self.firsts[number] + row)
+                        places.push_back(self.first_places[part_index] + row)
         return as_array(places)
 
     def copy_column(self, name, places, into):
@@ -303,9 +324,11 @@ class Scope:
             sources.push_back(cython.cast(cython.size_t, address(column, into.itemsize, 0)))
         at: cython.Py_ssize_t
         for at in range(count):
-            number: cython.Py_ssize_t = self.number_of(wanted[at])
-            row: cython.Py_ssize_t = wanted[at] - self.firsts[number]
-            source = cython.cast(cython.p_const_char, sources[number]) + row * strides[number]
+            part_index: cython.Py_ssize_t = self.part_index_of(wanted[at])
+            row: cython.Py_ssize_t = wanted[at] - self.first_places[part_index]
+            source = (
+                cython.cast(cython.p_const_char, sources[part_index]) + row * strides[part_index]
+            )
             if row_bytes == 8:  # with a constant size, the copy is one instruction
                 memcpy(target + at * 8, source, 8)
             else:
@@ -318,9 +341,9 @@ class Scope:
         found = []
         at: cython.Py_ssize_t
         for at in range(len(places)):
-            number: cython.Py_ssize_t = self.number_of(wanted[at])
-            row: cython.Py_ssize_t = wanted[at] - self.firsts[number]
-            part: Part = self.parts[number]
+            part_index: cython.Py_ssize_t = self.part_index_of(wanted[at])
+            row: cython.Py_ssize_t = wanted[at] - self.first_places[part_index]
+            part: Part = self.parts[part_index]
             if part.records is None:
                 found.append(part.id_bytes[ID_BYTES * row : ID_BYTES * (row + 1)])
             else:
@@ -342,12 +365,12 @@ class BestFirst:
             self.ordered = min(self.at + self.step, self.keys.size())
             self.step *= 2
             first = self.keys.begin()
-            if FEW * (self.ordered - self.at) < self.keys.size() - self.at:
+            if HEAP_RATIO * (self.ordered - self.at) < self.keys.size() - self.at:
                 partial_sort(first + self.at, first + self.ordered, self.keys.end())
             else:
                 nth_element(first + self.at, first + self.ordered - 1, self.keys.end())
                 sort(first + self.at, first + self.ordered)
-        bits: uint32_t = self.keys[self.at] >> 32
+        bits: uint32_t = self.keys[self.at] >> 32  # this reverses `sort_key`
         bits ^= 0 if bits >> 31 else 0x7FFFFFFF
         memcpy(cython.address(self.score), cython.address(bits), cython.sizeof(bits))
         self.place = cython.cast(cython.int, self.keys[self.at])

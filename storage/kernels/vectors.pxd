@@ -28,4 +28,4 @@ cdef class Probe:
     cdef bint short_list(
         self, Scope scope, Part part, Py_ssize_t wanted, vector[int]& rows
     ) except -1
-    cdef int measure(self, Part part, Distances found) except -1
+    cdef int hamming_distances(self, Part part, Distances found) except -1

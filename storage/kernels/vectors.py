@@ -23,16 +23,19 @@ from cython.cimports.storage.kernels.tables import (
     sort_key,
 )
 
-COUNTED = cython.declare(cython.double, 5 / 8.0)  # the share of the components in a distance
-LEAST_LISTED = cython.declare(cython.Py_ssize_t, 400)
+COUNTED_SHARE = cython.declare(cython.double, 5 / 8.0)  # of the components, in a Hamming distance
+MIN_LISTED_ROWS = cython.declare(cython.Py_ssize_t, 400)
 LISTED_PER_HIT = cython.declare(cython.Py_ssize_t, 4)
 LISTED_BY_ROOT = cython.declare(cython.double, 1.4)  # times the square root of the rows
-SAMPLED = cython.declare(cython.Py_ssize_t, 48)  # rows of a short list that estimate its bound
-GROWTH = cython.declare(cython.Py_ssize_t, 4)  # of a short list of which too few pass
-AHEAD = cython.declare(cython.Py_ssize_t, 12)  # rows between a prefetch and its use
-ALMOST_SAME = cython.declare(cython.double, 0.98)
-LEAST_SQUARE = cython.declare(cython.double, 1e-3)  # of a distance; less is lost in the rounding
-ROUNDING = cython.declare(cython.double, 1e-5)
+# The largest distance in a short list is estimated from a sample of about this many of its rows.
+SAMPLED_ROWS = cython.declare(cython.Py_ssize_t, 48)
+# A short list grows by this factor if too few of its rows may be hits.
+LIST_GROWTH = cython.declare(cython.Py_ssize_t, 4)
+PREFETCH_ROWS = cython.declare(cython.Py_ssize_t, 12)  # between a prefetch and its use
+ALMOST_SAME_COSINE = cython.declare(cython.double, 0.98)
+# A smaller squared length of a centred vector is lost in the rounding of the codes.
+MIN_SQUARED_LENGTH = cython.declare(cython.double, 1e-3)
+ROUNDING_ERROR = cython.declare(cython.double, 1e-5)
 
 
 class Probe:
@@ -49,14 +52,17 @@ class Probe:
         if not peak > 0:
             self.dimension = 0
             return
-        # As many steps as an inner product of 32 bits allows.
+        # Round the components to int16, as finely as an inner product of 32 bits allows.
         self.step = peak / min(INT16_MAX - 1, INT32_MAX // (128 * self.dimension))
         self.steps.resize(self.dimension)
         for at in range(self.dimension):
             self.steps[at] = lrint(self.unit[at] / self.step)
 
     def compare(self, table, rows, count, found):
-        """Write the cosine of each row, within 0.01; it is exactly 1 for the vector itself."""
+        """Write the cosines of `count` rows to the output `found`.
+
+        They are within 0.01 of the true ones, and exactly 1 only for the query's own vector.
+        """
         at: cython.size_t
         if table.cosines != cython.NULL or not self.dimension:
             for at in range(count):
@@ -67,9 +73,9 @@ class Probe:
         products(table.codes, table.width, rows, count, self.steps.data(), self.dimension, found)
         for at in range(count):
             found[at] *= self.step * table.scales[rows[at]]
-            if found[at] > ALMOST_SAME:
+            if found[at] > ALMOST_SAME_COSINE:
                 found[at] = 1 if self.equals(table, rows[at]) else min(found[at], 0.9998)
-            elif not found[at] >= -1:  # also what a damaged scale has made of it
+            elif not found[at] >= -1:  # or NaN, from a damaged file
                 found[at] = -1
         return 0
 
@@ -78,25 +84,26 @@ class Probe:
         scale: cython.double = table.scales[row]
         at: cython.Py_ssize_t
         for at in range(self.dimension):
-            if fabs(table.codes[row * table.width + at] * scale - self.unit[at]) > (
-                scale / 2 + ROUNDING
-            ):
+            component: cython.double = table.codes[row * table.width + at] * scale
+            if fabs(component - self.unit[at]) > scale / 2 + ROUNDING_ERROR:
                 return False
         return True
 
     def nearest(self, scope, wanted, found):
-        """Add the `wanted` nearest rows that may be hits, by descending cosine."""
+        """Fill the output `found` with the `wanted` nearest rows that may be hits, best first."""
         rows = cython.declare(vector[cython.int])
         cosines = cython.declare(vector[cython.float])
         listed: cython.Py_ssize_t = wanted
-        number: cython.Py_ssize_t
+        part_index: cython.Py_ssize_t
         at: cython.size_t
         part: Part
-        while self.dimension and wanted > 0:
+        if not self.dimension or wanted <= 0:
+            return 0
+        while True:
             best: BestFirst = BestFirst(wanted)
             is_complete: cython.bint = True
-            for number in range(len(scope.parts)):
-                part = scope.parts[number]
+            for part_index in range(len(scope.parts)):
+                part = scope.parts[part_index]
                 rows.clear()
                 _keep_passing(scope, part, part.near, part.near_count, rows)
                 if cython.cast(cython.Py_ssize_t, rows.size()) >= listed:
@@ -106,23 +113,26 @@ class Probe:
                 cosines.resize(rows.size())
                 self.compare(part.table, rows.data(), rows.size(), cosines.data())
                 for at in range(rows.size()):
-                    best.keys.push_back(sort_key(cosines[at], scope.firsts[number] + rows[at]))
+                    best.keys.push_back(
+                        sort_key(cosines[at], scope.first_places[part_index] + rows[at])
+                    )
             # Only the better half of a short list is sure to be the nearest of all rows.
             found.clear()
-            while (
-                is_complete or cython.cast(cython.Py_ssize_t, best.at) < 2 * listed
-            ) and best.advance():
+            trusted: cython.size_t = best.keys.size() if is_complete else 2 * listed
+            while best.at < trusted and best.advance():
                 if scope.accepts(best.place):
                     found.push_back(Near(best.place, best.score))
                     if cython.cast(cython.Py_ssize_t, found.size()) == wanted:
                         return 0
             if is_complete:
-                break
-            listed *= GROWTH
-        return 0
+                return 0
+            listed *= LIST_GROWTH
 
     def short_list(self, scope, part, wanted, rows):
-        """Set `rows` to passing rows among which the `wanted` nearest are; True if that is all."""
+        """Fill the output `rows` with passing rows that should include the `wanted` nearest.
+
+        Returns True if these are all passing rows of the part.
+        """
         size: cython.double = short_list_size(part.visible, scope.visible, wanted)
         rows.clear()
         if (
@@ -134,10 +144,10 @@ class Probe:
             return True
         found = cython.declare(Counts)
         near = cython.declare(vector[cython.int])
-        self.measure(part, found)
+        self.hamming_distances(part, found)
         looked_at: cython.double = size * max(part.count / (part.visible + 1.0), 1.0)
         while looked_at < part.count:
-            bound: int16_t = _bound(found, cython.cast(cython.Py_ssize_t, looked_at))
+            bound: int16_t = _distance_bound(found, cython.cast(cython.Py_ssize_t, looked_at))
             at: cython.size_t = next_within(found.data(), 0, found.size(), bound)
             near.clear()
             while at < found.size():
@@ -146,13 +156,13 @@ class Probe:
             _keep_passing(scope, part, near.data(), near.size(), rows)
             if rows.size() >= 0.75 * size:
                 return False
-            looked_at *= min(1.25 * size / (rows.size() + 1), 4.0 * GROWTH)
+            looked_at *= min(1.25 * size / (rows.size() + 1), 4.0 * LIST_GROWTH)
             rows.clear()
         _keep_passing(scope, part, part.rows, part.count, rows)
         return True
 
-    def measure(self, part, found):
-        """Set `found` to the distance of each row's sign bits."""
+    def hamming_distances(self, part, found):
+        """Fill the output `found` with the number of sign bits in which each row differs."""
         table: Table = part.table
         if self.dimension > table.width:
             raise IndexError("the codes have another dimension")
@@ -160,7 +170,7 @@ class Probe:
         at: cython.Py_ssize_t
         for at in range(self.dimension):
             strengths.push_back(fabs(self.unit[at] - table.centre[at]))
-        skipped: cython.Py_ssize_t = self.dimension - lrint(COUNTED * self.dimension)
+        skipped: cython.Py_ssize_t = self.dimension - lrint(COUNTED_SHARE * self.dimension)
         nth_element(strengths.begin(), strengths.begin() + skipped, strengths.end())
         bits = cython.declare(vector[uint64_t])
         mask = cython.declare(vector[uint64_t])
@@ -193,7 +203,9 @@ def short_list_size(
     rows: cython.Py_ssize_t, total: cython.Py_ssize_t, wanted: cython.Py_ssize_t
 ) -> cython.double:
     """How many of a part's rows to compare by their codes, in a search of `total` rows."""
-    size: cython.double = max(LEAST_LISTED, LISTED_PER_HIT * wanted, LISTED_BY_ROOT * sqrt(total))
+    size: cython.double = max(
+        MIN_LISTED_ROWS, LISTED_PER_HIT * wanted, LISTED_BY_ROOT * sqrt(total)
+    )
     return max(size * sqrt(rows / (total + 1.0)), 2.0 * wanted)
 
 
@@ -205,15 +217,16 @@ def _keep_passing(
     count: cython.Py_ssize_t,
     rows: Rows,
 ) -> cython.void:
-    """Add those of `among`, or of the first `count` rows, that pass and have a vector."""
+    """Add to the output `rows` those that pass and have a vector, of `among` or the first
+    `count`."""
     at: cython.Py_ssize_t
     for at in range(count):
         row: cython.Py_ssize_t = at if among == cython.NULL else among[at]
-        if among != cython.NULL and at + AHEAD < count:
-            prefetch_row(part, among[at + AHEAD])
-            prefetch(part.table.expires + among[at + AHEAD])
+        if among != cython.NULL and at + PREFETCH_ROWS < count:
+            prefetch_row(part, among[at + PREFETCH_ROWS])
+            prefetch(part.table.expires + among[at + PREFETCH_ROWS])
             if part.table.scales != cython.NULL:
-                prefetch(part.table.scales + among[at + AHEAD])
+                prefetch(part.table.scales + among[at + PREFETCH_ROWS])
         if passes(scope, part, row) and (
             part.table.scales == cython.NULL or part.table.scales[row] > 0
         ):
@@ -221,9 +234,9 @@ def _keep_passing(
 
 
 @cython.cfunc
-def _bound(found: Distances, count: cython.Py_ssize_t) -> int16_t:
-    """The distance that about `count` rows keep to."""
-    step: cython.size_t = max(count // SAMPLED, 1)
+def _distance_bound(found: Distances, count: cython.Py_ssize_t) -> int16_t:
+    """Estimate from a sample the distance within which about `count` rows lie."""
+    step: cython.size_t = max(count // SAMPLED_ROWS, 1)
     counts = cython.declare(vector[cython.int])
     at: cython.size_t = 0
     while at < found.size():
@@ -245,8 +258,8 @@ def nearest(scope: Scope, unit, wanted: cython.Py_ssize_t) -> list:
     probe.nearest(scope, wanted, found)
     hits = []
     for each in found:
-        number: cython.Py_ssize_t = scope.number_of(each.place)
-        hits.append((scope.parts[number], each.place - scope.firsts[number], each.cosine))
+        number: cython.Py_ssize_t = scope.part_index_of(each.place)
+        hits.append((scope.parts[number], each.place - scope.first_places[number], each.cosine))
     return hits
 
 
@@ -300,7 +313,7 @@ class Centred:
         with_mean.resize(self.count)
         mean_square: cython.double = self.multiply(self.mean, with_mean.data())
         for row in range(self.count):
-            square: cython.double = max(1 - 2 * with_mean[row] + mean_square, LEAST_SQUARE)
+            square: cython.double = max(1 - 2 * with_mean[row] + mean_square, MIN_SQUARED_LENGTH)
             self.inverse_lengths.push_back(1 / sqrt(square) if self.scales[row] > 0 else 0)
 
     @cython.cfunc
@@ -366,12 +379,12 @@ def cosines_at(scope: Scope, places, unit):
     rows = cython.declare(vector[cython.int])
     at: cython.Py_ssize_t = 0
     while at < count:
-        number: cython.Py_ssize_t = scope.number_of(wanted[at])
+        part_index: cython.Py_ssize_t = scope.part_index_of(wanted[at])
         rows.clear()
-        while at < count and scope.number_of(wanted[at]) == number:
-            rows.push_back(wanted[at] - scope.firsts[number])
+        while at < count and scope.part_index_of(wanted[at]) == part_index:
+            rows.push_back(wanted[at] - scope.first_places[part_index])
             at += 1
-        part: Part = scope.parts[number]
+        part: Part = scope.parts[part_index]
         probe.compare(part.table, rows.data(), rows.size(), values + at - rows.size())
     return found
 

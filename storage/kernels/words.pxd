@@ -35,7 +35,7 @@ cdef class Matches:
     cdef vector[float] rarities
 
     cdef int add_up(self, object words, uint64_t names) except -1
-    cdef Tally* tally_of(self, int place, bint is_added) noexcept
+    cdef Tally* tally_of(self, int place, bint create) noexcept
     cdef int best(self, Py_ssize_t count, Py_ssize_t enough, vector[Tally]& found) except -1
 
 

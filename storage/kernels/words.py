@@ -1,8 +1,13 @@
 # cython: cdivision=True, auto_pickle=False
-"""Scores rows by BM25. Postings of rows that the viewer does not see count for nothing.
+"""Scores rows by BM25, as if the rows that the viewer does not see did not exist.
 
-Each kind of `Postings` lists the rows of a part that have a term. `Matches` weighs the terms by the
-length of those lists, and adds them up by row.
+A posting says that a row has a term. Each kind of `Postings` finds them in another layout, and
+`Matches` adds them up by row:
+
+    score  = sum(weight of the term * impact) / SCALE
+    impact = SCALE * times * (K1 + 1) / (times + K1 * (1 - B + B * words / average words))
+
+`times` is how often the row's text has the term. The fewer rows have a term, the more it weighs.
 """
 
 import cython
@@ -31,19 +36,20 @@ ROW_MASK = cython.declare(int64_t, MAX_CEILING - 1)
 K1 = cython.declare(cython.float, bm25.K1)
 B = cython.declare(cython.float, bm25.B)
 SCALE = cython.declare(cython.float, bm25.SCALE)
-ONCE = cython.declare(cython.float, EXACT_WEIGHT)
+WEIGHT_PER_OCCURRENCE = cython.declare(cython.float, EXACT_WEIGHT)
 PACKED_BYTES = cython.declare(cython.Py_ssize_t, 5)  # of a term in a record: its key and weight
-AHEAD = cython.declare(int64_t, 24)  # postings between a row's prefetch and its use
+PREFETCH_ROWS = cython.declare(int64_t, 24)  # between a row's prefetch and its use
 PREFETCHED_LINES = cython.declare(cython.int, 12)  # of 64 bytes; the terms of a usual turn
-DENSE = cython.declare(cython.size_t, 32)  # up to this many rows per posting, each has a slot
-SIEVE = cython.declare(uint32_t, 8191)
+# With at most this many rows for each posting, tallies are found by row instead of by hash.
+DENSE_ROWS_PER_POSTING = cython.declare(cython.size_t, 32)
+SIEVE_MASK = cython.declare(uint32_t, 8191)
 
 
 @cython.cfunc
 @cython.exceptval(check=False)
 def _impact(weight: cython.float, words: cython.float, average: cython.float) -> cython.float:
     """`bm25.impacts` for one posting."""
-    times: cython.float = weight / ONCE
+    times: cython.float = weight / WEIGHT_PER_OCCURRENCE
     length: cython.float = K1 * (1 - B + B * words / max(average, 1))
     return max(rint(times * (K1 + 1) / (times + length) * SCALE), 1)
 
@@ -58,7 +64,10 @@ class Postings:
 
 @cython.cclass
 class Lists(Postings):
-    """Posting lists by ascending key. A document is a row, or with `labels` has that of a row."""
+    """An inverted index: term `keys[t]` occurs in `documents[offsets[t] : offsets[t + 1]]`.
+
+    The keys ascend. A document is a row number or, with `labels`, an index into those row labels.
+    """
 
     arrays: object
     terms: cython.Py_ssize_t
@@ -98,7 +107,7 @@ class Lists(Postings):
     @cython.cfunc
     @cython.exceptval(-1, check=False)
     def collect(self, matches: Matches, part: Part, first: cython.int) -> cython.int:
-        named = cython.declare(Labels)
+        row_refs = cython.declare(Labels)  # the row of each posting, or that row's label
         has_labels: cython.bint = self.labels != cython.NULL
         term: cython.size_t
         at: int64_t
@@ -111,18 +120,20 @@ class Lists(Postings):
                 self.collect_few(start, stop, part, first, found)
                 continue
             # Each pass is simple enough for the processor to wait for many rows at once.
-            named.resize(stop - start)
+            row_refs.resize(stop - start)
             for at in range(start, stop):
                 document: int64_t = self.documents[at]
                 if 0 <= document < (self.document_count if has_labels else part.size):
-                    named[at - start] = self.labels[document] if has_labels else document
+                    row_refs[at - start] = self.labels[document] if has_labels else document
                 elif self.impacts[at]:  # an erased posting names no document
                     raise IndexError("no such document")
             found.reserve(found.size() + stop - start)
             for at in range(start, stop):
-                if at + AHEAD < stop:
-                    prefetch_row(part, named[at - start + AHEAD] & ROW_MASK)
-                row: int64_t = _row_of(part, named[at - start]) if has_labels else named[at - start]
+                if at + PREFETCH_ROWS < stop:
+                    prefetch_row(part, row_refs[at - start + PREFETCH_ROWS] & ROW_MASK)
+                row: int64_t = (
+                    _row_of(part, row_refs[at - start]) if has_labels else row_refs[at - start]
+                )
                 if self.impacts[at] and row >= 0 and is_visible(part, row):  # 0 once erased
                     found.push_back(Posting(first + row, self.impacts[at]))
         return 0
@@ -221,10 +232,10 @@ class Forward(Postings):
 
         # The sieve divides all postings into blocks, and marks those that have a wanted one.
         block_bits: cython.int = 0
-        while self.lists.size >> block_bits > SIEVE:
+        while self.lists.size >> block_bits > SIEVE_MASK:
             block_bits += 1
         sieve = cython.declare(vector[uint8_t])
-        sieve.resize(SIEVE + 1)
+        sieve.resize(SIEVE_MASK + 1)
         for term in range(starts.size()):
             if starts[term] < stops[term]:
                 for at in range(starts[term] >> block_bits, (stops[term] >> block_bits) + 1):
@@ -237,7 +248,7 @@ class Forward(Postings):
                 continue
             for at in range(self.starts[row], self.starts[row + 1]):
                 posting: int64_t = self.places[at]
-                if not sieve[posting >> block_bits & SIEVE]:
+                if not sieve[posting >> block_bits & SIEVE_MASK]:
                     continue
                 for term in range(starts.size()):
                     if starts[term] <= posting < stops[term]:
@@ -308,13 +319,13 @@ class Packed(Postings):
         # A hash table of the wanted terms, which are counted from 1. Nearly all slots are empty.
         slots = cython.declare(vector[uint16_t])
         next_in_slot = cython.declare(vector[uint16_t])
-        slots.resize(SIEVE + 1)
+        slots.resize(SIEVE_MASK + 1)
         term: cython.size_t
         for term in range(matches.keys.size()):
-            next_in_slot.push_back(slots[matches.keys[term] & SIEVE])
-            slots[matches.keys[term] & SIEVE] = term + 1
+            next_in_slot.push_back(slots[matches.keys[term] & SIEVE_MASK])
+            slots[matches.keys[term] & SIEVE_MASK] = term + 1
         first_in_slot: cython.pointer[uint16_t] = slots.data()
-        slot_mask: uint32_t = SIEVE
+        slot_mask: uint32_t = SIEVE_MASK
         average: cython.float = self.average or self.mean_words(part)
         number: cython.Py_ssize_t
         _: cython.Py_ssize_t
@@ -355,7 +366,7 @@ class Packed(Postings):
         count: cython.Py_ssize_t = 0
         number: cython.Py_ssize_t
         for number in range(part.count):
-            self.prefetch_terms(part, number + AHEAD, 1)
+            self.prefetch_terms(part, number + PREFETCH_ROWS, 1)
             packed: bytes = self.terms[part.rows[number]]
             if packed and len(packed) >= PACKED_BYTES and is_visible(part, part.rows[number]):
                 total += _key_at(packed)
@@ -384,26 +395,31 @@ class Matches:
             for form in forms:
                 self.keys.push_back(cached_key(form))
         self.postings.resize(self.keys.size())
-        number: cython.Py_ssize_t
+        index: cython.Py_ssize_t
         part: Part
         source: Postings
-        for number in range(len(scope.parts) if words else 0):
-            part = scope.parts[number]
-            for source in part.words:
-                source.collect(self, part, scope.firsts[number])
-        self.counts = [self.postings[number].size() for number in range(self.keys.size())]
+        if words:
+            for index in range(len(scope.parts)):
+                part = scope.parts[index]
+                for source in part.words:
+                    source.collect(self, part, scope.first_places[index])
+        self.counts = [self.postings[index].size() for index in range(self.keys.size())]
         self.weights = weigh(self.counts, scope.visible)
         self.add_up(words, names)
 
     def add_up(self, words, names):
+        """Sum the postings into one tally for each row, and note the rarity of each word."""
         total: cython.size_t = 0
         term: cython.size_t
         for term in range(self.keys.size()):
             total += self.postings[term].size()
+        # The hash table has 2 ** (32 - shift) slots: at least 16, and two for each posting.
         self.shift = 28
         while self.shift and (cython.cast(cython.size_t, 1) << (32 - self.shift)) < 2 * total:
             self.shift -= 1
-        self.is_dense = DENSE * total >= cython.cast(cython.size_t, self.scope.size)
+        self.is_dense = DENSE_ROWS_PER_POSTING * total >= cython.cast(
+            cython.size_t, self.scope.size
+        )
         hashed: cython.size_t = cython.cast(cython.size_t, 1) << (32 - self.shift)
         self.slots.resize(self.scope.size if self.is_dense else hashed)
         self.tallies.reserve(total)
@@ -411,7 +427,7 @@ class Matches:
         at: cython.size_t
         term = 0
         for word in range(len(words)):
-            bit: uint64_t = cython.cast(uint64_t, word < 64) << (word & 63)
+            bit: uint64_t = cython.cast(uint64_t, 1) << word if word < 64 else 0
             self.frequencies.push_back(0)
             self.rarities.push_back(0)
             for _ in words[word]:
@@ -431,22 +447,26 @@ class Matches:
                 term += 1
         return 0
 
-    def tally_of(self, place, is_added):
-        """The tally of a row; NULL for one without any word, unless `is_added`."""
+    def tally_of(self, place, create):
+        """Find the tally of a row. If there is none, `create` one or return NULL."""
+        # Fibonacci hashing with linear probing. A slot holds the index of a tally plus 1.
         at: cython.size_t = cython.cast(uint32_t, cython.cast(uint32_t, place) * 0x61C88647)
         at = place if self.is_dense else at >> self.shift
         while self.slots[at]:
             if self.tallies[self.slots[at] - 1].place == place:
                 return cython.address(self.tallies[self.slots[at] - 1])
             at = (at + 1) & (self.slots.size() - 1)
-        if not is_added:
+        if not create:
             return cython.NULL
         self.tallies.push_back(Tally(place, -1, 0, 0, 0))
         self.slots[at] = self.tallies.size()
         return cython.address(self.tallies.back())
 
     def best(self, count, enough, found):
-        """Add those of the `count` best rows that may be hits, and further ones up to `enough`."""
+        """Add to the output `found` those of the `count` best rows that may be hits.
+
+        If that leaves fewer than `enough`, the next best rows are added too.
+        """
         scope: Scope = self.scope
         best: BestFirst = BestFirst(count)
         best.keys.resize(self.tallies.size())
@@ -459,9 +479,9 @@ class Matches:
         while (
             count > 0 or cython.cast(cython.Py_ssize_t, found.size()) < enough
         ) and best.advance():
-            number: cython.Py_ssize_t = scope.number_of(best.place)
-            row: cython.Py_ssize_t = best.place - scope.firsts[number]
-            if passes(scope, scope.parts[number], row):
+            index: cython.Py_ssize_t = scope.part_index_of(best.place)
+            row: cython.Py_ssize_t = best.place - scope.first_places[index]
+            if passes(scope, scope.parts[index], row):
                 count -= 1
                 if scope.accepts(best.place):
                     found.push_back(self.tally_of(best.place, False)[0])

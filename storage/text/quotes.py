@@ -12,11 +12,11 @@ from typing import Final
 
 from storage.text.sentences import Span, sentence_breaks
 
-WHOLE: Final = 300
+MAX_WHOLE_CHARS: Final = 300
 """Characters up to which a message is quoted whole."""
 MARGIN: Final = 150
 """Characters that are quoted at most on either side of a part."""
-ANSWER: Final = 120
+MAX_ANSWER_CHARS: Final = 120
 """Characters up to which a turn is read as the answer to the question before it."""
 AFTER_QUESTION: Final = 60
 """Characters that may follow the question that ends a turn, as in "Any allergies? Let me know."."""
@@ -31,19 +31,19 @@ def closing_question(text: str) -> Span | None:
     if not marks:
         return None
     mark = marks[-1].start()
-    first = max(mark - WHOLE, 0)
+    first = max(mark - MAX_WHOLE_CHARS, 0)
     breaks = sentence_breaks(text, first, mark)
     return Span(breaks[-1].end if breaks else first, mark + 1)
 
 
 def is_short(text: str) -> bool:
     """Whether a turn is so short that it may only answer the question before it."""
-    return len(text) <= ANSWER
+    return len(text) <= MAX_ANSWER_CHARS
 
 
 def in_frame(text: str, parts: Iterable[Span]) -> str:
     """A short text whole; of a longer one, the sentences of these parts and those around them."""
-    if len(text) <= WHOLE:
+    if len(text) <= MAX_WHOLE_CHARS:
         return text
     widened: list[Span] = []
     for start, end in (_widened(text, each) for each in sorted(parts)):

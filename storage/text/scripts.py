@@ -1,7 +1,7 @@
 """Questions in scripts other than Latin.
 
 A model trained on English sees such texts as strings of letters, and all texts of one script are
-then close to each other. Calibration finds these scripts, and only words can vouch for a hit there.
+then close to each other. Calibration finds these scripts, and only keyword matches are hits there.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ def is_unread(text: str, unread_scripts: Collection[str]) -> bool:
     return not text.isascii() and script_of(text) in unread_scripts
 
 
-def is_vouched(words: Sequence[str], held: Sequence[bool]) -> bool:
+def is_keyword_match(words: Sequence[str], held: Sequence[bool]) -> bool:
     """Whether a text that has some of the words of a question is more than a chance hit.
 
     A word or a pair of characters is enough, whatever else the question says.

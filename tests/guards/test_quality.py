@@ -16,7 +16,7 @@ import yaml
 from mnemesh.client import MemoryDraft, open_client
 from node.agentport import listener
 from node.search.ranking.signals import SIGNALS
-from node.sessions.values import STATEMENT
+from node.sessions.values import STATEMENT_BONUSES
 from tests.guards.quiet_node import SlowClock, dsn_of, quiet_node
 
 pytestmark = pytest.mark.postgres
@@ -129,8 +129,8 @@ async def test_the_context_reaches_its_floor(client, slow_clock):
 async def test_the_context_falls_below_its_floor_without_any_one_rule(client, slow_clock):
     switched_off = {
         "node.sessions.offers.MATCHING_TEXTS": 0,
-        "node.sessions.values.NEWEST": 0.0,
-        "node.sessions.values.STATEMENT": 0 * STATEMENT,
+        "node.sessions.values.LAST_TURN_BONUS": 0.0,
+        "node.sessions.values.STATEMENT_BONUSES": 0 * STATEMENT_BONUSES,
     }
     unnoticed = []
     for name, value in switched_off.items():

@@ -19,7 +19,7 @@ import numpy as np
 import pytest
 
 from storage.cold.entries import Entry
-from storage.cold.files import MIN_FREE, Progress
+from storage.cold.files import MIN_FREE_BYTES, Progress
 from storage.cold.index import ColdIndex
 from storage.cold.segment import Damaged, key_of_id, keys_of_ids
 from storage.text.terms import key_of
@@ -102,7 +102,7 @@ def write_until_killed(root: Path, step: int) -> None:
 
 def fill(disk: Path) -> None:
     """Needs a mount namespace of its own."""
-    size = f"size={MIN_FREE + (4 << 20)}"
+    size = f"size={MIN_FREE_BYTES + (4 << 20)}"
     subprocess.run(["mount", "-t", "tmpfs", "-o", size, "none", disk], check=True)
     folder, filler = disk / "cold", disk / "filler"
     index = opened(folder)

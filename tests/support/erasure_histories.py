@@ -30,7 +30,7 @@ from node.memory import reads
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.sessions.context import Background, fill
 from node.sessions.entries import Entries
-from node.sessions.offers import Wanted
+from node.sessions.offers import ContextRequest
 from node.sessions.packing import Entry
 from node.sessions.profile import read_claims
 from storage.errors import ScopeErased, Tombstoned
@@ -415,7 +415,7 @@ class History:
 
     async def _profile(self, reader: AgentProfile) -> list[Entry]:
         entries = Entries(self.home.searching, reader)
-        wanted = Wanted("", 32_000, ["profile"], self.home.context.now(), NO_FILTERS)
+        wanted = ContextRequest("", 32_000, ["profile"], self.home.context.now(), NO_FILTERS)
         background = Background(claims=await read_claims(entries, NO_FILTERS))
         filled = await fill(entries, background, (), wanted)
         return filled.packing.entries

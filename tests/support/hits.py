@@ -118,16 +118,17 @@ def table_of(size: int, **given: NDArray[Any]) -> Table:
 def query_of(words: Sequence[tuple[str, ...]], count: int, **changes: Any) -> Query:
     """A query for `count` hits by words alone, unless `changes` say otherwise."""
     fields: dict[str, Any] = {
-        **dict.fromkeys(("aside", "names", "marked", "codes", "wording", "language", "alpha"), 0),
+        **dict.fromkeys(("speaker_mask", "marked_mask", "identifier_mask"), 0),
+        **dict.fromkeys(("background_words", "wording", "language", "alpha"), 0),
         **dict.fromkeys(("keeps_alpha", "asks_when", "is_yearly", "follows_names"), False),
-        **dict.fromkeys(("wanted", "pool", "limit", "depth"), count),
+        **dict.fromkeys(("candidate_count", "word_pool_size", "limit", "depth"), count),
         **dict.fromkeys(("speakers", "periods"), ()),
         "vector": np.zeros(1, np.float32),
         "words": words,
         "is_plain": True,
         "weights": dict.fromkeys((*SUMMED, "link"), 1.0),
         "weigh": partial(term_weights, words),
-        "reader": SimpleNamespace(names_period=lambda part, row: False),
+        "text_rules": SimpleNamespace(names_period=lambda part, row: False),
     }
     return Query(**fields | changes)
 

@@ -21,7 +21,7 @@ from storage.text.compare import wording
 from storage.text.entity_names import MAX_NAME, refusal_of_name
 from storage.text.languages import word_set, words_of
 from storage.text.lexicon import ANY_NEGATIONS
-from storage.text.quotes import WHOLE, closing_question, is_short
+from storage.text.quotes import MAX_WHOLE_CHARS, closing_question, is_short
 from storage.text.sentences import split_sentences
 from storage.text.standing import is_own_words
 from storage.text.terms import query_words, text_terms
@@ -48,7 +48,7 @@ class Quote(NamedTuple):
     def standing_alone(self) -> str:
         """The quote, or its sentence if the quote is a fragment or leaves out a negation."""
         sentence = self.sentence
-        is_fragment = len(self.text.split()) <= FRAGMENT_WORDS and len(sentence) <= WHOLE
+        is_fragment = len(self.text.split()) <= FRAGMENT_WORDS and len(sentence) <= MAX_WHOLE_CHARS
         left_out = words_of(sentence.replace(self.text, " "))
         return sentence if is_fragment or ANY_NEGATIONS.intersection(left_out) else self.text
 

@@ -139,7 +139,7 @@ async def take_over(
 
 
 async def release(tx: Tx, context: WriteContext, old: Memory, done: Marked) -> None:
-    """Let no memory of its own agent name a memory any more."""
+    """Remove `old` from the `corrects` lists of its agent's successors."""
     ids = await corrections.own_successors(tx, old)
     shared = {row.id for row in await memories.lock_live(tx, ids) if row.is_shared}
     for row in await memories.by_ids(tx, ids, lock=True):
@@ -152,7 +152,10 @@ async def release(tx: Tx, context: WriteContext, old: Memory, done: Marked) -> N
 
 
 async def adopt(tx: Tx, successor: MemoryId, ids: Sequence[MemoryId]) -> Memory | None:
-    """Let a successor name the memories that came here superseded by it; None if it is gone."""
+    """Add to a successor's `corrects` the memories that arrived already superseded by it.
+
+    Returns the successor, or None if it is gone.
+    """
     rows = await memories.by_ids(tx, [successor, *ids], lock=True)
     rows = [row for row in rows if row.superseded_by == successor]
     for new in await memories.lock_live(tx, [successor]):

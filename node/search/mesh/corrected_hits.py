@@ -32,26 +32,27 @@ async def without_corrected(
     index = context.residency.corrections
     records = records_of(replies)
     for each in records:
-        if (found := each.resident).user_id is None:
+        found = each.resident
+        if found.user_id is None:
             role = Role(found.type, each.inbound.record.meta.pinned, found.importance)
-            index.found_remotely(found.id, found.project_id, _named(each), role)
-    signed = {each for each in records if _named(each) and each.inbound.sig}
+            index.found_remotely(found.id, found.project_id, _corrected_ids(each), role)
+    valid_corrections = {each for each in records if _corrected_ids(each) and each.inbound.sig}
     for check in checks:
-        if signed:
-            signed -= await check(signed)
-    claims = {
-        (one, each.resident.project_id, each.resident.user_id)
-        for each in signed
-        for one in _named(each)
+        if valid_corrections:
+            valid_corrections -= await check(valid_corrections)
+    corrected = {
+        (corrected_id, each.resident.project_id, each.resident.user_id)
+        for each in valid_corrections
+        for corrected_id in _corrected_ids(each)
     }
     ids = {each.resident.id for each in records}
     if index.may_name(ids):
-        claims |= await context.db.read_committed(corrections.claims, ids, context.now())
-    if not claims:
+        corrected |= await context.db.read_committed(corrections.claims, ids, context.now())
+    if not corrected:
         return own, replies
 
     def is_corrected(memory: Resident) -> bool:
-        return (memory.id, memory.project_id, memory.user_id) in claims
+        return (memory.id, memory.project_id, memory.user_id) in corrected
 
     return (
         [hit for hit in own if not is_corrected(hit.memory)],
@@ -59,6 +60,6 @@ async def without_corrected(
     )
 
 
-def _named(remote: RemoteRecord) -> tuple[bytes, ...]:
+def _corrected_ids(remote: RemoteRecord) -> tuple[bytes, ...]:
     record = remote.inbound.record
     return tuple(each for each in record.parents if each != record.memory)

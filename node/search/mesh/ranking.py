@@ -23,7 +23,7 @@ from node.search.mesh.corrected_hits import without_corrected
 from node.search.prepared_query import PreparedQuery
 from node.search.query import read_question
 from node.search.ranking.folding import folds
-from node.search.ranking.reader import Reader
+from node.search.ranking.reader import QuestionReader
 from node.search.ranking.recency import depth
 from storage.errors import MnemeshError
 from storage.kernels.search import rank_given
@@ -32,7 +32,7 @@ from storage.model import MemoryId, NodeId, Resident
 from storage.row_table import small_part
 from storage.text.question import Question
 
-CONTEXT: Final = 4
+CONTEXT_SIGNALS: Final = 4
 """The number of signals in the context of a turn."""
 
 
@@ -53,8 +53,8 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
     def depth(self, limit: int) -> int:
         """How many hits an answer of `limit` is made from: all, if rewordings free places."""
         usual = depth(self.question, limit)
-        into, has_room = folds([hit for _, hit in self.scored[:usual]], self.question, limit)
-        return len(self.scored) if self.question.words and (into or has_room) else usual
+        folded_into, has_room = folds([hit for _, hit in self.scored[:usual]], self.question, limit)
+        return len(self.scored) if self.question.words and (folded_into or has_room) else usual
 
     def deciding(self, limit: int) -> set[RemoteRecord]:
         """The remote hits among the first `limit`, and those on which their scores depend.
@@ -98,7 +98,7 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
 
 async def rank_checked(
     context: SearchContext,
-    search: PreparedQuery,
+    prepared: PreparedQuery,
     own: Collection[RecallHit],
     replies: Collection[MemberReply],
     weights: Mapping[str, float],
@@ -112,44 +112,44 @@ async def rank_checked(
     `forged` checks the deciding ones, and the others only if one of these is dropped. Raises what
     `outdated` raises.
     """
-    if not search.superseded:
+    if not prepared.superseded:
         own, replies = await without_corrected(context, own, replies, forged, outdated)
-    every = records_of(replies)
+    remote_hits = records_of(replies)
     ranked: list[tuple[MeshRanking, set[RemoteRecord], set[RemoteRecord]]] = []
 
     async def rank_all() -> None:
-        ranking = rank(context, search, own, replies, weights)
-        first = ranking.deciding(limit)
-        ranked.append((ranking, first, await forged(first)))
+        ranking = rank(context, prepared, own, replies, weights)
+        deciding = ranking.deciding(limit)
+        ranked.append((ranking, deciding, await forged(deciding)))
 
     failure: MnemeshError | None = None
-    gone: set[RemoteRecord] = set()
+    stale: set[RemoteRecord] = set()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(rank_all)
         try:
-            gone = await outdated(every)
+            stale = await outdated(remote_hits)
         except MnemeshError as error:
             failure = error
             nursery.cancel_scope.cancel()
     if failure is not None:
         raise failure
-    ((ranking, first, wrong),) = ranked
-    if not (wrong or gone & first):
+    ((ranking, deciding, invalid),) = ranked
+    if not (invalid or stale & deciding):
         return ranking
-    wrong |= gone | await forged(every - first - gone)
-    return rank(context, search, own, without(replies, wrong), weights)
+    invalid |= stale | await forged(remote_hits - deciding - stale)
+    return rank(context, prepared, own, without(replies, invalid), weights)
 
 
 def rank(
     context: SearchContext,
-    search: PreparedQuery,
+    prepared: PreparedQuery,
     own: Collection[RecallHit],
     replies: Collection[MemberReply],
     weights: Mapping[str, float],
 ) -> MeshRanking:
     """Rank local and remote hits together; `weights` are the weights of the query terms."""
     settings = context.settings
-    here = {hit.memory.id: hit for hit in own}
+    local_by_id = {hit.memory.id: hit for hit in own}
     merged = merge(
         [
             MemberHit(
@@ -160,53 +160,67 @@ def rank(
                 hit,
                 context=hit.context,
             )
-            for hit in here.values()
+            for hit in local_by_id.values()
         ],
         replies,
     )
     memories = [
         each.record.resident
         if isinstance(each.record, RemoteRecord)
-        else here[each.memory_id].memory
+        else local_by_id[each.memory_id].memory
         for each in merged.hits
     ]
-    question = search.question
-    alpha = settings.alpha if search.has_vector else 0.0
+    question = prepared.question
+    alpha = settings.alpha if prepared.has_vector else 0.0
     if speakers := {each.details.who for each in memories if each.details and each.details.who}:
-        question = read_question(context, search, question.text, question.now, speakers).question
+        question = read_question(context, prepared, question.text, question.now, speakers).question
     question = question.anchored(each.created_ms for each in memories)
     by_term = [weights.get(term, 0.0) for forms in question.words for term in forms]
-    reader = Reader(msgspec.structs.replace(search, question=question), lambda _, at: memories[at])
+    reader = QuestionReader(
+        msgspec.structs.replace(prepared, question=question), lambda _, at: memories[at]
+    )
     query = reader.query(settings, len(memories), len(memories), 0, lambda *_: by_term)
-    part = _part(merged, memories, context.residency.words.mean_words)
+    part = _table_of_hits(merged, memories, context.residency.words.mean_words)
     scored = []
     for each in rank_given(Scope([part], 0), query).hits:
         place = each[1]
         hit = scored_hit(memories[place], each, "mesh")
-        known = here.get(hit.memory.id)
+        known = local_by_id.get(hit.memory.id)
         if known is not None and known.source is Source.GRAPH and known.score >= hit.score:
             hit = replace(known, memory=hit.memory)  # a claim keeps its local score
         scored.append((place, hit))
     scored.sort(key=lambda each: -each[1].score)
-    versions = {memory_id: hit.memory.version for memory_id, hit in here.items()}
+    contested = _contested(local_by_id, replies)
+    return MeshRanking(local_by_id, merged, alpha, question, scored, contested)
+
+
+def _contested(
+    local_by_id: Mapping[MemoryId, RecallHit], replies: Collection[MemberReply]
+) -> set[RemoteRecord]:
+    """The remote hits that came in several versions, or in a newer one than this node has."""
+    versions = {memory_id: hit.memory.version for memory_id, hit in local_by_id.items()}
     records = records_of(replies)
     # `diff_id` identifies the signed version that a member sent.
     sent = {(each.resident.id, each.inbound.diff_id) for each in records}
     counts = Counter(memory_id for memory_id, _ in sent)
-    contested = {
+    return {
         each
         for each in records
         if counts[each.resident.id] > 1
         or each.resident.version > versions.get(each.resident.id, each.resident.version)
     }
-    return MeshRanking(here, merged, alpha, question, scored, contested)
 
 
-def _part(merged: Merged, memories: Sequence[Resident], mean_words: float) -> Part:
+def _table_of_hits(merged: Merged, memories: Sequence[Resident], mean_words: float) -> Part:
     """The merged hits as a table, with the context that each one's node has computed."""
-    contexts = [x.context if len(x.context) == CONTEXT else (-1,) * CONTEXT for x in merged.hits]
-    bits = {node: 2 << min(at, 62) for at, node in enumerate(sorted({*chain(*merged.via)}))}
-    origins = [sum({bits[node] for node in via}) or 1 for via in merged.via]  # 1 is this node
+    no_context = (-1,) * CONTEXT_SIGNALS
+    contexts = [
+        hit.context if len(hit.context) == CONTEXT_SIGNALS else no_context for hit in merged.hits
+    ]
+    # Bit 0 stands for this node. Each member has one of the others, and any excess shares the last.
+    members = sorted(set(chain(*merged.via)))
+    bit_of = {member: 2 << min(number, 62) for number, member in enumerate(members)}
+    origins = [sum({bit_of[member] for member in senders}) or 1 for senders in merged.via]
     return small_part(
         memories,
         merged.cosines,

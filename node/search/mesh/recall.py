@@ -23,13 +23,14 @@ from gossip.questions.remote_hits import MeshQuestion, forged, outdated
 from gossip.wire.field_limits import MAX_QUESTION, MAX_WORDS_ASKED
 from node.search.context import SearchContext
 from node.search.degraded import MESH_PARTIAL
+from node.search.final_order import final_hits
 from node.search.hits import HitOrigin
 from node.search.mesh.filter_pairs import write_filters, write_user
 from node.search.mesh.ranking import MeshRanking, rank_checked
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import RecallQuery, now_ms, prepare
 from node.search.ranking.echoes import is_stored_question
-from node.search.recall import RecallResult, good_hits, recall, reranked
+from node.search.recall import RecallResult, recall, reranked
 from storage.errors import InvalidInput, MnemeshError
 from storage.filters import NO_FILTERS, readable_agents
 from storage.model import NodeId, ProjectId, Resident, Visibility
@@ -40,9 +41,9 @@ T = TypeVar("T")
 
 DECIDING_RANK: Final = 3
 """Rank of the local hit whose score decides whether `auto` queries members."""
-DEFAULT_SHARE: Final = 0.5
+DEFAULT_DEADLINE_SHARE: Final = 0.5
 """Share of `ask.deadline_ms` for a recall that did not ask for the mesh."""
-LEAST_HITS: Final = 10
+MIN_HITS_PER_MEMBER: Final = 10
 """Minimum hit limit per member, since hits are re-ranked."""
 NOT_READABLE: Final = (
     "the agent and filters exclude all memories on other nodes; an agent needs a project and "
@@ -71,64 +72,68 @@ async def recall_mesh(
     if query.fast:  # a `fast` recall never leaves this node
         raise InvalidInput("fast and reach cannot be combined")
     asked_at = begun = trio.current_time()
-    search = await prepare(context, query)
+    prepared = await prepare(context, query)
     if by_default:  # a slow embedder must not use up the short deadline
         begun = trio.current_time()
-    if search.has_vector:
-        query = msgspec.structs.replace(query, vector=search.vector)
+    if prepared.has_vector:
+        query = msgspec.structs.replace(query, vector=prepared.vector)
     limit = query.limit
     if context.reranker is not None:  # it reads the merged hits
         query = msgspec.structs.replace(query, limit=max(limit, context.reranker.candidates))
-    deadline_s = mesh.replica.ask.deadline_ms / 1_000 * (DEFAULT_SHARE if by_default else 1)
-    ends = begun + deadline_s
+    deadline_s = (
+        mesh.replica.ask.deadline_ms / 1_000 * (DEFAULT_DEADLINE_SHARE if by_default else 1)
+    )
+    deadline = begun + deadline_s
     if query.deadline_s is not None:
-        ends = min(ends, asked_at + query.deadline_s)
-    result = await _recall_mesh(context, mesh, query, search, ends, auto=auto)
-    if by_default and _is_routine(result.mesh):
+        deadline = min(deadline, asked_at + query.deadline_s)
+    result = await _ask_and_merge(context, mesh, query, prepared, deadline, auto=auto)
+    if by_default and _is_complete_enough(result.mesh):
         degraded = tuple(each for each in result.degraded if each != MESH_PARTIAL)
         result = replace(result, degraded=degraded)
-    return await reranked(context, search.question, result, limit)
+    return await reranked(context, prepared.question, result, limit)
 
 
-async def _recall_mesh(
+async def _ask_and_merge(
     context: SearchContext,
     mesh: GossipContext,
     query: RecallQuery,
-    search: PreparedQuery,
-    ends: float,
+    prepared: PreparedQuery,
+    deadline: float,
     *,
     auto: bool,
 ) -> RecallResult:
-    if search.degraded:  # digests are compared with the vector
+    if prepared.degraded:  # digests are compared with the vector
         answer = MeshAnswer(0, True, reason="the embedder is not responding")
-        own = await recall(context, query, with_reranker=False)
-        return _result(context, query, own, answer, None)
-    project = _project_to_ask(context, search)
+        local = await recall(context, query, with_reranker=False)
+        return _merged_result(context, query, local, answer, None)
+    project = _project_to_ask(context, prepared)
     if project is None:
         answer = MeshAnswer(0, reason=NOT_READABLE)
-        return _result(
-            context, query, await recall(context, query, with_reranker=False), answer, None
-        )
-    question = _question(context, search, project)
+        local = await recall(context, query, with_reranker=False)
+        return _merged_result(context, query, local, answer, None)
+    question = _question_for_members(context, prepared, project)
     if auto:
-        own = await recall(context, query, with_reranker=False)
-        answers = [hit for hit in own.hits if not is_stored_question(hit)]
-        third = answers[DECIDING_RANK - 1].score if len(answers) >= DECIDING_RANK else 0.0
-        answer = await _ask(mesh, question, ends, third)
-    else:  # only when asked for, since the user's id is sent to other nodes
-        question = msgspec.structs.replace(question, user=write_user(search.viewer.users))
-        own, answer = await _search_both(context, mesh, query, question, ends)
+        local = await recall(context, query, with_reranker=False)
+        answers = [hit for hit in local.hits if not is_stored_question(hit)]
+        deciding_score = answers[DECIDING_RANK - 1].score if len(answers) >= DECIDING_RANK else 0.0
+        answer = await _ask_members(mesh, question, deadline, deciding_score)
+    else:
+        # The user's id leaves this node only if the caller has asked for the mesh.
+        question = msgspec.structs.replace(question, user=write_user(prepared.viewer.users))
+        local, answer = await _search_while_asking(context, mesh, query, question, deadline)
     ranking = None
     if (finish := answer.finish) is not None:  # the replies; None if no member was queried
-        ends = max(ends, trio.current_time()) + LEEWAY_S
-        weights = (answer.choice and answer.choice.weights) or _weights_among(question, own, finish)
-        found = await _within(
-            ends,
+        deadline = max(deadline, trio.current_time()) + LEEWAY_S
+        weights = (answer.choice and answer.choice.weights) or _weights_among(
+            question, local, finish
+        )
+        found = await _result_or_reason(
+            deadline,
             partial(
                 rank_checked,
                 context,
-                search,
-                own.hits,
+                prepared,
+                local.hits,
                 finish.replies,
                 weights,
                 query.limit,
@@ -140,14 +145,14 @@ async def _recall_mesh(
             answer = replace(answer, partial=True, reason=found)
         else:
             ranking = found
-            _judge(mesh, query, finish, ranking)
+            _compare_with_predictions(mesh, query, finish, ranking)
         answer = replace(answer, finish=replace(finish, replies=()))
-    return _result(context, query, own, answer, ranking)
+    return _merged_result(context, query, local, answer, ranking)
 
 
-def _weights_among(question: MeshQuestion, own: RecallResult, finish: Finish) -> dict[str, float]:
+def _weights_among(question: MeshQuestion, local: RecallResult, finish: Finish) -> dict[str, float]:
     """The weight of each term by its rarity among the hits, for when no digest came in time."""
-    texts = {hit.memory.content for hit in own.hits}
+    texts = {hit.memory.content for hit in local.hits}
     texts |= {hit.text for reply in finish.replies for hit in reply.hits}
     found = [text_terms(text).weights for text in texts]
     terms = [term for word in question.words for term in word]
@@ -155,8 +160,11 @@ def _weights_among(question: MeshQuestion, own: RecallResult, finish: Finish) ->
     return dict(zip(terms, term_weights(question.words, counts, len(texts)), strict=True))
 
 
-def _is_routine(answer: MeshAnswer | None) -> bool:
-    """Whether all went as well as it can in a team, where some laptop is nearly always closed."""
+def _is_complete_enough(answer: MeshAnswer | None) -> bool:
+    """Whether some member answered, or none had to be asked.
+
+    In a team, some laptop is nearly always closed, so absent members alone deserve no warning.
+    """
     if answer is None or answer.choice is None:
         return False
     if answer.finish is None:
@@ -164,10 +172,10 @@ def _is_routine(answer: MeshAnswer | None) -> bool:
     return answer.reason is None and any(each.status == ANSWERED for each in answer.finish.asked)
 
 
-def _project_to_ask(context: SearchContext, search: PreparedQuery) -> ProjectId | None:
+def _project_to_ask(context: SearchContext, prepared: PreparedQuery) -> ProjectId | None:
     """The project whose members may have hits; None when every possible hit is local."""
-    viewer = search.viewer
-    filters = search.filters
+    viewer = prepared.viewer
+    filters = prepared.filters
     agents = readable_agents(viewer, filters.agents)
     if (
         (agents is not None and all(map(context.node.keys.has_agent, agents)))
@@ -178,26 +186,28 @@ def _project_to_ask(context: SearchContext, search: PreparedQuery) -> ProjectId 
     return viewer.project
 
 
-def _question(context: SearchContext, search: PreparedQuery, project: ProjectId) -> MeshQuestion:
+def _question_for_members(
+    context: SearchContext, prepared: PreparedQuery, project: ProjectId
+) -> MeshQuestion:
     return MeshQuestion(
         project,
-        search.vector,
-        search.question.words[:MAX_WORDS_ASKED],
-        write_filters(search.filters),
-        max(search.wanted, LEAST_HITS),
+        prepared.vector,
+        prepared.question.words[:MAX_WORDS_ASKED],
+        write_filters(prepared.filters),
+        max(prepared.wanted, MIN_HITS_PER_MEMBER),
         context.settings.alpha,
-        ResidentFilter(search, now_ms(context)),  # whether a memory may be a hit
-        search.text if len(search.text) <= MAX_QUESTION else "",
-        search.question.now or context.now(),
+        ResidentFilter(prepared, now_ms(context)),  # whether a memory may be a hit
+        prepared.text if len(prepared.text) <= MAX_QUESTION else "",
+        prepared.question.now or context.now(),
     )
 
 
-async def _search_both(
+async def _search_while_asking(
     context: SearchContext,
     mesh: GossipContext,
     query: RecallQuery,
     question: MeshQuestion,
-    ends: float,
+    deadline: float,
 ) -> tuple[RecallResult, MeshAnswer]:
     """Search locally and query the members concurrently; returns both answers."""
     found: list[RecallResult | MnemeshError] = []
@@ -213,59 +223,64 @@ async def _search_both(
     answer = MeshAnswer(0, True, reason="the local search failed")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(search_here)
-        answer = await _ask(mesh, question, ends)
-    (own,) = found
-    if isinstance(own, MnemeshError):
-        raise own
-    return own, answer
+        answer = await _ask_members(mesh, question, deadline)
+    (local,) = found
+    if isinstance(local, MnemeshError):
+        raise local
+    return local, answer
 
 
-async def _ask(
-    mesh: GossipContext, question: MeshQuestion, ends: float, third: float | None = None
+async def _ask_members(
+    mesh: GossipContext,
+    question: MeshQuestion,
+    deadline: float,
+    deciding_score: float | None = None,
 ) -> MeshAnswer:
-    """The members' replies until `ends` (trio time); none are queried if the third local hit is
-    good enough."""
+    """Collect the members' replies until `deadline`, a time of trio's clock.
+
+    Nobody is asked if `deciding_score`, the score of the third local hit, is good enough.
+    """
 
     def is_needed(choice: MemberChoice) -> bool:
-        return third is None or not choice.is_needless(third)
+        return deciding_score is None or not choice.is_needless(deciding_score)
 
     now = trio.current_time()
-    left_s = max(ends - now, LEEWAY_S)
-    found = await _within(
+    left_s = max(deadline - now, LEEWAY_S)
+    found = await _result_or_reason(
         now + left_s + LEEWAY_S, partial(mesh.asker.ask, question, left_s, is_needed)
     )
     return MeshAnswer(0, True, reason=found) if isinstance(found, str) else found
 
 
-async def _within(ends: float, work: Callable[[], Awaitable[T]]) -> T | str:
+async def _result_or_reason(deadline: float, work: Callable[[], Awaitable[T]]) -> T | str:
     """The result of the work, or the reason why it has none by the deadline."""
     try:
-        with trio.move_on_at(ends):
+        with trio.move_on_at(deadline):
             return await work()
     except MnemeshError as error:
         return error.code
     return "deadline"
 
 
-def _result(
+def _merged_result(
     context: SearchContext,
     query: RecallQuery,
-    own: RecallResult,
+    local: RecallResult,
     answer: MeshAnswer,
     ranking: MeshRanking | None,
 ) -> RecallResult:
     """The best ranked hits; the local hits unchanged if no member returned any."""
     if answer.partial:
-        own = replace(own, degraded=(*own.degraded, MESH_PARTIAL))
+        local = replace(local, degraded=(*local.degraded, MESH_PARTIAL))
     if ranking is None or not any(ranking.merged.via):  # via: the members that returned a hit
-        hits = [replace(hit, origin=HitOrigin(_home_of(context, hit.memory))) for hit in own.hits]
-        return replace(own, hits=tuple(hits), mesh=answer)
+        hits = [replace(hit, origin=HitOrigin(_home_of(context, hit.memory))) for hit in local.hits]
+        return replace(local, hits=tuple(hits), mesh=answer)
     hits = [
         ranking.hit(each, _home_of(context, each[1].memory))
         for each in ranking.scored[: ranking.depth(query.limit)]
     ]
-    good = good_hits(context, ranking.question, hits, query.limit)
-    return replace(own, hits=tuple(good), weak=not good, mesh=answer)
+    good = final_hits(hits, ranking.question, context.settings, query.limit).hits
+    return replace(local, hits=tuple(good), weak=not good, mesh=answer)
 
 
 def _home_of(context: SearchContext, memory: Resident) -> NodeId:
@@ -277,7 +292,9 @@ def _home_of(context: SearchContext, memory: Resident) -> NodeId:
     return context.node.node_id
 
 
-def _judge(mesh: GossipContext, query: RecallQuery, finish: Finish, ranking: MeshRanking) -> None:
+def _compare_with_predictions(
+    mesh: GossipContext, query: RecallQuery, finish: Finish, ranking: MeshRanking
+) -> None:
     """Compare each member's hits with the score predicted by its digest, which ignores filters."""
     for member, predicted, status, _ in finish.asked:
         mesh.replica.hooks.count("questions_total", status)

@@ -49,7 +49,7 @@ async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, tu
             raise InvalidInput("the vector is zero or not finite")
         vector /= length
     users, filters = read_user(asked.filters)
-    search = PreparedQuery(
+    prepared = PreparedQuery(
         vector,
         asked.limit,
         member_of(asked.project, users),
@@ -60,6 +60,6 @@ async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, tu
     if isinstance(asked, AskInWords):
         zone = timezone(timedelta(seconds=asked.utc_offset_s))
         now = (EPOCH + timedelta(milliseconds=asked.now_ms)).astimezone(zone)
-        search = read_question(context, search, asked.text, now)
+        prepared = read_question(context, prepared, asked.text, now)
     deadline_s = min(asked.budget_ms / 1_000, context.settings.recall_deadline_s)
-    return {hit.memory.id: hit.context for hit in await search_only(context, search, deadline_s)}
+    return {hit.memory.id: hit.context for hit in await search_only(context, prepared, deadline_s)}

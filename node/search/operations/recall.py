@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import Field
 
@@ -36,7 +36,7 @@ from node.api.inputs import (
 )
 from node.api.operation import Call, count_call, operation
 from node.api.route import Route
-from node.search import recall as searching
+from node.search import recall as local
 from node.search.hits import RecallHit
 from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
@@ -50,9 +50,6 @@ from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, MemoryKind, Visibility, to_ms
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
-
-if TYPE_CHECKING:
-    pass
 
 KINDS: Final = frozenset(MemoryKind) - {MemoryKind.AGENT}  # AGENT: an agent's description
 """The kinds of hits: a memory as an agent stored it, or a summary of similar memories."""
@@ -220,7 +217,7 @@ async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery
     reach = given.reach or ("local" if given.fast else default_reach(context, agent))
     started = time.perf_counter()
     if reach == "local":
-        found = await searching.recall(context, query)
+        found = await local.recall(context, query)
     else:
         found = await recall_mesh(
             context, call.services.mesh, query, auto=reach == "auto", by_default=reach == "project"
@@ -228,13 +225,15 @@ async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery
     if given.around:
         found = await with_neighbours(context, query, found, given.around)
         if as_of is not None:
-            found = replace(found, hits=tuple(_said_by(as_of, hit) for hit in found.hits))
+            found = replace(
+                found, hits=tuple(_without_later_neighbours(as_of, hit) for hit in found.hits)
+            )
     call.services.recall_log.add(agent, given.query, found, time.perf_counter() - started)
     call.services.metrics.memory.recall_hits.observe(len(found.hits))
     return found
 
 
-def _said_by(as_of: datetime, hit: RecallHit) -> RecallHit:
+def _without_later_neighbours(as_of: datetime, hit: RecallHit) -> RecallHit:
     """The hit without the neighbours that came after `as_of`."""
     earlier = (row for row in hit.around if to_ms(row.created_at) <= to_ms(as_of))
     return replace(hit, around=tuple(earlier))

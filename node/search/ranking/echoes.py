@@ -14,26 +14,26 @@ from collections.abc import Container, Sequence
 from typing import Final
 
 from node.search.ranking.hits import Ranked
-from node.search.ranking.recency import CORRECTION, STEP
+from node.search.ranking.recency import MIN_CORRECTION_SCORE, SCORE_STEP
 from storage.model import NO_DETAILS
 from storage.text.question import ASSISTANTS, Question
 from storage.text.sentences import split_sentences
 from storage.text.terms import query_words, text_terms
 
-LONGEST: Final = 400
-"""Characters above which a text says something, even if all of it is put as questions."""
-ASIDE_WORDS: Final = 3
-"""Most words of a sentence beside a question that state nothing, such as "Hi there!"."""
+MAX_QUESTION_CHARS: Final = 400
+"""A longer text carries information, even if it consists of questions."""
+MAX_ASIDE_WORDS: Final = 3
+"""A sentence this short beside a question, such as "Hi there!", states nothing."""
 ECHO_SHARE: Final = 0.6
-"""Share of the question's words that a repetition of it has."""
+"""A repetition has at least this share of the question's words."""
 ANSWER_SHARE: Final = 0.3
-"""The same for a text that may answer it."""
+"""A possible answer has at least this share of the question's words."""
 REPEATED_SHARE: Final = 0.5
-"""Share of a repetition's own words that the question has; with fewer, it also tells something."""
+"""The question has at least this share of a repetition's words. Otherwise the text adds news."""
 RESTATED_SHARE: Final = 0.5
 """An outdated reply has more than this share of a later memory's words."""
 _CODE: Final = re.compile(r"\S*\d\S*")
-_MARKS: Final = ("?", "\uff1f", "\u061f")
+_QUESTION_MARKS: Final = ("?", "\uff1f", "\u061f")
 _OPENS_QUESTION: Final = re.compile(
     r"(?:which|what|where|who|when|why|how)\b.*\b(?:do|does|did|is|are|was|were|can|should)\b",
     re.IGNORECASE,
@@ -46,7 +46,7 @@ _TELLS_FIRST: Final = re.compile(
 
 def only_asks(text: str, *, is_prompt: bool = False) -> bool:
     """Whether a text is nothing but questions. An English prompt may lack the question mark."""
-    if len(text) > LONGEST:
+    if len(text) > MAX_QUESTION_CHARS:
         return False
     if not (is_prompt or "?" in text) and text.isascii():
         return False
@@ -55,9 +55,9 @@ def only_asks(text: str, *, is_prompt: bool = False) -> bool:
     sentences = split_sentences(text)
     if is_prompt and len(sentences) == 1 and text[-1].isalnum() and _OPENS_QUESTION.match(text):
         return True
-    others = [each for each in sentences if not each.rstrip("!").endswith(_MARKS)]
+    others = [each for each in sentences if not each.rstrip("!").endswith(_QUESTION_MARKS)]
     return len(others) < len(sentences) and not any(
-        len(each.split()) > ASIDE_WORDS or any(map(str.isdigit, each)) for each in others
+        len(each.split()) > MAX_ASIDE_WORDS or any(map(str.isdigit, each)) for each in others
     )
 
 
@@ -88,26 +88,35 @@ def _outdated_replies(hits: Sequence[Ranked], question: Question) -> dict[int, f
         if details.sequence is not None and not details.is_successor:
             if details.who in ASSISTANTS:
                 replies.append(at)
-        elif hit.score > CORRECTION + STEP:  # else the reply would drop out of the answer
+        elif (
+            hit.score > MIN_CORRECTION_SCORE + SCORE_STEP
+        ):  # else the reply would drop out of the answer
             for each in replies:
                 if each not in lowered and _outdates(hit, hits[each], question):
-                    lowered[each] = hit.score - STEP
+                    lowered[each] = hit.score - SCORE_STEP
     return lowered
 
 
 def _outdates(hit: Ranked, reply: Ranked, question: Question) -> bool:
-    """A memory that replaces another needs only to bear on the question; others must be alike."""
+    """Whether a later memory makes a reply outdated.
+
+    An explicit correction only has to concern the question. Any other memory must also share most
+    of its words with the reply.
+    """
     if (
         hit.memory.version < reply.memory.version
-        or _share(hit, question.topic_words) < ANSWER_SHARE
+        or _word_share(hit, question.topic_words) < ANSWER_SHARE
     ):
         return False
     if (hit.memory.details or NO_DETAILS).is_successor:
         return True
-    return _share(reply, query_words(_CODE.sub("", hit.memory.content[:LONGEST]))) > RESTATED_SHARE
+    return (
+        _word_share(reply, query_words(_CODE.sub("", hit.memory.content[:MAX_QUESTION_CHARS])))
+        > RESTATED_SHARE
+    )
 
 
-def _share(hit: Ranked, words: Sequence[Sequence[str]]) -> float:
+def _word_share(hit: Ranked, words: Sequence[Sequence[str]]) -> float:
     """The share of the words that a hit has in any of their forms."""
     terms = text_terms(hit.memory.content).weights.keys()
     return sum(not terms.isdisjoint(forms) for forms in words) / (len(words) or 1)
@@ -116,11 +125,11 @@ def _share(hit: Ranked, words: Sequence[Sequence[str]]) -> float:
 def _repeated_questions(
     hits: Sequence[Ranked], question: Question, outdated: Container[int]
 ) -> dict[int, float]:
-    """The lower scores of stored questions, as if the `outdated` hits were not there.
+    """Lower the scores of stored repetitions of the question, ignoring the `outdated` hits.
 
-    A repetition of the question moves behind the best statement that has some of its words or that
-    follows such a repetition in a conversation. A single one of this node stays before its own
-    reply, since callers read the two together with `around`.
+    A repetition moves behind the best likely answer: a statement that has some of the question's
+    words, or that follows a stored question. A single local repetition stays before its own reply,
+    since callers read the two together with `around`.
     """
     words = question.topic_words
     first = 0
@@ -132,26 +141,27 @@ def _repeated_questions(
     def is_echo(hit: Ranked) -> bool:
         own = query_words(_CODE.sub("", hit.memory.content))  # a shared code is no repetition
         repeated = sum(not asked.isdisjoint(forms) for forms in own)
-        return repeated >= REPEATED_SHARE * len(own) and _share(hit, words) >= ECHO_SHARE
+        return repeated >= REPEATED_SHARE * len(own) and _word_share(hit, words) >= ECHO_SHARE
 
     asked = question.terms
     if not is_echo(hits[first]):
         return {}
     asking = {at for at, hit in enumerate(hits) if is_stored_question(hit)}
-    replies = {_place(hits[at], 1) for at in asking} - {None}
+    replies = {_turn_at(hits[at], 1) for at in asking} - {None}
     for at, hit in enumerate(hits):
         if at in asking or at in outdated:
             continue
-        if _share(hit, words) >= ANSWER_SHARE or _place(hit, 0) in replies:
+        if _word_share(hit, words) >= ANSWER_SHARE or _turn_at(hit, 0) in replies:
             echoes = [each for each in asking if each < at and is_echo(hits[each])]
-            is_reply = _place(hit, 0) is not None and _place(hit, 0) == _place(hits[first], 1)
+            is_reply = _turn_at(hit, 0) is not None and _turn_at(hit, 0) == _turn_at(hits[first], 1)
             if is_reply and len(echoes) == 1 and not hits[first].memory.foreign:
                 return {}
-            return dict.fromkeys(echoes, hit.score - STEP)
+            return dict.fromkeys(echoes, hit.score - SCORE_STEP)
     return {}
 
 
-def _place(hit: Ranked, offset: int) -> tuple[str, int] | None:
+def _turn_at(hit: Ranked, offset: int) -> tuple[str, int] | None:
+    """The conversation and position of the turn that comes `offset` turns after a hit."""
     details = hit.memory.details
     if details is None or details.sequence is None or details.position is None:
         return None

@@ -1,4 +1,4 @@
-"""Puts a question to the compiled search, and reads texts for the rules that are due."""
+"""Translates a question for the search kernel, and applies the rules that need a text."""
 
 from __future__ import annotations
 
@@ -39,20 +39,23 @@ def word_pool(rows: int) -> int:
     return round(WORD_POOL * math.sqrt(max(rows / POOL_ROWS, 1)))
 
 
-def candidates_for(search: PreparedQuery, settings: SearchSettings) -> int:
+def candidates_for(prepared: PreparedQuery, settings: SearchSettings) -> int:
     """How many candidates the search by vector takes, and about how many that by words."""
-    return max(search.wanted, settings.top_k) * OVERFETCH
+    return max(prepared.wanted, settings.top_k) * OVERFETCH
 
 
-class Reader:
-    """The question of one compiled call. `record_of` gives None for a row that is not at hand."""
+class QuestionReader:
+    """Builds the query of one kernel call, and answers the kernel's callbacks.
+
+    `record_of` returns None for a cold row that has not been read yet.
+    """
 
     def __init__(
-        self, search: PreparedQuery, record_of: Callable[[Part, int], Resident | None]
+        self, prepared: PreparedQuery, record_of: Callable[[Part, int], Resident | None]
     ) -> None:
-        self.question = search.question
+        self.question = prepared.question
         """After the call, its periods are those that were searched."""
-        self._search = search
+        self._prepared = prepared
         self._record_of = record_of
 
     def query(
@@ -63,21 +66,21 @@ class Reader:
         rows: int,
         weigh: Weigh | None = None,
     ) -> Query:
-        """The query for the best `depth` of so many rows, of which the answer will have `limit`."""
-        search = self._search
+        """Build the kernel's query for a search among `rows` rows; see `Query` for the rest."""
+        prepared = self._prepared
         question = self.question
         words = [forms[0] for forms in question.words[:64]]
         speakers = [*map(speaker_label, question.speakers)]
         if question.speakers in (USERS, ASSISTANTS):
             speakers.append(speaker_label(None))  # a memory without a speaker is the user's own
-        wanted = candidates_for(search, settings)
+        wanted = candidates_for(prepared, settings)
         return Query(
-            vector=search.vector,
+            vector=prepared.vector,
             words=question.words,
-            aside=question.aside,
-            names=_bits(words, question.names),
-            marked=_bits(words, question.marked_among(words)),
-            codes=_bits(words, question.identifiers),
+            background_words=question.aside,
+            speaker_mask=_mask_of(words, question.names),
+            marked_mask=_mask_of(words, question.marked_among(words)),
+            identifier_mask=_mask_of(words, question.identifiers),
             wording=signature([word[:3] for word in words]),
             speakers=speakers,
             periods=question.periods,
@@ -87,19 +90,19 @@ class Reader:
             asks_when=question.asks_when,
             is_plain=question.is_plain,
             is_yearly=question.is_yearly,
-            follows_names=question.is_sentence and not search.all_matches,
-            wanted=wanted,
-            pool=wanted * word_pool(rows),
+            follows_names=question.is_sentence and not prepared.all_matches,
+            candidate_count=wanted,
+            word_pool_size=wanted * word_pool(rows),
             limit=limit,
             depth=depth,
             alpha=settings.alpha,
             weights=settings.weights,
             weigh=weigh or partial(term_weights, question.words),
-            reader=self,
+            text_rules=self,
         )
 
     def anchor(self, newest_ms: int) -> Sequence[Period] | None:
-        """The periods as far back as the newest candidate; None if they need not move."""
+        """Move periods without a year back to the newest candidate; None if they stay."""
         asked = self.question
         self.question = self.question.anchored([newest_ms])
         return None if asked is self.question else self.question.periods
@@ -116,5 +119,6 @@ class Reader:
     weigh_names = staticmethod(weigh_names)
 
 
-def _bits(words: Sequence[str], chosen: frozenset[str]) -> int:
+def _mask_of(words: Sequence[str], chosen: frozenset[str]) -> int:
+    """An integer with bit n set if word n is among the chosen ones."""
     return sum([1 << at for at, word in enumerate(words) if word in chosen]) if chosen else 0

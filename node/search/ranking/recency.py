@@ -11,7 +11,7 @@ from typing import Final
 
 from node.search.ranking.hits import Ranked
 from node.search.ranking.periods import dates_from_period, refers_to_period
-from node.search.ranking.updates import COMPARED, LEAST_SHARE, has_subject, update_of
+from node.search.ranking.updates import COMPARED_HITS, MIN_OVERTAKING_SHARE, has_subject, update_of
 from storage.model import NO_DETAILS
 from storage.text.compare.updates import has_same_pattern
 from storage.text.dates import has_time_word
@@ -19,63 +19,67 @@ from storage.text.question import Question, Wanted
 from storage.text.statement import SHORT, parse
 from storage.text.terms import has_unspaced, text_terms
 
-DATED: Final = 32
+DATED_HITS: Final = 32
 """How far down the list hits from the named period and changes of a known subject count."""
-LONGEST_QUESTION: Final = 7
-LONGEST_KEYWORDS: Final = 3
+MAX_QUESTION_WORDS: Final = 7
+MAX_KEYWORDS: Final = 3
 """A query with more content words than these spells out the text that it wants."""
-ANCHORS: Final = 2
-"""The best hits that a later one can overtake."""
-SAME_TEXT: Final = 0.9999
+ANCHOR_HITS: Final = 2
+"""Only this many of the best hits, the anchors, can be overtaken by a hit from another time."""
+SAME_TEXT_COSINE: Final = 0.9999
 """Cosine from which a text is taken to equal the query."""
-STEP: Final = 0.001
-CORRECTION: Final = 0.1
+SCORE_STEP: Final = 0.001
+"""The margin by which a hit is moved before or behind another."""
+MIN_CORRECTION_SCORE: Final = 0.1
 """The least score of a possible correction of a good hit; the default of `search.min_score`."""
 
 
 def depth(question: Question, limit: int) -> int:
-    """How many of a whole ranked list `by_time` needs for an answer of `limit`."""
-    return max(limit, DATED) if question.periods else ranked_depth(question, limit)
+    """How many hits of a complete ranking `raised_scores` needs for an answer of `limit` hits."""
+    return max(limit, DATED_HITS) if question.periods else ranked_depth(question, limit)
 
 
 def ranked_depth(question: Question, limit: int) -> int:
-    """The same for a compiled search, which adds hits from the named period by itself."""
-    return max(limit, DATED if has_subject(question) else COMPARED)
+    """How many hits to ask of the kernel, which adds those of the named period by itself."""
+    return max(limit, DATED_HITS if has_subject(question) else COMPARED_HITS)
 
 
-def by_time(hits: Sequence[Ranked], question: Question, floor: float) -> dict[int, float]:
+def raised_scores(hits: Sequence[Ranked], question: Question, floor: float) -> dict[int, float]:
     """The higher score of each hit that moves up, by index; `hits` are by descending score.
 
     `floor` is the model's relevance floor.
     """
-    if len(hits) < 2 or len(question.words) == question.aside or hits[0].cosine >= SAME_TEXT:
+    if len(hits) < 2 or len(question.words) == question.aside or hits[0].cosine >= SAME_TEXT_COSINE:
         return {}
-    raised = _of_one_pattern(hits, question)
+    raised = _raised_among_rivals(hits, question)
     first = max(raised, key=raised.__getitem__, default=0)
     if raised.get(first, 0.0) <= hits[0].score:
         first = 0
-    update = update_of(hits[:DATED], question, floor)
+    update = update_of(hits[:DATED_HITS], question, floor)
     if update is not None and hits[update].memory.stated_ms >= hits[first].memory.stated_ms:
-        raised[update] = hits[0].score + min(2 * STEP, 1 - hits[0].score)
+        raised[update] = hits[0].score + min(2 * SCORE_STEP, 1 - hits[0].score)
         if has_subject(question):
-            raised[update] = max(raised[update], CORRECTION)
+            raised[update] = max(raised[update], MIN_CORRECTION_SCORE)
     return raised
 
 
-def _of_one_pattern(hits: Sequence[Ranked], question: Question) -> dict[int, float]:
-    """`by_time` among short statements that share most of their words."""
+def _raised_among_rivals(hits: Sequence[Ranked], question: Question) -> dict[int, float]:
+    """Raise the wanted one of several short statements that share most of their words.
+
+    "Ann lives in Rome" and "Ann lives in Oslo" are such rivals for "Where does Ann live?".
+    """
     asked = len(question.topic_words)
-    most = LONGEST_QUESTION if question.is_sentence else LONGEST_KEYWORDS
+    most = MAX_QUESTION_WORDS if question.is_sentence else MAX_KEYWORDS
     if asked > most and not has_unspaced(question.text):
         return {}
-    places = [*range(min(len(hits), COMPARED))]
+    places = [*range(min(len(hits), COMPARED_HITS))]
     if question.periods:
-        later = range(COMPARED, len(hits))
-        places += [at for at in later if dates_from_period(hits[at].memory, question)][:ANCHORS]
+        later = range(COMPARED_HITS, len(hits))
+        places += [at for at in later if dates_from_period(hits[at].memory, question)][:ANCHOR_HITS]
     comparison = _Comparison(hits, question)
     raised: dict[int, float] = {}
     seen: set[int] = set()
-    for anchor in range(ANCHORS):
+    for anchor in range(ANCHOR_HITS):
         if anchor in seen or len(hits[anchor].memory.content) > SHORT:
             continue
         rivals = [
@@ -88,11 +92,15 @@ def _of_one_pattern(hits: Sequence[Ranked], question: Question) -> dict[int, flo
             first = comparison.preferred([anchor, *rivals])
             room = (hits[anchor - 1].score if anchor else 1.0) - hits[anchor].score
             if first != anchor:
-                raised[first] = hits[anchor].score + min(STEP, room / 2)
-    if hits[0].score >= CORRECTION:
+                raised[first] = hits[anchor].score + min(SCORE_STEP, room / 2)
+    if hits[0].score >= MIN_CORRECTION_SCORE:
         for at in places[1:]:
-            if hits[at].score < CORRECTION and at not in raised and comparison.may_correct(at):
-                raised[at] = CORRECTION
+            if (
+                hits[at].score < MIN_CORRECTION_SCORE
+                and at not in raised
+                and comparison.may_correct(at)
+            ):
+                raised[at] = MIN_CORRECTION_SCORE
     return raised
 
 
@@ -103,17 +111,17 @@ class _Comparison:
         self._hits = hits
         self._question = question
         self._asked = question.topic_words
-        self._known_answers: dict[int, set[int]] = {}
+        self._matched_words_by_hit: dict[int, set[int]] = {}
 
-    def _answers(self, at: int) -> set[int]:
+    def _matched_words(self, at: int) -> set[int]:
         """The words of the question that a hit has."""
-        if at not in self._known_answers:
+        if at not in self._matched_words_by_hit:
             lacks = text_terms(self._hits[at].memory.content).weights.keys().isdisjoint
             found = {n for n, forms in enumerate(self._asked) if not lacks(forms)}
-            self._known_answers[at] = found
-        return self._known_answers[at]
+            self._matched_words_by_hit[at] = found
+        return self._matched_words_by_hit[at]
 
-    def _is_dated(self, at: int) -> bool:
+    def _is_in_period(self, at: int) -> bool:
         """Whether a hit belongs to the period that the question names."""
         memory = self._hits[at].memory
         return dates_from_period(memory, self._question) or refers_to_period(memory, self._question)
@@ -123,29 +131,39 @@ class _Comparison:
         question = self._question
         better = self._hits[anchor]
         other = self._hits[at]
-        one = better.memory
-        two = other.memory
+        better_memory = better.memory
+        other_memory = other.memory
         is_latest = question.wanted is Wanted.LATEST and not question.periods
+        if len(other_memory.content) > SHORT:
+            return False
+        newer_by_ms = other_memory.stated_ms - better_memory.stated_ms
         if (
-            len(two.content) > SHORT
-            or (newer_by := two.stated_ms - one.stated_ms) == 0
-            or (is_latest and newer_by < 0)
-            or (one.details or NO_DETAILS).who != (two.details or NO_DETAILS).who
-            or two.content.endswith("?")
+            newer_by_ms == 0
+            or (is_latest and newer_by_ms < 0)
+            or (better_memory.details or NO_DETAILS).who != (other_memory.details or NO_DETAILS).who
+            or other_memory.content.endswith("?")
         ):
             return False
-        is_weaker = other.score < LEAST_SHARE * better.score or (
-            other.words < LEAST_SHARE * better.words and not question.periods
+        is_weaker = other.score < MIN_OVERTAKING_SHARE * better.score or (
+            other.words < MIN_OVERTAKING_SHARE * better.words and not question.periods
         )
-        if is_weaker or not self._answers(anchor) or self._answers(anchor) - self._answers(at):
+        if (
+            is_weaker
+            or not self._matched_words(anchor)
+            or self._matched_words(anchor) - self._matched_words(at)
+        ):
             return is_latest and self._revokes(anchor, at)
-        if question.periods and self._is_dated(at):
+        if question.periods and self._is_in_period(at):
             return True
-        if question.asks_when and has_time_word(one.content, question.language) > has_time_word(
-            two.content, question.language
+        if (
+            question.asks_when
+            and has_time_word(better_memory.content, question.language)
+            and not has_time_word(other_memory.content, question.language)
         ):
             return False
-        older, newer = (one, two) if newer_by > 0 else (two, one)
+        older, newer = (
+            (better_memory, other_memory) if newer_by_ms > 0 else (other_memory, better_memory)
+        )
         return has_same_pattern(parse(newer.content), parse(older.content), question.language)
 
     def _revokes(self, older: int, newer: int) -> bool:
@@ -159,7 +177,7 @@ class _Comparison:
         new = parse(self._hits[newer].memory.content)
         if not new.has(language.changes) or old.subject(language) != new.subject(language):
             return False
-        missing = self._answers(older) - self._answers(newer)
+        missing = self._matched_words(older) - self._matched_words(newer)
         return (
             len(missing) <= 1
             and question.marked().isdisjoint(question.words[at][0] for at in missing)
@@ -171,16 +189,23 @@ class _Comparison:
         question = self._question
         by_age = sorted(rivals, key=lambda at: (self._hits[at].memory.stated_ms, -at))
         if question.periods:
-            if dated := [at for at in rivals if self._is_dated(at)]:
+            if dated := [at for at in rivals if self._is_in_period(at)]:
                 return dated[0]
             end = max(period.end_ms for period in question.periods)
             standing = [at for at in by_age if self._hits[at].memory.stated_ms < end]
             return standing[-1] if standing else rivals[0]
-        return by_age[{Wanted.LATEST: -1, Wanted.EARLIER: -2, Wanted.EARLIEST: 0}[question.wanted]]
+        if question.wanted is Wanted.EARLIEST:
+            return by_age[0]
+        if question.wanted is Wanted.EARLIER:
+            return by_age[-2]
+        return by_age[-1]
 
     def may_correct(self, at: int) -> bool:
-        """Whether a weak hit may be news about the best one, as "I moved to Oslo" is about "I live
-        in Lisbon": it is newer, reports a change, and has the same subject or a similar meaning."""
+        """Whether a weak hit may update the best one, as "I moved to Oslo" does "I live in Lisbon".
+
+        It must be newer, and show two of three signs: a similar cosine, a shared subject or word,
+        and a word that reports a change.
+        """
         best = self._hits[0]
         hit = self._hits[at]
         language = self._question.language

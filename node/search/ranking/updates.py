@@ -20,17 +20,17 @@ from storage.text.question import Question, Wanted
 from storage.text.statement import SHORT, parse
 from storage.text.subjects import asked_subjects
 
-LONGEST_QUESTION: Final = 12  # content words
-SUBJECT_QUESTION: Final = 4  # content words
-COMPARED: Final = 8
+MAX_QUESTION_WORDS: Final = 12
+MAX_SUBJECT_QUESTION_WORDS: Final = 4
+COMPARED_HITS: Final = 8
 """The best hits that are compared with each other."""
 RUNNERS_UP: Final = 3
-"""A change that only its meaning ties to the question is among so many hits after the best one."""
-ABOVE_FLOOR: Final = 0.03
-LEAST_RELEVANCE: Final = 0.15
-"""Its relevance is so far above the model's floor, and at least so high. About one in a hundred
-unrelated changes gets there."""
-LEAST_SHARE: Final = 0.5
+"""An update that shares no word with the question must be within this many hits of the best."""
+MARGIN_ABOVE_FLOOR: Final = 0.03
+MIN_RELEVANCE: Final = 0.15
+"""Such an update needs this relevance, and that margin above the model's floor. About one in a
+hundred unrelated changes reaches both."""
+MIN_OVERTAKING_SHARE: Final = 0.5
 """A hit has at least this share of the score, or the cosine, of the one that it overtakes."""
 
 _VALUE_QUESTION: Final = re.compile(
@@ -43,7 +43,7 @@ _VALUE_QUESTION: Final = re.compile(
 
 def has_subject(question: Question) -> bool:
     """Whether a question asks for the present value of a known subject."""
-    is_short = len(question.words) <= SUBJECT_QUESTION and not question.background
+    is_short = len(question.words) <= MAX_SUBJECT_QUESTION_WORDS and not question.background
     return is_short and _asks_for_the_present(question) and bool(asked_subjects(question.text))
 
 
@@ -51,37 +51,39 @@ def update_of(hits: Sequence[Ranked], question: Question, floor: float) -> int |
     """The index of the latest hit that updates the first one; `floor` is the relevance floor."""
     best = hits[0]
     who = (best.memory.details or NO_DETAILS).who
-    said = best.memory
+    best_memory = best.memory
     asks_value = _VALUE_QUESTION.match(question.text) is not None
-    is_known = has_subject(question)
-    if not (is_known or (best.words and (asks_value or len(said.content) <= SHORT))):
+    has_known_subject = has_subject(question)
+    if not (
+        has_known_subject or (best.words and (asks_value or len(best_memory.content) <= SHORT))
+    ):
         return None
     if not _asks_for_the_present(question):
         return None
     later = [
         at
-        for at, each in enumerate(hits if is_known else hits[:COMPARED])
-        if (each.memory.details or NO_DETAILS).who == who and _is_later(each.memory, said)
+        for at, each in enumerate(hits if has_known_subject else hits[:COMPARED_HITS])
+        if (each.memory.details or NO_DETAILS).who == who and _is_later(each.memory, best_memory)
     ]
     if not later:
         return None
-    least = max(floor + ABOVE_FLOOR, LEAST_RELEVANCE)
-    first = OldStatement(said.content, question)
-    old = key_sentence(said.content, question) if asks_value else None
-    found: dict[int, int] = {}  # from the latest: how many words of the question each shares
+    min_relevance = max(floor + MARGIN_ABOVE_FLOOR, MIN_RELEVANCE)
+    best_statement = OldStatement(best_memory.content, question)
+    old = key_sentence(best_memory.content, question) if asks_value else None
+    shared_word_counts: dict[int, int] = {}  # by index, the latest hit first
     for at in sorted(later, key=lambda at: _moment(hits[at].memory), reverse=True):
         hit = hits[at]
         text = hit.memory.content
-        is_close = at <= RUNNERS_UP and hit.relevance >= least
-        is_sure = hit.cosine >= LEAST_SHARE * best.cosine
-        if first.is_replaced_by(text, is_close=is_close, is_sure=is_sure):
+        is_close = at <= RUNNERS_UP and hit.relevance >= min_relevance
+        is_sure = hit.cosine >= MIN_OVERTAKING_SHARE * best.cosine
+        if best_statement.is_replaced_by(text, is_close=is_close, is_sure=is_sure):
             return at
-        is_good = at < COMPARED and (is_sure or hit.score >= LEAST_SHARE * best.score)
+        is_good = at < COMPARED_HITS and (is_sure or hit.score >= MIN_OVERTAKING_SHARE * best.score)
         if is_good and old is not None and len(old.asked) > 1:
             new = key_sentence(text, question)
             if has_new_value(old, new, question):
-                found[at] = len(old.asked & new.asked)
-    return max(found, key=found.__getitem__, default=None)
+                shared_word_counts[at] = len(old.asked & new.asked)
+    return max(shared_word_counts, key=shared_word_counts.__getitem__, default=None)
 
 
 def _moment(memory: Resident) -> tuple[int, int]:
@@ -97,6 +99,6 @@ def _is_later(one: Resident, other: Resident) -> bool:
 def _asks_for_the_present(question: Question) -> bool:
     if question.wanted is not Wanted.LATEST or question.periods or not question.is_sentence:
         return False
-    is_short = len(question.words) <= LONGEST_QUESTION
+    is_short = len(question.words) <= MAX_QUESTION_WORDS
     opening = parse(question.text[:60]).words[:4]
     return is_short and not has_phrase(question.language.past_tense, opening)

@@ -29,7 +29,7 @@ from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
 from node.process.roles import Role
-from node.search import recall as searching
+from node.search import recall as local
 from node.search.degraded import CATCHING_UP
 from node.search.operations.recall import (
     HitFilters,
@@ -47,11 +47,11 @@ from node.search.traversal import walk_from
 from node.sessions.context import (
     Background,
     fill,
-    logged,
+    log_record,
     read_background,
 )
 from node.sessions.entries import Entries
-from node.sessions.offers import Wanted, is_own_turn
+from node.sessions.offers import ContextRequest, is_own_turn
 from node.sessions.operations.sessions import Key
 from node.sessions.packing import HEADINGS, Entry, Section
 from node.sessions.profile import Kind, exchanges_of, read_claims
@@ -69,13 +69,13 @@ from storage.text.terms import query_words
 MIN_TOKENS: Final = 50
 MAX_TOKENS: Final = 32_000
 TOKENS_PER_HIT: Final = 33
-"""A recall asks for one hit per so many tokens of the budget."""
+"""The budget divided by this is the number of hits that a recall asks for."""
 MIN_HITS: Final = 20
-PROMPT_END: Final = 4_000
+PROMPT_END_CHARS: Final = 4_000
 """Characters at each end of a long prompt that are searched for."""
-FEW_WORDS: Final = 3
+MAX_FOLLOW_UP_WORDS: Final = 3
 """A prompt with no more content words than these may be a follow-up such as "which is cheaper?"."""
-TURN_END: Final = 200
+TURN_END_CHARS: Final = 200
 """Characters of each of the last turns that are searched for with a follow-up."""
 MAX_EXCLUDED: Final = 5_000
 
@@ -219,47 +219,54 @@ class UserProfile(Result):
 async def context(call: Call, given: ContextInput) -> PromptContext:
     """What a model should know to answer a prompt, as one text within a budget of tokens."""
     services = call.services
-    memory = call.services.search
+    search = call.services.search
     agent = call.viewer(given.agent_id)
     key = None if given.session is None else session_key(agent, given.session)
-    await _prepare(call)
-    asked = _recall_input(agent, given)
-    entries = Entries(memory, agent, given.repository)
+    await _load_events_and_tokenizer(call)
+    recall_input = _recall_input(agent, given)
+    entries = Entries(search, agent, given.repository)
     is_for_assistant = given.repository is not None or bool(given.folder)
-    is_brief = bool(given.query.strip()) and len(query_words(asked.query[:TURN_END])) <= FEW_WORDS
-    wanted = Wanted(
-        asked.query,
+    is_brief = (
+        bool(given.query.strip())
+        and len(query_words(recall_input.query[:TURN_END_CHARS])) <= MAX_FOLLOW_UP_WORDS
+    )
+    wanted = ContextRequest(
+        recall_input.query,
         given.max_tokens,
         given.sections or HEADINGS,
-        given.now or memory.now(),
-        filters_of(call, agent, asked),
+        given.now or search.now(),
+        filters_of(call, agent, recall_input),
         given.own_turns,
         with_opening=given.sections is not None or not given.query.strip(),
         is_for_assistant=is_for_assistant,
         may_follow_up=is_brief and not is_for_assistant,
         exclude=frozenset(given.exclude),
     )
+
     is_writer = services.lifecycle.role is not Role.READER
     background = await read_background(entries, services.sessions, key, wanted, is_writer=is_writer)
     session = background.session
     hidden = None if given.own_turns else session
-    query = _query(call, asked, wanted, hidden)
-    found = await _recall(call, asked, query)
+
+    query = _query(call, recall_input, wanted, hidden)
+    found = await _recall_for_prompt(call, recall_input, query)
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
         session = await _start_if_possible(call, key)
-    recalls = [found, *await _of_user_alone(call, query, found)]
+    recalls = [found, *await _recall_without_general(call, query, found)]
     if is_for_assistant:
-        recalls += await _of_other_sessions(call, query, found, hidden)
-    recalls += await _following_up(call, query, background.last_turns)
+        recalls += await _recall_without_own_turns(call, query, found, hidden)
+    recalls += await _recall_with_last_turns(call, query, background.last_turns)
+
     filled = await fill(entries, background, recalls, wanted)
     packing = filled.packing
     if session is not None and may_write:
-        services.sessions.record(logged(session, packing, found, memory.now()))
+        services.sessions.record(log_record(session, packing, found, search.now()))
+
     parts = [_part(entries, each) for each in packing.entries]
     degraded = [name for each in recalls for name in each.degraded]
     degraded += filled.degraded
-    if any(each.memory and memory.is_unconfirmed(each.memory) for each in packing.entries):
+    if any(each.memory and search.is_unconfirmed(each.memory) for each in packing.entries):
         degraded.append(CATCHING_UP)
     mesh = UNSET if found.mesh is None else mesh_summary(found, found.mesh, explain=False)
     return PromptContext(
@@ -272,19 +279,19 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
 )
 async def profile(call: Call, given: ProfileInput) -> UserProfile:
     """What is known about a user whatever the prompt, as a text and as data."""
-    memory = call.services.search
+    search = call.services.search
     agent = call.viewer(given.agent_id)
-    await _prepare(call)
-    entries = Entries(memory, agent.for_user(agent.user_id), given.repository)
+    await _load_events_and_tokenizer(call)
+    entries = Entries(search, agent.for_user(agent.user_id), given.repository)
     filters = Filters(as_of=given.as_of, repository=given.repository)
     sections: list[Section] = ["constraints", "profile"]
-    wanted = Wanted("", given.max_tokens, sections, given.now or memory.now(), filters)
+    wanted = ContextRequest("", given.max_tokens, sections, given.now or search.now(), filters)
     background = Background(claims=await read_claims(entries, filters))
     packing, omitted, profile, candidates, _ = await fill(entries, background, (), wanted)
     shown = [profile[each.ids[0]] for each in packing.entries if each.ids[0] in profile]
     shown.sort(key=lambda each: (each.kind != "constraint", each.entry(entries).moment))
     sources = [each.source or each.memory.id for each in shown]
-    exchanges = await memory.db.read(exchanges_of, entries, sources) if shown else {}
+    exchanges = await search.db.read(exchanges_of, entries, sources) if shown else {}
     found = []
     for standing, source in zip(shown, sources, strict=True):
         entry = standing.entry(entries)
@@ -306,7 +313,7 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
     return UserProfile(packing.text(), packing.tokens, found, omitted)
 
 
-async def _prepare(call: Call) -> None:
+async def _load_events_and_tokenizer(call: Call) -> None:
     await call.services.spool.catch_up()
     if not tokenizer.cache_info().currsize:
         await trio.to_thread.run_sync(tokenizer)
@@ -343,7 +350,7 @@ def _part(entries: Entries, entry: Entry) -> ContextPart:
 
 def _recall_input(agent: AgentProfile, given: ContextInput) -> RecallInput:
     return RecallInput(
-        query=_searched(given.query),
+        query=_text_to_search(given.query),
         agent_id=given.agent_id or id_text(agent.id),
         session_key=given.session,
         limit=min(max(given.max_tokens // TOKENS_PER_HIT, MIN_HITS), MAX_LIMIT),
@@ -357,19 +364,21 @@ def _recall_input(agent: AgentProfile, given: ContextInput) -> RecallInput:
     )
 
 
-def _searched(prompt: str) -> str:
+def _text_to_search(prompt: str) -> str:
     """The text to search for: nothing for a pleasantry, and the two ends of a very long prompt."""
     prompt = prompt.strip()
     if is_pleasantry(prompt):
         return ""
-    if len(prompt) <= 2 * PROMPT_END:
+    if len(prompt) <= 2 * PROMPT_END_CHARS:
         return prompt
-    return f"{prompt[:PROMPT_END]}\n{prompt[-PROMPT_END:]}"
+    return f"{prompt[:PROMPT_END_CHARS]}\n{prompt[-PROMPT_END_CHARS:]}"
 
 
-def _query(call: Call, asked: RecallInput, wanted: Wanted, hidden: Session | None) -> RecallQuery:
-    """A coding assistant's query also finds the `hidden` turns; see `_of_other_sessions`."""
-    query = query_of(call, asked)
+def _query(
+    call: Call, recall_input: RecallInput, wanted: ContextRequest, hidden: Session | None
+) -> RecallQuery:
+    """A coding assistant's query also finds the `hidden` turns; see `_recall_without_own_turns`."""
+    query = query_of(call, recall_input)
     if wanted.is_for_assistant:
         return query
     return structs.replace(query, hidden_turns=_turns_of(hidden), is_for_chat=True)
@@ -382,29 +391,33 @@ def _turns_of(session: Session | None) -> HiddenTurns | None:
     return HiddenTurns(label, session.summarised_to)
 
 
-async def _recall(call: Call, asked: RecallInput, query: RecallQuery) -> RecallResult:
+async def _recall_for_prompt(
+    call: Call, recall_input: RecallInput, query: RecallQuery
+) -> RecallResult:
     """The hits for the query; without one, only the walk that finds constraints."""
-    memory = call.services.search
-    if asked.query:
-        return await recall_within_reach(call, asked, query)
-    if not (asked.folder and reads_graph(memory, query.agent)):
+    search = call.services.search
+    if recall_input.query:
+        return await recall_within_reach(call, recall_input, query)
+    if not (recall_input.folder and reads_graph(search, query.agent)):
         return RecallResult(())
-    walk = walk_from(query.agent, "", (), asked.folder)
-    await walk.run(memory)
+    walk = walk_from(query.agent, "", (), recall_input.folder)
+    await walk.run(search)
     return RecallResult((), walk=tuple(walk.claims))
 
 
-async def _of_user_alone(call: Call, query: RecallQuery, found: RecallResult) -> list[RecallResult]:
+async def _recall_without_general(
+    call: Call, query: RecallQuery, found: RecallResult
+) -> list[RecallResult]:
     """A recall without the general memories, if these took most of the hits."""
     user_id = query.agent.user_id
     general = sum(hit.memory.user_id != user_id for hit in found.hits)
     if len(found.hits) < query.limit or 2 * general <= query.limit:
         return []
     narrower = structs.replace(query, agent=query.agent.for_user(user_id))
-    return [await searching.recall(call.services.search, narrower)]
+    return [await local.recall(call.services.search, narrower)]
 
 
-async def _of_other_sessions(
+async def _recall_without_own_turns(
     call: Call, query: RecallQuery, found: RecallResult, hidden: Session | None
 ) -> list[RecallResult]:
     """A recall without the turns of `hidden`, if these took most of the hits.
@@ -415,10 +428,10 @@ async def _of_other_sessions(
     if 2 * sum(is_own_turn(hit.memory, hidden) for hit in found.hits) <= query.limit:
         return []
     narrower = structs.replace(query, hidden_turns=_turns_of(hidden))
-    return [await searching.recall(call.services.search, narrower)]
+    return [await local.recall(call.services.search, narrower)]
 
 
-async def _following_up(
+async def _recall_with_last_turns(
     call: Call, query: RecallQuery, turns: Sequence[Resident]
 ) -> list[RecallResult]:
     """A recall of a prompt together with the exchange before it.
@@ -426,9 +439,9 @@ async def _following_up(
     It stays on this node, since other nodes would read those turns.
     """
     texts = [each.content for each in turns if each.content.strip() != query.query]
-    ends = [each[-TURN_END:] for each in texts if not is_pleasantry(each)][-2:]
+    ends = [each[-TURN_END_CHARS:] for each in texts if not is_pleasantry(each)][-2:]
     if not ends:
         return []
     together = structs.replace(query, query=" ".join([*ends, query.query]))
-    found = await searching.recall(call.services.search, together)
-    return [found, *await _of_user_alone(call, together, found)]
+    found = await local.recall(call.services.search, together)
+    return [found, *await _recall_without_general(call, together, found)]

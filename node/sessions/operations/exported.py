@@ -50,16 +50,16 @@ def key_of(row: Memory) -> SessionKey | None:
 async def sessions_of(tx: Tx, rows: Sequence[Memory]) -> dict[MemoryId, ExportedSession]:
     """The session of each memory that is part of one."""
     keys = {row.id: key for row in rows if (key := key_of(row))}
-    found = {
-        key: ExportedSession(
-            one.harness,
-            iso_time(one.started_at),
-            iso_time(one.active_at),
-            None if one.ended_at is None else iso_time(one.ended_at),
-        )
-        for key in set(keys.values())
-        if (one := await sessions.get(tx, key))
-    }
+    found = {}
+    for key in set(keys.values()):
+        session = await sessions.get(tx, key)
+        if session is not None:
+            found[key] = ExportedSession(
+                session.harness,
+                iso_time(session.started_at),
+                iso_time(session.active_at),
+                None if session.ended_at is None else iso_time(session.ended_at),
+            )
     return {memory_id: found[key] for memory_id, key in keys.items() if key in found}
 
 

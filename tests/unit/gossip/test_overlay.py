@@ -12,9 +12,9 @@ NODES = [n.to_bytes(16, "big") for n in range(60)]
 OWN, OTHERS = NODES[0], frozenset(NODES[1:])
 
 
-def planned(own=OWN, links=16, nodes=NODES, dead=(), insisting=(), **known):
+def planned(own=OWN, links=16, nodes=NODES, dead=(), always_linked=(), **known):
     overlay, others = Overlay(own, links, random.Random(1)), frozenset(nodes) - {own}
-    overlay.plan({PROJECT: Project(others, others - {*dead}, **known)}, insisting, 0)
+    overlay.plan({PROJECT: Project(others, others - {*dead}, **known)}, always_linked, 0)
     return overlay
 
 
@@ -68,7 +68,7 @@ def test_a_link_closes_when_neither_end_has_used_it_for_a_minute():
 
 def test_the_only_public_member_and_earlier_versions_keep_their_links():
     hub, old, *_ = sorted(OTHERS - planned().wanted(0))
-    overlay = planned(insisting=[old], dialable=dict.fromkeys(OTHERS, False) | {hub: True})
+    overlay = planned(always_linked=[old], dialable=dict.fromkeys(OTHERS, False) | {hub: True})
     assert overlay.relays[0] == hub
     assert overlay.use(hub, 0) is overlay.use(old, 0) is LinkUse.NEEDED
 

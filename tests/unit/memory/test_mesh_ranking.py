@@ -14,7 +14,7 @@ from gossip.cores.merge_hits import MemberHit, MemberReply
 from gossip.questions.remote_hits import RemoteRecord
 from node.search.hits import RecallHit, Source
 from node.search.mesh.ranking import MeshRanking, rank, rank_checked
-from node.search.ranking.updates import COMPARED
+from node.search.ranking.updates import COMPARED_HITS
 from storage.model import Details, MemoryKind, Resident, Visibility
 from tests.support.ask_cores import node
 from tests.support.ask_mesh import CONTEXT, search_for
@@ -156,4 +156,4 @@ async def test_hits_that_are_not_shown_are_not_checked() -> None:
 
     told = [Form(number, 1, 9 - number, 0.5, None) for number in range(9)]
     await rank_checked(CONTEXT, SEARCH, [], answers([told]), WEIGHTS, LIMIT, none, forged)
-    assert checked == [COMPARED]
+    assert checked == [COMPARED_HITS]

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from node.search.hits import scored_hit
 from node.search.prepared_query import PreparedQuery
-from node.search.ranking.reader import Reader
+from node.search.ranking.reader import QuestionReader
 from node.search.ranking.signals import SIGNALS, WEIGHTS
 from node.search.settings import SearchSettings
 from storage.filters import NO_FILTERS
@@ -35,7 +35,7 @@ def ranked(text, memories, cosines, limit=10, **settings):
     question = understand(text, NOW, among(["Ann"]))
     viewer = Viewer(b"a", ReadPolicy.SHARED)
     search = PreparedQuery(np.ones(1, np.float32), limit, viewer, NO_FILTERS, False, question)
-    reader = Reader(search, lambda _, row: memories[row])
+    reader = QuestionReader(search, lambda _, row: memories[row])
     query = reader.query(SearchSettings(**settings), limit, limit, len(memories))
     hits = rank(Scope([small_part(memories, cosines, 0.0)], NOW_MS), query).hits
     return {each[1]: scored_hit(memories[each[1]], each, "hot") for each in hits}

@@ -20,7 +20,7 @@ from storage.cold.cold_marks import ColdMarks
 from storage.cold.entries import Entry, TextTotals, segment_of, user_label
 from storage.cold.files import MANIFEST, Progress, count_keys
 from storage.cold.index import ColdIndex
-from storage.cold.parts import Selection, measure
+from storage.cold.parts import Selection, sample_accuracy
 from storage.cold.segment import Damaged, key_of_id, keys_of_ids
 from storage.filters import NO_FILTERS, Filters
 from storage.hot.graph import HotGraph
@@ -112,7 +112,7 @@ def test_the_scan_finds_the_nearest_and_compares_a_user_exactly(tmp_path: Path) 
     assert found >= 196
     (own,) = parts(index, UserView("ann", general=False))
     assert (own.visible, own.is_exact) == (2_500, True)
-    recall, compared = measure(index.segments, random.Random(1))
+    recall, compared = sample_accuracy(index.segments, random.Random(1))
     assert (recall >= 0.9, compared < 1_000) == (True, True)
 
 
@@ -248,14 +248,14 @@ def test_the_label_of_a_user_goes_with_the_last_memory(tmp_path: Path) -> None:
 def test_a_wipe_that_a_crash_interrupted_is_finished_at_the_start(
     index: ColdIndex, monkeypatch: pytest.MonkeyPatch, calls: int
 ) -> None:
-    blank, left = segments._blank, iter(range(calls))
+    blank, left = segments._blank_keys, iter(range(calls))
 
     def crashing(keys: NDArray[np.int64], places: NDArray[np.intp]) -> None:
         next(left)
         blank(keys, places)
 
     with monkeypatch.context() as patch:
-        patch.setattr(segments, "_blank", crashing)
+        patch.setattr(segments, "_blank_keys", crashing)
         with pytest.raises(StopIteration):
             index.wipe([entry(7).id, entry(70).id])
     again = opened(index.folder.path)

@@ -359,7 +359,7 @@ class Follower:
         """Commit a beat, and deal with a change of the primary."""
         self._beat += 1
         mark = self._mirror.mark
-        erased = {*self._cleared_erasures}
+        erased = set(self._cleared_erasures)
         db = self.services.db
         arguments = self.run_id, self._beat, self._lease_ms, self._served_request, erased
         try:
@@ -399,7 +399,7 @@ class Follower:
         while True:
             await self._lease_renewed.event.wait()
             with health.attempt("erasures"):
-                for erasure_id in {*self._erasures_to_clear} - self._cleared_erasures:
+                for erasure_id in set(self._erasures_to_clear) - self._cleared_erasures:
                     await clear_erasure(self.services, erasure_id)
                     self._cleared_erasures.add(erasure_id)
                     self._beat_due.notify()

@@ -83,7 +83,7 @@ class LinkServer:
             await stream.send_all(link.frame(last))
             return
         search = self._services.search
-        search.residency.graph.touch([*request.counts], now_ms(search))  # counts one each
+        search.residency.graph.touch(list(request.counts), now_ms(search))  # counts one each
         more = {key: count - 1 for key, count in request.counts.items() if count > 1}
         search.residency.restore_accesses(more)
         await stream.send_all(link.frame(True))

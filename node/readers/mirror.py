@@ -113,7 +113,7 @@ class Mirror:
             self._topics_snapshot = state.snapshot
             self._passed_at = time.monotonic()
             await self._reload_topics()
-            written = [*dict.fromkeys((*self._ids_to_reread, *found.written))]
+            written = list(dict.fromkeys((*self._ids_to_reread, *found.written)))
             if written or len(found.deleted):
                 services.db.writes += 1  # makes the cold index catch up before its next search
                 self._unsettled |= dict.fromkeys(written, self._passes + 1)
@@ -154,14 +154,14 @@ class Mirror:
             await self._forget(await trio.to_thread.run_sync(self._residents_of, deleted))
         if len(written) > MAX_APPLIED_ROWS:
             self._deferred_at = time.monotonic()
-            removed = [*filter(residency.was_removed, written)]
+            removed = list(filter(residency.was_removed, written))
             await residency.make_cold(written)
             written = removed  # only `receive` lets them back in
         for start in range(0, len(written), PAGE_ROWS):
             ids = written[start : start + PAGE_ROWS]
             rows = await self._live_rows(ids)
-            await residency.receive(self._services.db, [*filter(self._differs, rows)])
-            await self._forget({*ids} - {row.memory.id for row in rows})
+            await residency.receive(self._services.db, list(filter(self._differs, rows)))
+            await self._forget(set(ids) - {row.memory.id for row in rows})
 
     def _differs(self, row: memories.StoredMemory) -> bool:
         """False if only columns have changed that the graph does not hold."""
@@ -179,7 +179,7 @@ class Mirror:
 
     async def _forget(self, ids: Collection[MemoryId]) -> None:
         if ids:
-            await self._residency.forget([*ids])
+            await self._residency.forget(list(ids))
 
     def _residents_of(self, keys: Keys) -> list[MemoryId]:
         """The residents whose ids have these hashes. Hashes each resident once."""

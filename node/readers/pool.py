@@ -60,7 +60,9 @@ def remove_unused(workspace: Workspace, count: int) -> None:
     """Delete the files of readers beyond `count`, which no erasure would clear. Blocking."""
     folder = readers_folder(workspace)
     used = {str(number + 1) for number in range(count)}
-    for each in folder.iterdir() if folder.is_dir() else ():
+    if not folder.is_dir():
+        return
+    for each in folder.iterdir():
         if each.name not in used:
             shutil.rmtree(each)
 

@@ -57,8 +57,8 @@ def _look_up(context: SearchContext, prepared: PreparedQuery) -> tuple[set[str],
     of_agents = Filters(agents=prepared.filters.agents)
     selection = Selection(prepared.viewer, of_agents, prepared.superseded, only_cold=True)
     scope = Scope(selection.parts(segments), now_ms(context))
-    has_user = needs_role and has_speaker(scope, [*map(speaker_label, USERS)])
-    places = named_speakers(scope, terms, {*map(speaker_label, question.speakers)})
+    has_user = needs_role and has_speaker(scope, list(map(speaker_label, USERS)))
+    places = named_speakers(scope, terms, set(map(speaker_label, question.speakers)))
     return set(USERS if has_user else ()), scope.memories_at(places)
 
 

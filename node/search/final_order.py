@@ -93,7 +93,7 @@ def _folded(hits: Sequence[RecallHit], folded_into: dict[int, int]) -> list[Reca
         better = kept[folded_into[at]]
         ids = (hit.memory.id, *hit.rewordings, *better.rewordings)
         kept[folded_into[at]] = replace(better, rewordings=ids)
-    return [*kept.values()]
+    return list(kept.values())
 
 
 def current_first(

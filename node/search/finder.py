@@ -302,4 +302,4 @@ class Finder:
             self._assume_one_in = min(self._assume_one_in * READ_GROWTH, READ_GROWTH**2)
         else:
             self._assume_one_in = 1
-        return [*filter(None, self.cold.values())]
+        return list(filter(None, self.cold.values()))

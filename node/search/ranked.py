@@ -114,8 +114,8 @@ class Search:
             if memory is not None and memory.id not in hits:  # rows may repeat residents
                 tier = "hot" if memory.id in graph else "cold"
                 hits[memory.id] = scored_hit(memory, scored, tier)
-        seeds = [*filter(None, records[len(ranking.hits) :])] if with_seeds else ()
-        return SearchResult([*hits.values()], question, ranking, seeds)
+        seeds = list(filter(None, records[len(ranking.hits) :])) if with_seeds else ()
+        return SearchResult(list(hits.values()), question, ranking, seeds)
 
     def _record_stages(self, ranking: Ranking) -> None:
         stages = self._stages
@@ -138,8 +138,8 @@ class Search:
         )
 
         async def rank_with_found_rows(*, with_seeds: bool = False) -> SearchResult:
-            memories = [*found.memories.values()]
-            cosines = [*found.cosines.values()]
+            memories = list(found.memories.values())
+            cosines = list(found.cosines.values())
             part = small_part(memories, cosines, context.residency.words.mean_words)
             self._finder.rows = part
             self._weigh = found.weigh

@@ -203,7 +203,7 @@ class FoundRows:
             prepared.viewer,
             context.now(),
             superseded=prepared.superseded or prepared.as_of is not None,
-            known=[*self.memories],
+            known=list(self.memories),
         )
         accept = ResidentFilter(prepared, now_ms(context))
         node_id = context.node.node_id

@@ -111,9 +111,9 @@ def walk_from(
 def folder_names(path: str) -> list[str]:
     """The names of the last two folders of a path, in the form in which names are compared."""
     parts = [canonical(each) for each in _SEPARATOR.split(path) if each]
-    return [
-        *dict.fromkeys(part for part in parts[-MATCHED_FOLDERS:] if len(part) >= MIN_FOLDER_CHARS)
-    ]
+    return list(
+        dict.fromkeys(part for part in parts[-MATCHED_FOLDERS:] if len(part) >= MIN_FOLDER_CHARS)
+    )
 
 
 def walk_of(context: SearchContext, query: RecallQuery) -> GraphWalk | None:
@@ -181,7 +181,6 @@ def with_claims(
             )
     best = sorted(hits.values(), key=lambda hit: -hit.score)
     paths = {claim.id: claim.path for claim in claims if claim.path}
-    return tuple(
-        replace(best[at], claim=paths.get(best[at].memory.id, ""))
-        for at in best_of([hit.source is Source.GRAPH for hit in best], limit)
-    )
+    from_graph = [hit.source is Source.GRAPH for hit in best]
+    kept = [best[at] for at in best_of(from_graph, limit)]
+    return tuple(replace(hit, claim=paths.get(hit.memory.id, "")) for hit in kept)

@@ -164,7 +164,7 @@ class Candidates:
             if record is not None:
                 self.memories[at] = record
                 self.index[record.id] = at
-        self.is_read[[*self.memories]] = True
+        self.is_read[list(self.memories)] = True
         self._questions = dict.fromkeys(
             at for at in self.read_among(self.is_answer) if self.before(at) != NONE
         )
@@ -223,7 +223,7 @@ class Candidates:
     @property
     def answers(self) -> list[int]:
         """The answers that were read together with their questions, in their order."""
-        return [*self._questions]
+        return list(self._questions)
 
     def question(self, at: int) -> str | None:
         """The question that one of the `answers` follows; None for any other memory."""

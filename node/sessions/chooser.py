@@ -76,7 +76,7 @@ class Chooser:
         quoted = self._profile_by_candidate()
         whole = self._whole_texts()
         passage_options = PassageOptions(
-            candidates, {*whole}, {at: each.text for at, each in quoted.items()}
+            candidates, set(whole), {at: each.text for at, each in quoted.items()}
         )
         ending = self._substantial_last_turns()
         for matches in self._offers.matches:
@@ -98,6 +98,7 @@ class Chooser:
         is_general = ~self._offers.is_history[places]
         is_general[of_profile] = self._wanted.is_for_assistant
         lengths = np.fromiter(map(len, texts), np.intp, len(texts))
+        # The passage from the end of the last session has no penalty for its length.
         lengths[of_passages] = [
             0 if at in ending[:1] else len(each.text) for at, each in passages.items()
         ]
@@ -174,7 +175,7 @@ class Chooser:
         newest: dict[object, int] = {}
         for at, fingerprint in zip(places, fingerprints, strict=True):
             newest[fingerprint if counts[fingerprint] == 1 else self._duplicate_key(at)] = at
-        return sorted({*newest.values()} - quoted)
+        return sorted(set(newest.values()) - quoted)
 
     def _duplicate_key(self, at: int) -> object:
         """A key that is equal for texts of which the context needs only one.

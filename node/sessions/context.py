@@ -93,7 +93,7 @@ async def read_background(
         if session is not None and session.next_position and wanted.may_follow_up:
             first = max(session.next_position - LAST_TURNS, 0)
             rows = await context.db.read(sessions.turns, session, context.now(), LAST_TURNS, first)
-            turns = [*map(entries.resident, rows)]
+            turns = list(map(entries.resident, rows))
     is_start = key is not None and (session is None or session.next_position == 0)
     has_section = "summary" in sections or "recent" in sections
     has_opening = has_section and (is_start or wanted.with_opening)
@@ -107,7 +107,7 @@ def _last_turns(entries: Entries, session: Session) -> Sequence[Resident]:
     viewer = entries.context.agents.viewer(entries.agent.for_user(session.user_id))
     found = resident_turns(entries.context, viewer, session.key, end - 1, LAST_TURNS - 1)
     positions = [(each.details or NO_DETAILS).position for each in found]
-    return found if positions == [*range(max(end - LAST_TURNS, 0), end)] else ()
+    return found if positions == list(range(max(end - LAST_TURNS, 0), end)) else ()
 
 
 async def fill(
@@ -116,7 +116,7 @@ async def fill(
     recalls: Sequence[RecallResult],
     wanted: ContextRequest,
 ) -> Filled:
-    """The context for the results of the searches for one prompt; there may be none."""
+    """Build the context from the results of a prompt's recalls. A profile passes no results."""
     context = entries.context
     budget = wanted.max_tokens
     session = background.session
@@ -165,7 +165,7 @@ async def fill(
         _add_opening(entries, chooser, await load_opening(), hidden, budget // 2)
     chooser.repeats.drop_from(packing, packing.entries)
     expected = {*profile, *(each.id for each in hits)} - chooser.repeats.dropped
-    offered = {*options.places}
+    offered = set(options.places)
     omitted += sum(
         candidates.index.get(memory_id) in offered and memory_id not in packing
         for memory_id in expected
@@ -206,7 +206,9 @@ async def _named_constraints(entries: Entries, found: RecallResult) -> list[Entr
     context = entries.context
     viewer = context.agents.viewer(entries.agent)
     rows = await context.db.read_committed(
-        lambda tx: memory_lists.visible_by_ids(tx, [*paths], viewer, context.now(), superseded=True)
+        lambda tx: memory_lists.visible_by_ids(
+            tx, list(paths), viewer, context.now(), superseded=True
+        )
     )
     known = {row.id: entries.resident(row) for row in rows}
     return [

@@ -36,7 +36,7 @@ class Guess(NamedTuple):
         """Whether the guess is right, given the stored turns from `first_checked` on."""
         if stored.has_removals or stored.next_position != self.end:
             return False
-        if stored.positions != [*range(self.first_checked, self.end)]:
+        if stored.positions != list(range(self.first_checked, self.end)):
             return False
         first_known = len(stored.digests) - len(self.known)
         if stored.digests[first_known:] != [each.text for each in self.known]:

@@ -40,7 +40,7 @@ class Entries(msgspec.Struct, frozen=True):
                 tx, missing, viewer, context.now(), superseded=True
             )
             found |= dict.fromkeys(missing) | {row.id: self.resident(row) for row in rows}
-        return [*filter(None, found.values())]
+        return list(filter(None, found.values()))
 
     def of(
         self, section: Section, memory: Resident, path: str = "", score: float | None = None

@@ -114,7 +114,7 @@ class CandidateReader:
         if filter_columns.needs_records(self._filters):
             records = await self._records(columns, range(len(columns.memories)))
             columns = columns.subset(np.flatnonzero([each is not None for each in records]))
-            columns = columns._replace(memories=[*filter(None, records)])
+            columns = columns._replace(memories=list(filter(None, records)))
         return Candidates(columns, self._viewer, self._given, self._filters.repository)
 
     async def read_texts(self, candidates: Candidates, wanted: Mask) -> None:
@@ -126,7 +126,8 @@ class CandidateReader:
         context = self._context
         wanted = [columns.memories[at] for at in places]
         found = self._given
-        if cold := [each for each in wanted if isinstance(each, bytes) and each not in found]:
+        cold = [each for each in wanted if isinstance(each, bytes) and each not in found]
+        if cold:
             rows = await context.db.read_committed(
                 cold_rows.plain_records, cold, context.node.node_id
             )
@@ -188,7 +189,7 @@ class CandidateReader:
                 key: (each, no_vector) for key, each in self._given.items() if key not in located
             }
             if outside_indexes:
-                part = _part_of([*outside_indexes.values()])
+                part = _part_of(list(outside_indexes.values()))
                 scope = self._finder.scope([*scope.parts, part])
                 added = scope.places_of(part.table, range(len(outside_indexes)))
                 given = np.append(given, added[[key in self._given for key in outside_indexes]])
@@ -280,7 +281,8 @@ class CandidateReader:
         await standing.allow_all_plans(tx)
         said = await memory_lists.visible_by_ids(tx, stating, viewer, now, superseded=True)
         records = [Resident.of(each, context.node.node_id) for each in said]
-        if turns := [*filter(is_ordered, (*self._given.values(), *records))]:
+        turns = list(filter(is_ordered, (*self._given.values(), *records)))
+        if turns:
             around = await memory_lists.around(tx, turns, 1, viewer, now)
             ids += [row.id for rows in around for row in rows]
         cold = [each for each in {*ids, *stating} if each not in context.residency.graph]

@@ -84,7 +84,7 @@ async def _newest(tx: Tx, entries: Entries, filters: Filters) -> list[Resident]:
     own = replace(filters, agents=filters.agents or frozenset([agent.id]))
     await standing.allow_all_plans(tx)
     rows = await memory_lists.page(tx, viewer, now, limit=NEWEST_READ, filters=own)
-    return [*map(entries.resident, rows)]
+    return list(map(entries.resident, rows))
 
 
 async def _last_sessions(
@@ -93,7 +93,7 @@ async def _last_sessions(
     """The last sessions; if `turns` are given, only theirs."""
     if turns is None:
         return await sessions.page(tx, session_key(agent, "any"), LAST_SESSIONS)
-    keys = [*dict.fromkeys(_details(each).sequence for each in turns if _is_turn(each))]
+    keys = list(dict.fromkeys(_details(each).sequence for each in turns if _is_turn(each)))
     found = [
         await sessions.get(tx, session_key(agent, key))
         for key in keys[:SESSIONS_WITH_SUMMARY]

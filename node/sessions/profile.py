@@ -188,11 +188,11 @@ async def exchanges_of(
     """Each memory with the turns that reply to it, if it is a user's turn."""
     viewer = entries.context.agents.viewer(entries.agent)
     now = entries.context.now()
-    rows = await memory_lists.visible_by_ids(tx, [*{*ids}], viewer, now, superseded=True)
+    rows = await memory_lists.visible_by_ids(tx, list(set(ids)), viewer, now, superseded=True)
     found = {row.id: [row] for row in rows}
     turns = [row for row in rows if row.position is not None and row.who and is_own_words(row)]
     around = await memory_lists.around(
-        tx, [*map(entries.resident, turns)], MAX_REPLY_TURNS, viewer, now
+        tx, list(map(entries.resident, turns)), MAX_REPLY_TURNS, viewer, now
     )
     for turn, rows in zip(turns, around, strict=True):
         later = (each for each in rows if (each.position or 0) > (turn.position or 0))

@@ -38,7 +38,7 @@ class Repeats:
         for entry in added:
             source_id = self._source_of.get(entry.ids[0], entry.ids[0])
             source = packing.get(source_id)
-            claims = [*filter(None, map(packing.get, self._claims_of.get(source_id, ())))]
+            claims = list(filter(None, map(packing.get, self._claims_of.get(source_id, ()))))
             if source is not None and claims:
                 redundant = self._redundant(source, claims)
                 packing.remove([each.key for each in redundant])

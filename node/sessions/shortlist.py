@@ -91,7 +91,7 @@ class Shortlist:
         candidates = self._candidates
         offers = self._offers
         quoted = places_in(self._weights)
-        passages = np.array([*offers.word_shares], np.intp)
+        passages = np.array(list(offers.word_shares), np.intp)
         whole = places_in(offers.is_offered & (candidates.lengths <= budget_chars))
         places = np.concatenate([passages, quoted, whole])
         of_passages = slice(len(passages))
@@ -100,7 +100,7 @@ class Shortlist:
         weights = np.zeros(len(places), np.intp)
         weights[of_profile] = self._weights[quoted]
         shares = np.zeros(len(places), np.float32)
-        shares[of_passages] = [*offers.word_shares.values()]
+        shares[of_passages] = list(offers.word_shares.values())
         lengths = candidates.lengths[places]
         lengths[of_passages] = np.minimum(lengths[of_passages], PASSAGE_BYTES)
         lengths[of_profile] = np.minimum(lengths[of_profile], MAX_WHOLE_CHARS)
@@ -159,9 +159,9 @@ class Shortlist:
         asked_for = [
             at for at, hit in offers.hits.items() if hit.coverage >= MIN_COVERAGE_FOR_SECRETS
         ]
-        quoted = np.array([*offers.word_shares], np.intp)
+        quoted = np.array(list(offers.word_shares), np.intp)
         self.is_listed[quoted[candidates.by_user[quoted]]] = True
-        self.is_listed[[*self.with_passage]] = True
+        self.is_listed[list(self.with_passage)] = True
         for at in (*asked_for, *self.with_passage):
             self._add_remarks_after(at)
         answers = candidates.is_answer & (self.is_listed | candidates.is_read)

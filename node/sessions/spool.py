@@ -125,7 +125,7 @@ class Spool:
     async def catch_up(self) -> None:
         """Store new events for a short time, as before a read. `store` reports what fails."""
         with suppress(OSError):  # a read does not depend on the folder
-            if self._waiting.keys() >= {*file_names(self._folder)}:
+            if self._waiting.keys() >= set(file_names(self._folder)):
                 return
             deadline = trio.current_time() + CATCH_UP_S
             with trio.move_on_at(deadline) as waited:

@@ -106,7 +106,7 @@ async def _are_all_new(
 
 
 def _unread_positions(count: int, end: int, first: int | None) -> range:
-    """The part of a long session that so many messages cannot reach."""
+    """The part of a long session that `count` messages cannot reach."""
     reach = count + MAX_DROPPED_TURNS
     if first is not None:
         return range(max(min(first, end) - MAX_DROPPED_TURNS, 0))

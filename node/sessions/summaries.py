@@ -81,7 +81,9 @@ def extract(turns: Sequence[Memory]) -> list[int]:
     weights = {
         word: count - 1 for word, count in counts.items() if count <= max(3, len(turns) // 2)
     }
-    substantial = [at for at, each in enumerate(words) if len(each) >= 3] or list(range(len(turns)))
+    substantial = [at for at, each in enumerate(words) if len(each) >= 3]
+    if not substantial:
+        substantial = list(range(len(turns)))
     chosen = {*substantial[:1], *substantial[-1:]}
     while len(chosen) < min(QUOTED_TURNS, len(substantial)):
         covered = set[str]().union(*(words[at] for at in chosen))

@@ -62,7 +62,7 @@ class TurnCommits:
                 return None  # the refused text may not be new after all
             if refused:
                 raise refused[min(refused)]
-            append = _Append(activity, [*prepared.values()], guess)
+            append = _Append(activity, list(prepared.values()), guess)
             item: CommitItem[_Append, _Result] = CommitItem(append, is_dropped=lambda: False)
             await commits.submit([item], self._commit, self._publish)
             if item.error is not None:
@@ -105,7 +105,11 @@ class TurnCommits:
         # Users' turns get no links in the graph, so loading them later would only cost more.
         may_defer = all(each.activity.key.user_id is None for each in committed.appends)
         outcomes = iter(await writer.publish(self._context, committed.written, may_defer=may_defer))
-        return [
-            None if session is None else (session, [*islice(outcomes, len(each.drafts))])
-            for each, session in zip(committed.appends, committed.sessions, strict=True)
-        ]
+        results: list[_Result] = []
+        for append, session in zip(committed.appends, committed.sessions, strict=True):
+            if session is None:
+                results.append(None)
+            else:
+                own_outcomes = list(islice(outcomes, len(append.drafts)))
+                results.append((session, own_outcomes))
+        return results

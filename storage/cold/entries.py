@@ -143,7 +143,7 @@ def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> 
     id_bytes = b"".join(entry.id for entry in entries)
     segment.ids[:] = np.frombuffer(id_bytes, np.uint64).reshape(-1, 2)
     segment.classes[:] = [class_numbers[owner] for owner in owners]
-    described = row_table.describe([*map(_record, entries)])
+    described = row_table.describe(list(map(_record, entries)))
     for name in row_table.COLUMNS:
         getattr(segment, name)[:] = described[name]
     _put_vectors(segment, entries)

@@ -212,7 +212,9 @@ class ColdIndex:
     ) -> None:
         """Write the segments in memory to a file, and record the progress with a new mark."""
         with self._merging:
-            self._rewrite(lambda: [*filter(self._is_unsaved_and_idle, self.segments)], check, mark)
+            self._rewrite(
+                lambda: list(filter(self._is_unsaved_and_idle, self.segments)), check, mark
+            )
 
     def merge(self, check: Callable[[], object] = lambda: None) -> bool:
         """Do one merge of files that is due; False when none was done. `check` may raise."""

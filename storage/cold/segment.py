@@ -86,7 +86,8 @@ def key_of_id(raw: bytes) -> int:
 
 def keys_of_ids(ids: Any) -> Keys:
     """`key_of_id` of each id of an iterable."""
-    return np.frombuffer(b"".join([sha256(raw).digest()[:8] for raw in ids]), ">i8").astype("<i8")
+    digests = b"".join([sha256(raw).digest()[:8] for raw in ids])
+    return np.frombuffer(digests, ">i8").astype("<i8")
 
 
 @dataclass(slots=True)

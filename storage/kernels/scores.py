@@ -37,7 +37,7 @@ MAX_RARE_ROWS = 5
 WINDOW_REACH = 2
 """How many positions before and after a memory its window extends."""
 MIN_CROWD = 4
-"""From this many hits that seem to repeat one fact, they make room for other hits."""
+"""If at least this many hits seem to repeat one fact, some of them make room for other hits."""
 
 ASKS = cython.declare(uint64_t, traits.ASKS)
 MAY_NAME_DATE = cython.declare(uint64_t, traits.MAY_NAME_DATE)

@@ -18,7 +18,7 @@ Head = cython.struct(key=int64_t, weight=uint32_t, term_bytes=uint32_t)
 
 
 def encode_piece(words: uint32_t, weighted_terms, key_of):
-    """The form in which `Tally` takes a piece with so many words and these (term, weight) pairs."""
+    """Encode a piece's number of words and its (term, weight) pairs for `Tally.add`."""
     encoded = cython.declare(string)
     head = cython.declare(Head)
     encoded.append(cython.cast(cython.p_char, cython.address(words)), cython.sizeof(words))

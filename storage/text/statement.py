@@ -21,7 +21,7 @@ from storage.text.traits import LONGEST_REWORDED
 
 Words: TypeAlias = tuple[str, ...]
 
-SHORT: Final = 200
+SHORT_CHARS: Final = 200
 """Characters of the longest text that counts as one statement; a longer one says more."""
 
 _APOSTROPHES: Final = re.compile("['’]")
@@ -46,7 +46,7 @@ class Statement:
     @cached_property
     def stems(self) -> frozenset[str]:
         """The stems by which a search finds it, without those of stop words."""
-        return frozenset(main_stems(self.text, SHORT))
+        return frozenset(main_stems(self.text, SHORT_CHARS))
 
     @cached_property
     def compounds(self) -> list[str]:

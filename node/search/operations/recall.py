@@ -95,7 +95,7 @@ class RecallInput(Input):
     `reach` mesh asks members of the agent's project, too; auto does so if the local hits are weak.
     `entities` are ids in the knowledge graph, and `folder` is where the agent works: what is known
     about them is searched instead of what the query names. With `around` each hit has the memories
-    up to so many positions before and after it in its sequence. `as_of` answers from what was
+    up to that many positions before and after it in its sequence. `as_of` answers from what was
     true at that time. `now` is the moment and time zone from which "yesterday" counts.
     `repository` leaves out what belongs to other code repositories, and conversations that belong
     to none unless `include_unassigned`.

@@ -104,7 +104,7 @@ def recalled(
     if answer.mesh is not None:
         result.mesh = mesh_summary(answer, answer.mesh, explain=explain)
     if answer.walk:
-        entities = [*dict.fromkeys(one.entity for one in answer.walk if one.entity)]
+        entities = list(dict.fromkeys(one.entity for one in answer.walk if one.entity))
         result.meta.traversal = Traversal(entities, len(answer.walk), len(answer.constraints))
     result.constraints = [
         EntityRule(one.entity, one.content, round(one.importance, 6)) for one in answer.constraints

@@ -56,9 +56,12 @@ def only_asks(text: str, *, is_prompt: bool = False) -> bool:
     if is_prompt and len(sentences) == 1 and text[-1].isalnum() and _OPENS_QUESTION.match(text):
         return True
     others = [each for each in sentences if not each.rstrip("!").endswith(_QUESTION_MARKS)]
-    return len(others) < len(sentences) and not any(
-        len(each.split()) > MAX_ASIDE_WORDS or any(map(str.isdigit, each)) for each in others
-    )
+    if len(others) == len(sentences):
+        return False
+    for sentence in others:
+        if len(sentence.split()) > MAX_ASIDE_WORDS or any(map(str.isdigit, sentence)):
+            return False
+    return True
 
 
 def is_stored_question(hit: Ranked) -> bool:

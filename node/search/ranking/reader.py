@@ -70,7 +70,7 @@ class QuestionReader:
         prepared = self._prepared
         question = self.question
         words = [forms[0] for forms in question.words[:64]]
-        speakers = [*map(speaker_label, question.speakers)]
+        speakers = list(map(speaker_label, question.speakers))
         if question.speakers in (USERS, ASSISTANTS):
             speakers.append(speaker_label(None))  # a memory without a speaker is the user's own
         wanted = candidates_for(prepared, settings)
@@ -121,4 +121,6 @@ class QuestionReader:
 
 def _mask_of(words: Sequence[str], chosen: frozenset[str]) -> int:
     """An integer with bit n set if word n is among the chosen ones."""
-    return sum([1 << at for at, word in enumerate(words) if word in chosen]) if chosen else 0
+    if not chosen:
+        return 0
+    return sum([1 << at for at, word in enumerate(words) if word in chosen])

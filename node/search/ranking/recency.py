@@ -16,7 +16,7 @@ from storage.model import NO_DETAILS
 from storage.text.compare.updates import has_same_pattern
 from storage.text.dates import has_time_word
 from storage.text.question import Question, Wanted
-from storage.text.statement import SHORT, parse
+from storage.text.statement import SHORT_CHARS, parse
 from storage.text.terms import has_unspaced, text_terms
 
 DATED_HITS: Final = 32
@@ -49,12 +49,14 @@ def raised_scores(hits: Sequence[Ranked], question: Question, floor: float) -> d
 
     `floor` is the model's relevance floor.
     """
-    if len(hits) < 2 or len(question.words) == question.aside or hits[0].cosine >= SAME_TEXT_COSINE:
+    has_topic = len(question.words) != question.aside
+    if len(hits) < 2 or not has_topic or hits[0].cosine >= SAME_TEXT_COSINE:
         return {}
     raised = _raised_among_rivals(hits, question)
     first = max(raised, key=raised.__getitem__, default=0)
     if raised.get(first, 0.0) <= hits[0].score:
         first = 0
+    # An update in other words goes to the very top, unless the hit that is there now is newer.
     update = update_of(hits[:DATED_HITS], question, floor)
     if update is not None and hits[update].memory.stated_ms >= hits[first].memory.stated_ms:
         raised[update] = hits[0].score + min(2 * SCORE_STEP, 1 - hits[0].score)
@@ -68,19 +70,20 @@ def _raised_among_rivals(hits: Sequence[Ranked], question: Question) -> dict[int
 
     "Ann lives in Rome" and "Ann lives in Oslo" are such rivals for "Where does Ann live?".
     """
-    asked = len(question.topic_words)
-    most = MAX_QUESTION_WORDS if question.is_sentence else MAX_KEYWORDS
-    if asked > most and not has_unspaced(question.text):
+    word_count = len(question.topic_words)
+    max_words = MAX_QUESTION_WORDS if question.is_sentence else MAX_KEYWORDS
+    if word_count > max_words and not has_unspaced(question.text):
         return {}
-    places = [*range(min(len(hits), COMPARED_HITS))]
+    places = list(range(min(len(hits), COMPARED_HITS)))
     if question.periods:
         later = range(COMPARED_HITS, len(hits))
-        places += [at for at in later if dates_from_period(hits[at].memory, question)][:ANCHOR_HITS]
+        in_period = [at for at in later if dates_from_period(hits[at].memory, question)]
+        places += in_period[:ANCHOR_HITS]
     comparison = _Comparison(hits, question)
     raised: dict[int, float] = {}
     seen: set[int] = set()
     for anchor in range(ANCHOR_HITS):
-        if anchor in seen or len(hits[anchor].memory.content) > SHORT:
+        if anchor in seen or len(hits[anchor].memory.content) > SHORT_CHARS:
             continue
         rivals = [
             at
@@ -93,6 +96,8 @@ def _raised_among_rivals(hits: Sequence[Ranked], question: Question) -> dict[int
             room = (hits[anchor - 1].score if anchor else 1.0) - hits[anchor].score
             if first != anchor:
                 raised[first] = hits[anchor].score + min(SCORE_STEP, room / 2)
+
+    # A possible correction of a good hit must not be dropped for its low score.
     if hits[0].score >= MIN_CORRECTION_SCORE:
         for at in places[1:]:
             if (
@@ -116,8 +121,8 @@ class _Comparison:
     def _matched_words(self, at: int) -> set[int]:
         """The words of the question that a hit has."""
         if at not in self._matched_words_by_hit:
-            lacks = text_terms(self._hits[at].memory.content).weights.keys().isdisjoint
-            found = {n for n, forms in enumerate(self._asked) if not lacks(forms)}
+            terms = text_terms(self._hits[at].memory.content).weights.keys()
+            found = {word for word, forms in enumerate(self._asked) if not terms.isdisjoint(forms)}
             self._matched_words_by_hit[at] = found
         return self._matched_words_by_hit[at]
 
@@ -134,7 +139,7 @@ class _Comparison:
         better_memory = better.memory
         other_memory = other.memory
         is_latest = question.wanted is Wanted.LATEST and not question.periods
-        if len(other_memory.content) > SHORT:
+        if len(other_memory.content) > SHORT_CHARS:
             return False
         newer_by_ms = other_memory.stated_ms - better_memory.stated_ms
         if (
@@ -211,7 +216,7 @@ class _Comparison:
         language = self._question.language
         if (
             hit.memory.stated_ms <= best.memory.stated_ms
-            or max(len(hit.memory.content), len(best.memory.content)) > SHORT
+            or max(len(hit.memory.content), len(best.memory.content)) > SHORT_CHARS
             or hit.cosine <= 0
         ):
             return False

@@ -17,7 +17,7 @@ from storage.text.compare.successors import OldStatement
 from storage.text.compare.updates import has_new_value, key_sentence
 from storage.text.languages import has_phrase
 from storage.text.question import Question, Wanted
-from storage.text.statement import SHORT, parse
+from storage.text.statement import SHORT_CHARS, parse
 from storage.text.subjects import asked_subjects
 
 MAX_QUESTION_WORDS: Final = 12
@@ -55,7 +55,8 @@ def update_of(hits: Sequence[Ranked], question: Question, floor: float) -> int |
     asks_value = _VALUE_QUESTION.match(question.text) is not None
     has_known_subject = has_subject(question)
     if not (
-        has_known_subject or (best.words and (asks_value or len(best_memory.content) <= SHORT))
+        has_known_subject
+        or (best.words and (asks_value or len(best_memory.content) <= SHORT_CHARS))
     ):
         return None
     if not _asks_for_the_present(question):

@@ -270,7 +270,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         degraded.append(CATCHING_UP)
     mesh = UNSET if found.mesh is None else mesh_summary(found, found.mesh, explain=False)
     return PromptContext(
-        packing.text(), packing.tokens, parts, filled.omitted, [*dict.fromkeys(degraded)], mesh
+        packing.text(), packing.tokens, parts, filled.omitted, list(dict.fromkeys(degraded)), mesh
     )
 
 

@@ -256,7 +256,7 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     )
     given_turns = turns_of(given.messages)
     if given.scrub:
-        given_turns = await trio.to_thread.run_sync(lambda: [*map(_scrubbed, given_turns)])
+        given_turns = await trio.to_thread.run_sync(lambda: list(map(_scrubbed, given_turns)))
     max_bytes = call.services.writing.settings.max_bytes
     turns = [
         structs.replace(turn, text=shortened(turn.text, turn.role, max_bytes))

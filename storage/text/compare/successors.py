@@ -25,7 +25,7 @@ from storage.text.lexicon import (
 )
 from storage.text.question import Question
 from storage.text.sentences import split_sentences
-from storage.text.statement import SHORT, Statement, parse
+from storage.text.statement import SHORT_CHARS, Statement, parse
 from storage.text.subjects import MENTIONS, NAME, REPLACES, asked_subjects
 from storage.text.terms import main_stems, text_cache, text_terms
 
@@ -83,7 +83,7 @@ def _reports(text: str, language: Language) -> tuple[Statement, ...]:
     """The sentences of a text that state a change as a fact."""
     return tuple(
         each
-        for each in map(Statement, split_sentences(text) if len(text) > SHORT else (text,))
+        for each in map(Statement, split_sentences(text) if len(text) > SHORT_CHARS else (text,))
         if (each.has(language.changes) or each.has(FAINT_CHANGES))
         and not _NO_FACT.search(each.text)
     )
@@ -117,7 +117,7 @@ class OldStatement:
         `is_close` says that the text is near the question in meaning, and `is_sure` that it is so
         near that words such as "new" count as a change.
         """
-        is_close = is_close and max(len(text), len(self._text)) <= SHORT
+        is_close = is_close and max(len(text), len(self._text)) <= SHORT_CHARS
         return any(
             self._has_same_person(new)
             and (
@@ -132,7 +132,7 @@ class OldStatement:
 
     @cached_property
     def _subjects(self) -> tuple[str, ...]:
-        return asked_subjects(self._question.text[:SHORT])
+        return asked_subjects(self._question.text[:SHORT_CHARS])
 
     @cached_property
     def _asked(self) -> set[str]:
@@ -146,10 +146,12 @@ class OldStatement:
             shared = len(self._asked & text_terms(sentence).weights.keys())
             return 0 if "?" in sentence else shared + len(self._mentioned(sentence))
 
-        if len(self._text) <= SHORT:
+        if len(self._text) <= SHORT_CHARS:
             return self._text if fit(self._text) or self._subjects else ""
         best = max(split_sentences(self._text), key=fit, default="")
-        return best if 2 * fit(best) >= len(self._question.words) and len(best) <= SHORT else ""
+        return (
+            best if 2 * fit(best) >= len(self._question.words) and len(best) <= SHORT_CHARS else ""
+        )
 
     @property
     def _asks_for_value(self) -> bool:

@@ -1,14 +1,15 @@
 """Which memories a query may return: those visible to the viewer that match the filters.
 
-This module decides for memories in RAM. Two others have the same rules and must change with it:
-the schema's functions `memory_visible`, `memory_passes` and `in_repository` for rows, and
-`storage/filter_columns.py` with `storage/cold/parts.py` for the columns of the indexes.
+This module decides for memories in RAM. Two other places have the same rules and must change with
+it. For rows, they are in `rows/sql/fragments/filters.sql` and the schema's `memory_visible`. For
+the columns of the indexes, they are in `filter_columns.py` and `cold/parts.py`. The contributing
+page has the steps for adding a filter.
 """
 
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final
@@ -100,6 +101,7 @@ class Filters:
 
 
 NO_FILTERS: Final = Filters()
+_FIELD_NAMES: Final = tuple(field.name for field in fields(Filters))
 
 
 def passes(memory: Resident, filters: Filters) -> bool:
@@ -175,28 +177,16 @@ def _was_true(memory: Resident, at_ms: int) -> bool:
 
 
 def arguments(filters: Filters) -> dict[str, Any]:
-    """The filters as named parameters of SQL statements."""
-    return {
-        "of_agents": sorted(filters.agents) or None,
-        "of_projects": sorted(filters.projects) or None,
-        "of_kinds": sorted(filters.kinds) or None,
-        "of_types": sorted(filters.types) or None,
-        "with_tags": sorted(filters.tags) or None,
-        "by_who": sorted(filters.who) or None,
-        "since": None if filters.since is None else _from_ms(_ceil_ms(filters.since)),
-        "until": None if filters.until is None else _from_ms(_ceil_ms(filters.until)),
-        "as_of": None if filters.as_of is None else _from_ms(to_ms(filters.as_of)),
-        "importance_min": filters.importance_min,
-        "is_pinned": filters.pinned,
-        "of_visibility": filters.visibility,
-        "of_label": filters.scope_label,
-        "of_source_type": filters.source_type,
-        "of_source_id": filters.source_id,
-        "of_sequence": filters.sequence,
-        "of_metadata": filters.metadata,
-        "of_repository": filters.repository,
-        "unassigned": filters.unassigned,
-    }
+    """The parameters of the SQL fragment `{filters}`: `filter_NAME` for each field."""
+    values = {}
+    for name in _FIELD_NAMES:
+        value = getattr(filters, name)
+        if isinstance(value, frozenset):
+            value = sorted(value) or None
+        elif isinstance(value, datetime):  # rounded as in `passes`
+            value = _from_ms(to_ms(value) if name == "as_of" else _ceil_ms(value))
+        values[f"filter_{name}"] = value
+    return values
 
 
 def _ceil_ms(moment: datetime) -> int:

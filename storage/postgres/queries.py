@@ -9,6 +9,9 @@ A file of `storage/rows/sql/` contains queries of this form:
 `:name` is a parameter and becomes `$1, $2, ...`; casts (`::`), strings, quoted names and dollar
 quotes are left as they are, comments are removed. `load("memories").insert_memory` raises
 AttributeError when the query does not exist. Values are never put into the text.
+
+`{name}` stands for the SQL in `fragments/name.sql`, which several queries share. The parameters of
+a fragment become parameters of the query.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from functools import cache
 from pathlib import Path
 
 SQL_DIR = Path(__file__).parents[1] / "rows" / "sql"
+FRAGMENT_DIR = SQL_DIR / "fragments"
 
 _HEADER = re.compile(r"^--\s*name:\s*(?P<name>\S.*?)\s*$", re.MULTILINE)
 _NAME = re.compile(r"[a-z][a-z0-9_]*\Z")
@@ -33,6 +37,7 @@ _TOKEN = re.compile(
     | (?P<cast> ::)
     | (?P<assign> :=)
     | :(?P<param> [A-Za-z_][A-Za-z0-9_]*)
+    | \{(?P<fragment> [a-z][a-z0-9_]*)\}
     | (?P<plain> (?: (?![eE]') [A-Za-z_][A-Za-z0-9_$]* | [\s(),.=<>0-9]+ )++)
     | (?P<end> ;)
     | (?P<other> .)
@@ -69,15 +74,27 @@ class Queries:
         return iter(self._queries.values())
 
 
+def _tokens(query_name: str, sql: str) -> Iterator[re.Match[str]]:
+    """The tokens of a statement, with those of each fragment in the place of its name."""
+    for token in _TOKEN.finditer(sql):
+        if token.lastgroup != "fragment":
+            yield token
+            continue
+        path = FRAGMENT_DIR / f"{token['fragment']}.sql"
+        if not path.is_file():
+            raise QueryFileError(f"query {query_name}: there is no file fragments/{path.name}")
+        yield from _tokens(query_name, path.read_text(encoding="utf-8"))
+
+
 def compile_query(name: str, sql: str) -> Query:
     """A statement with numbered parameters, without comments.
 
-    Raises QueryFileError for an empty text or more than one statement.
+    Raises QueryFileError for an empty text, an unknown fragment or more than one statement.
     """
     params: dict[str, int] = {}
     pieces: list[str] = []
     ended = False
-    for token in _TOKEN.finditer(sql):
+    for token in _tokens(name, sql):
         kind = token.lastgroup
         if kind in ("line_comment", "block_comment"):
             pieces.append(" ")

@@ -4,38 +4,21 @@
 WITH matches AS MATERIALIZED (
     SELECT t.term, t.weight, h.id, h.size
     FROM unnest(:terms::text[], :weights::float8[]) AS t (term, weight) CROSS JOIN LATERAL (
-        SELECT w.id, w.indexed_chars::float8 AS size
-        FROM memories w
-        WHERE w.words @@ quote_literal(t.term)::tsquery
-          AND user_visible(w.user_id, :user_id, :general, :all_users)
-          AND w.deleted_at IS NULL
-          AND (w.expires_at IS NULL OR w.expires_at > :now)
-          AND (:with_superseded::boolean OR w.superseded_by IS NULL)
-          AND w.visibility <> 'archived'
-          AND w.kind <> 'agent'
-          AND (w.agent_id = :viewer
-               OR (w.visibility = 'global' AND (:policy = 'shared' OR w.agent_id = ANY (:group::bytea[]))))
-          AND CASE WHEN w.project_id IS NULL THEN true ELSE w.project_id = ANY (:projects::bytea[]) END
-          AND CASE WHEN w.agent_id = :viewer AND NOT :confined THEN true
-                   ELSE w.project_id IS NOT DISTINCT FROM :project END
-          AND (:of_agents::bytea[] IS NULL OR w.agent_id = ANY (:of_agents::bytea[]))
-          AND (:of_projects::bytea[] IS NULL OR w.project_id = ANY (:of_projects::bytea[]))
-          AND (:of_kinds::text[] IS NULL OR w.kind = ANY (:of_kinds::text[]))
-          AND (:of_types::text[] IS NULL OR w.type = ANY (:of_types::text[]))
-          AND (:with_tags::text[] IS NULL OR w.tags @> :with_tags::text[])
-          AND (:by_who::text[] IS NULL OR w.who = ANY (:by_who::text[]))
-          AND (:since::timestamptz IS NULL OR w.created_at >= :since::timestamptz)
-          AND (:until::timestamptz IS NULL OR w.created_at < :until::timestamptz)
-          AND true_at(w.created_at, w.superseded_at, :as_of)
-          AND (:importance_min::real IS NULL OR w.importance >= :importance_min::real)
-          AND (:is_pinned::boolean IS NULL OR w.pinned = :is_pinned::boolean)
-          AND (:of_visibility::text IS NULL OR w.visibility = :of_visibility::text)
-          AND (:of_label::text IS NULL OR w.scope_label = :of_label::text)
-          AND (:of_source_type::text IS NULL OR w.source_type = :of_source_type::text)
-          AND (:of_source_id::text IS NULL OR w.source_id = :of_source_id::text)
-          AND (:of_sequence::text IS NULL OR w.sequence = :of_sequence::text)
-          AND metadata_passes(w.metadata, :of_metadata::jsonb)
-          AND in_repository(w.metadata, w.source_type, w.project_id, w.visibility, :of_repository, :unassigned)
+        SELECT m.id, m.indexed_chars::float8 AS size
+        FROM memories m
+        WHERE m.words @@ quote_literal(t.term)::tsquery
+          AND user_visible(m.user_id, :user_id, :general, :all_users)
+          AND m.deleted_at IS NULL
+          AND (m.expires_at IS NULL OR m.expires_at > :now)
+          AND (:with_superseded::boolean OR m.superseded_by IS NULL)
+          AND m.visibility <> 'archived'
+          AND m.kind <> 'agent'
+          AND (m.agent_id = :viewer
+               OR (m.visibility = 'global' AND (:policy = 'shared' OR m.agent_id = ANY (:group::bytea[]))))
+          AND CASE WHEN m.project_id IS NULL THEN true ELSE m.project_id = ANY (:projects::bytea[]) END
+          AND CASE WHEN m.agent_id = :viewer AND NOT :confined THEN true
+                   ELSE m.project_id IS NOT DISTINCT FROM :project END
+          AND {filters}
         LIMIT :cap
     ) h
 ), typical AS MATERIALIZED (

@@ -42,7 +42,8 @@ WITH readable AS MATERIALIZED (
         SELECT d.target_entity_id FROM entity_dependencies d
         JOIN entities o ON o.id = d.target_entity_id AND o.archived_at IS NULL
         WHERE d.source_entity_id = f.id AND d.graph_id = ANY ((SELECT ids FROM readable)::integer[])
-          AND CASE WHEN :as_of::timestamptz IS NULL THEN d.archived_at IS NULL ELSE link_held_at(d, :as_of) END
+          AND CASE WHEN :filter_as_of::timestamptz IS NULL THEN d.archived_at IS NULL
+                   ELSE link_held_at(d, :filter_as_of) END
           AND d.strength * d.confidence >= :min_strength AND d.confidence >= :min_confidence
         ORDER BY d.strength * d.confidence DESC, d.id LIMIT :branching) l
     JOIN entities t ON t.id = l.target_entity_id
@@ -54,15 +55,10 @@ WITH readable AS MATERIALIZED (
     FROM visited v
     CROSS JOIN LATERAL (SELECT p.id, p.name, row_number() OVER (ORDER BY p.weight DESC, p.id) AS rank
                         FROM entity_aspects p WHERE p.entity_id = v.id AND p.archived_at IS NULL) p
-    JOIN claims_at(:as_of) c ON c.aspect_id = p.id AND c.status = 'active'
+    JOIN claims_at(:filter_as_of) c ON c.aspect_id = p.id AND c.status = 'active'
         AND c.graph_id = ANY ((SELECT ids FROM readable)::integer[])
         AND (NOT :is_filtered::boolean OR EXISTS (
-            SELECT FROM live_rows r WHERE r.id = c.id
-              AND memory_passes(r, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
-                                :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type,
-                                :of_source_id, :of_sequence, :of_metadata)
-              AND in_repository(r.metadata, r.source_type, r.project_id, r.visibility, :of_repository, :unassigned)
-            OFFSET 0))
+            SELECT FROM live_rows m WHERE m.id = c.id AND {filters} OFFSET 0))
     WHERE v.hop = :hop AND (c.kind = 'constraint' OR p.rank <= :aspects)
 ), texts AS (
     SELECT DISTINCT ON (m.id) m.id, v.name AS entity, v.hop, m.importance
@@ -70,16 +66,12 @@ WITH readable AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT n.memory_id FROM memory_entity_mentions n
         WHERE n.entity_id = v.id AND (NOT :is_filtered::boolean OR EXISTS (
-            SELECT FROM live_rows r WHERE r.id = n.memory_id
-              AND memory_passes(r, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
-                                :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type,
-                                :of_source_id, :of_sequence, :of_metadata)
-              AND in_repository(r.metadata, r.source_type, r.project_id, r.visibility, :of_repository, :unassigned)
-            OFFSET 0))
+            SELECT FROM live_rows m WHERE m.id = n.memory_id AND {filters} OFFSET 0))
         LIMIT :texts) n
     JOIN memories m ON m.id = n.memory_id
     WHERE v.hop = :hop AND m.id <> ALL (:known::bytea[]) AND m.deleted_at IS NULL AND m.visibility <> 'archived'
-      AND (m.superseded_by IS NULL OR :as_of IS NOT NULL) AND true_at(m.created_at, m.superseded_at, :as_of)
+      AND (m.superseded_by IS NULL OR :filter_as_of IS NOT NULL)
+      AND true_at(m.created_at, m.superseded_at, :filter_as_of)
       AND NOT EXISTS (SELECT FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
                       WHERE c.id = m.id AND p.entity_id IN (SELECT id FROM visited))
     ORDER BY m.id, v.hop, v.id
@@ -91,12 +83,7 @@ WITH readable AS MATERIALIZED (
     JOIN memories m ON m.id = h.memory_id AND m.deleted_at IS NULL
     WHERE h.terms && :terms::text[] AND h.graph_id = ANY ((SELECT ids FROM readable)::integer[])
       AND w.match >= :min_match::float8 AND (NOT :is_filtered::boolean OR EXISTS (
-            SELECT FROM live_rows r WHERE r.id = h.memory_id
-              AND memory_passes(r, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
-                                :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type,
-                                :of_source_id, :of_sequence, :of_metadata)
-              AND in_repository(r.metadata, r.source_type, r.project_id, r.visibility, :of_repository, :unassigned)
-            OFFSET 0))
+            SELECT FROM live_rows m WHERE m.id = h.memory_id AND {filters} OFFSET 0))
     GROUP BY h.memory_id ORDER BY 2 DESC, 1 LIMIT :hinted
 ), others AS (
     SELECT id, entity, hop, kind, content, importance, path, 1 AS part FROM found

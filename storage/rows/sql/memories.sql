@@ -131,11 +131,7 @@ WITH near AS MATERIALIZED (
     FROM embeddings e JOIN live_rows m ON m.id = e.memory_id AND m.agent_id = e.agent_id
     WHERE e.model = :model
       AND m.kind <> 'agent'
-      AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
-                        :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
-                        :of_sequence, :of_metadata)
-      AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
-      AND true_at(m.created_at, m.superseded_at, :as_of)
+      AND {filters}
       AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     ORDER BY distance

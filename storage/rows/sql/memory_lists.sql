@@ -20,11 +20,7 @@ SELECT m.* FROM live_rows m
 WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded)
   AND m.kind = 'cell'
-  AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
-                    :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
-                    :of_sequence, :of_metadata)
-  AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
-  AND true_at(m.created_at, m.superseded_at, :as_of)
+  AND {filters}
   AND (:words::text[] IS NULL OR NOT EXISTS (
       SELECT FROM unnest(:words::text[]) w
       WHERE strpos(lower(upper(m.content COLLATE unicode_case)), lower(upper(w COLLATE unicode_case))) = 0))
@@ -40,11 +36,7 @@ SELECT m.* FROM live_rows m
 WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded)
   AND m.kind = 'cell'
-  AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
-                    :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
-                    :of_sequence, :of_metadata)
-  AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
-  AND true_at(m.created_at, m.superseded_at, :as_of)
+  AND {filters}
   AND (:words::text[] IS NULL OR NOT EXISTS (
       SELECT FROM unnest(:words::text[]) w
       WHERE strpos(lower(upper(m.content COLLATE unicode_case)), lower(upper(w COLLATE unicode_case))) = 0))
@@ -91,24 +83,7 @@ WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
   AND user_visible(m.user_id, :user_id::text, :user_id::text IS NULL, :all_users)
   AND (:with_deleted::boolean OR m.deleted_at IS NULL) AND (:with_restricted::boolean OR m.restricted_at IS NULL)
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
-  AND (:of_agents::bytea[] IS NULL OR m.agent_id = ANY (:of_agents::bytea[]))
-  AND (:of_projects::bytea[] IS NULL OR m.project_id = ANY (:of_projects::bytea[]))
-  AND (:of_kinds::text[] IS NULL OR m.kind = ANY (:of_kinds::text[]))
-  AND (:of_types::text[] IS NULL OR m.type = ANY (:of_types::text[]))
-  AND (:with_tags::text[] IS NULL OR m.tags @> :with_tags::text[])
-  AND (:by_who::text[] IS NULL OR m.who = ANY (:by_who::text[]))
-  AND (:since::timestamptz IS NULL OR m.created_at >= :since::timestamptz)
-  AND (:until::timestamptz IS NULL OR m.created_at < :until::timestamptz)
-  AND true_at(m.created_at, m.superseded_at, :as_of)
-  AND (:importance_min::real IS NULL OR m.importance >= :importance_min::real)
-  AND (:is_pinned::boolean IS NULL OR m.pinned = :is_pinned::boolean)
-  AND (:of_visibility::text IS NULL OR m.visibility = :of_visibility::text)
-  AND (:of_label::text IS NULL OR m.scope_label = :of_label::text)
-  AND (:of_source_type::text IS NULL OR m.source_type = :of_source_type::text)
-  AND (:of_source_id::text IS NULL OR m.source_id = :of_source_id::text)
-  AND (:of_sequence::text IS NULL OR m.sequence = :of_sequence::text)
-  AND metadata_passes(m.metadata, :of_metadata::jsonb)
-  AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
+  AND {filters}
 ORDER BY m.id LIMIT :limit;
 
 -- name: ids_of_agent
@@ -135,11 +110,7 @@ SELECT m.id FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                      :all_users, :now, :with_superseded)
-  AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
-                    :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
-                    :of_sequence, :of_metadata)
-  AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
-  AND true_at(m.created_at, m.superseded_at, :as_of)
+  AND {filters}
   AND (:importance_max::real IS NULL OR m.importance <= :importance_max::real)
   AND strpos(lower(concat_ws(' ', m.content COLLATE unicode_case, m.who, m.type, m.source_type, m.source_id,
                              array_to_string(m.tags, ' '))),

@@ -124,4 +124,4 @@ async def test_the_planner_judges_rows_by_their_columns(world: World, query: Que
     found = await world.db.read(plan)
     assert "superseded_by" in found
     assert "memory_visible" not in found
-    assert "memory_passes" not in found
+    assert "metadata_passes" not in found

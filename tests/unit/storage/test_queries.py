@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from storage.filters import NO_FILTERS, arguments
 from storage.postgres.pool import bind
 from storage.postgres.queries import Query, QueryFileError, compile_query, load, parse
 
@@ -33,6 +34,7 @@ SELECT count(*) FROM notes
         ("SELECT 1 -- :no ; it's\n, :a", "SELECT 1\n, $1", ("a",)),
         ("SELECT /* :no ' */ :a", "SELECT   $1", ("a",)),
         ("SELECT f(x := :a)", "SELECT f(x := $1)", ("a",)),
+        ("SELECT '{filters}' -- {filters}", "SELECT '{filters}'", ()),
         ("SELECT a[1:2]", "SELECT a[1:2]", ()),
         ("SELECT ';' ;\n", "SELECT ';'", ()),
     ],
@@ -65,6 +67,7 @@ def test_an_unknown_query_fails_where_it_is_named() -> None:
         ("-- name: a\n-- x\nSELECT 1\n-- name: a\n-- x\nSELECT 2", "two queries named a"),
         ("SELECT 1\n-- name: a\n-- x\nSELECT 2", "SQL before"),
         ("-- name: A-b\n-- x\nSELECT 1", "not a name"),
+        ("-- name: a\n-- x\nSELECT {nonsense}", "no file fragments/nonsense.sql"),
     ],
 )
 def test_a_file_with_a_fault_is_refused(text: str, complaint: str) -> None:
@@ -86,3 +89,8 @@ def test_missing_and_unknown_parameters_are_both_named() -> None:
 def test_an_unknown_file_is_not_found() -> None:
     with pytest.raises(FileNotFoundError):
         load("no_such_subject")
+
+
+def test_the_fragment_of_the_filters_has_a_parameter_for_each_filter() -> None:
+    query = compile_query("q", "SELECT :a FROM memories m WHERE {filters} OR {filters}")
+    assert sorted(query.params) == sorted(["a", *arguments(NO_FILTERS)])

@@ -60,13 +60,14 @@ metadata_option: Final = click.option(
     help="Metadata as KEY=VALUE or a JSON object; repeatable.",
 )
 
-as_of_option: Final = click.option(
+_as_of: Final = partial(
+    click.option,
     "--as-of",
     callback=utc_time,
     metavar="TIME",
     help="Show what was true at TIME: 7d (ago), 2026-08-01 or 2026-08-01T12:00:00Z.",
 )
-AS_OF: Final[str | None] = value_of("as_of", as_of_option)
+AS_OF: Final[str | None] = value_of("as_of", _as_of())
 
 _filter: Final = partial(click.option, cls=FilterOption)
 filter_options: Final = combined(
@@ -74,7 +75,14 @@ filter_options: Final = combined(
     _filter(
         "--type", multiple=True, metavar="TYPE", help="Of this type, such as fact; repeatable."
     ),
-    _filter("--tag", "tags", multiple=True, metavar="TAG", help="With all of these tags."),
+    _filter(
+        "--tag",
+        "--tags",
+        "tags",
+        multiple=True,
+        metavar="TAG",
+        help="With all of these tags; repeatable.",
+    ),
     _filter("--who", multiple=True, metavar="WHO", help="Said by this person or agent."),
     _filter(
         "--since",
@@ -97,6 +105,9 @@ filter_options: Final = combined(
     ),
     # A scope label is free text by which users group their memories.
     _filter("--scope", metavar="LABEL", help="With this scope label."),
+    _filter(
+        "--source-type", metavar="TYPE", help="From this type of source, such as file or turn."
+    ),
     _filter("--source-id", metavar="ID", help="From this source, such as a file."),
     _filter(
         "--sequence",
@@ -112,7 +123,23 @@ filter_options: Final = combined(
         '\'{"year": {"$gte": 2024}}\'; repeatable.',
     ),
 )
-"""The filters of the HTTP API."""
+"""The fields of `OwnFilters`, for commands that work on an agent's own memories."""
+
+hit_filter_options: Final = combined(
+    filter_options,
+    # This is the filter `agent`. The option `--agent` names the agent that a command acts for.
+    _filter("--by", "--about", "by", metavar="AGENT", help="Only what this agent wrote."),
+    # l1 summarises similar memories, l2 similar l1 clusters; a beacon is an l2 that lasted a day.
+    _filter(
+        "--kind",
+        multiple=True,
+        type=click.Choice(["cell", "l1", "l2", "beacon"]),
+        help="Only cells (memories as stored), or only summaries of clusters: l1, l2 and beacons. "
+        "`list` shows no summaries.",
+    ),
+    _as_of(cls=FilterOption),
+)
+"""The fields of `HitFilters`, for commands that search or list all that an agent can read."""
 
 
 def given_filters(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -14,7 +14,7 @@ import click
 
 from node.cli.command_group import Failure, NumberRange, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
-from node.cli.filter_options import as_of_option, filter_options, metadata_option, query_filters
+from node.cli.filter_options import hit_filter_options, metadata_option, query_filters
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import (
     MEMORY_HEADS,
@@ -179,9 +179,7 @@ def get(
 @user_option
 @all_users_option
 @no_general_option
-@click.option("--by", "--about", "by", metavar="AGENT", help="Only what this agent wrote.")
-@as_of_option
-@filter_options
+@hit_filter_options
 @click.option(
     "--limit",
     type=click.IntRange(1, 200),

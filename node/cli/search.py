@@ -11,7 +11,7 @@ from rich.text import Text
 from mnemesh.types import HitFilters
 from node.cli.command_group import agent_option, json_option
 from node.cli.command_help import Command
-from node.cli.filter_options import as_of_option, filter_options, given_filters
+from node.cli.filter_options import given_filters, hit_filter_options
 from node.cli.highlight import excerpt, highlighted, word_pattern
 from node.cli.members import labels
 from node.cli.node_api import Api, Node, with_node
@@ -38,7 +38,6 @@ ADVICE: Final = {
 @agent_option
 @all_users_option
 @no_general_option
-@click.option("--by", "--about", "by", metavar="AGENT", help="Only what this agent wrote.")
 @click.option(
     "--limit",
     type=click.IntRange(1, 50),
@@ -55,7 +54,8 @@ ADVICE: Final = {
 @click.option(
     "--fast",
     is_flag=True,
-    help="Vector search of the in-memory graph only: no full-text search, no PostgreSQL.",
+    help="Search by vector alone, without keywords, the knowledge graph or other nodes. Cold "
+    "memories are still found.",
 )
 @click.option(
     "--reach",
@@ -65,22 +65,13 @@ ADVICE: Final = {
 )
 @click.option("--explain", is_flag=True, help="Show the score breakdown and search stages.")
 @click.option("--full", is_flag=True, help="Show full texts instead of excerpts.")
-# l1 summarises similar memories, l2 similar l1 clusters; beacon: an l2 that was stable for a day
-@click.option(
-    "--kind",
-    "kinds",
-    multiple=True,
-    type=click.Choice(["cell", "l1", "l2", "beacon"]),
-    help="Only cells (memories as stored), or only summaries of clusters: l1, l2 and beacons.",
-)
-@as_of_option
 @click.option(
     "--now",
     metavar="TIME",
     help='Reference time for words like "yesterday": 2026-08-01T12:00:00+02:00, a zone such as '
     "Asia/Tokyo, or 2026-08-01T12:00[Asia/Tokyo]; default: the local time.",
 )
-@filter_options
+@hit_filter_options
 @click.option(
     "--deadline",
     type=click.IntRange(1, 60_000),
@@ -101,7 +92,6 @@ def recall(
     reach: Literal["local", "auto", "mesh"] | None,
     explain: bool,
     full: bool,
-    kinds: tuple[str, ...],
     now: str | None,
     deadline: int | None,
     as_json: bool,
@@ -124,7 +114,7 @@ def recall(
       mnemesh recall "deploy" --reach mesh --explain
       mnemesh recall "deploy" --json | jq -r '.results[].content'
     """
-    wanted = given_filters(filters) | ({"kind": list(kinds)} if kinds else {})
+    wanted = given_filters(filters)
     if now is None and "as_of" not in wanted:
         now = datetime.now().astimezone().isoformat()
     answer = node.call(

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import json
 from datetime import datetime
-from typing import IO, Any, Literal
+from typing import IO, Any, Literal, cast
 
 import click
 
+from mnemesh.types import HitFilters
 from node.cli.calls import AGENT, Answer, argument, calls, calls_long, option
 from node.cli.command_group import CommandGroup, Failure, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
-from node.cli.filter_options import AS_OF
+from node.cli.filter_options import AS_OF, given_filters, hit_filter_options
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
 from node.sessions.outcome_text import outcome_text
@@ -31,6 +32,7 @@ def _echo_lines(text: str, indent: str = "") -> None:
     type=click.Choice(["local", "auto", "mesh"]),
     help="Whether other nodes are asked too. Default: search.reach in agent.yaml.",
 )
+@hit_filter_options
 @agent_option
 @json_option
 @with_node
@@ -41,7 +43,9 @@ def context(
     session: str | None,
     reach: Literal["local", "auto", "mesh"] | None,
     agent: str | None,
+    by: str | None,
     as_json: bool,
+    **filters: Any,
 ) -> None:
     """Print what a model should know to answer a prompt.
 
@@ -52,15 +56,19 @@ def context(
     Examples:
       mnemesh context "when do we deploy?"
       mnemesh context "what did I order?" --user ann --max-tokens 500
+      mnemesh context "when do we deploy?" --source-type file --since 30d
     """
+    wanted = given_filters(filters | {"agent": by})
+    now = None if "as_of" in wanted else datetime.now().astimezone().isoformat()
     answer = node.call(
         Api.context,
         query=query,
         max_tokens=max_tokens,
         session=session,
         reach=reach,
-        agent_id=agent,
-        now=datetime.now().astimezone().isoformat(),
+        agent_id=agent or by,
+        now=now,
+        filters=cast("HitFilters", wanted) or None,
     )
     if as_json:
         print_json(answer)

@@ -93,6 +93,14 @@ def _object(about: str) -> dict[str, Any]:
     return {"type": "object", "description": about}
 
 
+def _types_only(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Fields that another tool already describes, without their descriptions and defaults."""
+    return {
+        name: {key: value for key, value in shape.items() if key not in ("description", "default")}
+        for name, shape in fields.items()
+    }
+
+
 _TAGS: Final = _list(_text(), 32)
 _IMPORTANCE: Final = {"type": "number", "minimum": 0, "maximum": 1}
 _ID: Final = _text("Memory id")
@@ -117,22 +125,30 @@ MEMORY_FIELDS: Final = {
     "private": {"type": "boolean", "description": "Do not share it"},
     "metadata": _object("Extra key-value data"),
 }
-_FILTERS: Final = {
+FILTERS: Final = {
     "tags": _TAGS | {"description": "Must have all"},
     "type": _text(),
+    "who": _text(),
+    "agent": _text("Stored by"),
+    "project": _text(),
     "scope": _text(),
+    "source_type": _text(),
+    "source_id": _text(),
+    "sequence": _text("Session or file"),
+    "kind": _text("cell, l1, l2 or beacon"),
+    "visibility": _text("global or private"),
+    "pinned": {"type": "boolean", "description": "Omit for both"},
+    "importance_min": _IMPORTANCE,
     "since": _text(f"Created at or after; {_TIME}"),
     "until": _text("Created before"),
     "as_of": _AS_OF,
     "metadata": _object('{"status": "open", "year": {"$gte": 2024}}; $eq $ne $gt $gte $lt $lte'),
 }
+"""The fields of `HitFilters`, as arguments of the tools that search and list memories."""
 
 _ITEM: Final = {
     "type": "object",
-    "properties": {
-        name: {key: value for key, value in shape.items() if key not in ("description", "default")}
-        for name, shape in MEMORY_FIELDS.items()
-    },
+    "properties": _types_only(MEMORY_FIELDS),
     "required": ["content"],
     "additionalProperties": False,
 }
@@ -159,7 +175,7 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "remember_many",
-        "Store several memories in one commit, like remember; returns a result for each.",
+        "Store several memories in one commit, like remember.",
         {"memories": _list(_ITEM, 100), "everywhere": _HOLDS_EVERYWHERE},
         ("memories",),
         writes=True,
@@ -172,15 +188,10 @@ TOOLS: Final = (
             "limit": _number(1, 50, 10),
             "around": _number(0, 3, 0, "Turns or chunks before and after each hit"),
             "max_tokens": _number(100, 100_000, 4_000, "Approximate response size"),
-            **_FILTERS,
+            **FILTERS,
             "now": _text("For 'yesterday': the user's time with offset, or zone (Asia/Tokyo)"),
-            "project": _text(),
             "everywhere": {"type": "boolean", "description": "Also search other repositories"},
-            "include_superseded": {
-                "type": "boolean",
-                "default": False,
-                "description": "Include superseded memories",
-            },
+            "include_superseded": {"type": "boolean", "default": False},
             "reach": {
                 "type": "string",
                 "enum": ["local", "auto", "mesh"],
@@ -235,9 +246,9 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "list_memories",
-        "List memories, newest first, a page at a time.",
+        "List memories, newest first, by page. Filters as in recall.",
         {
-            **_FILTERS,
+            **_types_only(FILTERS),
             "limit": _number(1, 200, 20),
             "cursor": _CURSOR,
         },

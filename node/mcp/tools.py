@@ -22,7 +22,7 @@ from node.api.results import as_json
 from node.knowledge.remember_facts import WithFacts
 from node.mcp.arguments import read_arguments
 from node.mcp.audience import audience
-from node.mcp.catalog import TOOLS
+from node.mcp.catalog import FILTERS, TOOLS
 from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
 from node.mcp.memory_views import (
@@ -227,8 +227,7 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     tokens = int_if_integral(given.pop("max_tokens", 4_000))
     if isinstance(tokens, bool) or not isinstance(tokens, int) or tokens < 1:
         raise not_allowed("max_tokens", "a positive integer", tokens)
-    names = ("tags", "type", "since", "until", "as_of", "project", "scope", "metadata")
-    filters = {name: given.pop(name) for name in names if name in given}
+    filters = {name: given.pop(name) for name in FILTERS if name in given}
     found: RecallResult = await call.run(recall, given | {"filters": filters})
     hits = [with_around(as_json(hit_info(call.services, hit))) for hit in found.hits]
     kept = fitting(hits, min(tokens, MAX_TOKENS))

@@ -1,0 +1,164 @@
+"""Every interface offers every filter under the same name, and passes it on unchanged."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import fields, replace
+from datetime import UTC, datetime
+from typing import Any
+from urllib.parse import urlencode
+
+import pytest
+
+import mnemesh
+from node.cli.maps import memory_map
+from node.search import recall as searching
+from node.search.mesh.filter_pairs import read_filters, write_filters
+from node.search.operations.recall import HitFilters, OwnFilters
+from ops.clients import typescript
+from storage.filters import NO_FILTERS, Filters, arguments
+from storage.rows.memory import memory_lists
+from tests.postgres.cli.test_cli_node import done
+from tests.support.a2a_calls import task
+from tests.support.mcp_calls import tool
+from tests.support.port import Port, port
+from tests.support.services import Edge, edge, served
+
+__all__ = ["edge", "port", "served"]
+
+pytestmark = pytest.mark.postgres
+
+NAMES = [field.name for field in fields(HitFilters)]
+OWN_NAMES = [field.name for field in fields(OwnFilters)]
+EXAMPLES: dict[str, Any] = {
+    "agent": "default",
+    "project": "kitchen",
+    "kind": "cell",
+    "type": "decision",
+    "tags": "ops",
+    "who": "eve",
+    "since": datetime(2024, 1, 1, tzinfo=UTC),
+    "until": datetime(2024, 3, 1, tzinfo=UTC),
+    "as_of": datetime(2024, 2, 1, tzinfo=UTC),
+    "importance_min": 0.25,
+    "pinned": True,
+    "visibility": "global",
+    "scope": "trial",
+    "source_type": "file",
+    "source_id": "a.md",
+    "sequence": "talk",
+    "metadata": {"year": {"$gte": 2024}},
+}
+AS_JSON = json.loads(json.dumps(EXAMPLES, default=datetime.isoformat))
+AS_TEXT = {
+    name: each if isinstance(each, str) else json.dumps(each) for name, each in AS_JSON.items()
+}
+CALLERS_PLACE = {"repository", "unassigned"}
+"""Fields of `Filters` that say where the caller works. A request has them beside its filters."""
+
+
+def flag(name: str) -> str:
+    """`--agent` names the agent that a command acts for, so that filter has another flag."""
+    return "--about" if name == "agent" else f"--{name.replace('_', '-')}"
+
+
+def options(names: list[str]) -> list[str]:
+    return [
+        flag(name) if EXAMPLES[name] is True else f"{flag(name)}={AS_TEXT[name]}" for name in names
+    ]
+
+
+@pytest.fixture
+def received(monkeypatch) -> list[Filters]:
+    """The filters that reach a search, or the SQL of a list."""
+    seen: list[Filters] = []
+    recall = searching.recall
+
+    async def watched_recall(context: Any, query: Any, **more: Any) -> Any:
+        seen.append(query.filters)
+        return await recall(context, query, **more)
+
+    def watched_arguments(filters: Filters) -> dict[str, Any]:
+        seen.append(filters)
+        return arguments(filters)
+
+    monkeypatch.setattr(searching, "recall", watched_recall)
+    monkeypatch.setattr(memory_lists, "arguments", watched_arguments)
+    return seen
+
+
+@pytest.fixture
+async def expected(served: Edge, received: list[Filters]) -> Filters:
+    """What a recall over HTTP makes of the examples."""
+    await done(served, "project", "create", "kitchen", "--share")
+    answer = await served.post(
+        "/api/memory/recall", {"query": "soup", "filters": AS_JSON, "reach": "local"}
+    )
+    assert answer.status_code == 200, answer.text
+    filters = received[-1]
+    received.clear()
+    return filters
+
+
+async def test_the_examples_set_every_filter(expected: Filters) -> None:
+    assert set(EXAMPLES) == set(NAMES)
+    names = [field.name for field in fields(Filters)]
+    unset = {name for name in names if getattr(expected, name) == getattr(NO_FILTERS, name)}
+    assert unset == CALLERS_PLACE
+
+
+@pytest.mark.slow
+async def test_every_interface_passes_on_every_filter(
+    served: Edge, port: Port, expected: Filters, received: list[Filters]
+) -> None:
+    body = {"query": "soup", "filters": AS_JSON}
+    filters = mnemesh.filters(**EXAMPLES)
+    async with port.client() as client:
+        calls = {
+            "HTTP search": lambda: served.get(f"/api/memory/search?q=soup&{urlencode(AS_TEXT)}"),
+            "HTTP list": lambda: served.get(f"/api/memories?{urlencode(AS_TEXT)}"),
+            "HTTP context": lambda: served.post("/api/context", body),
+            "A2A recall": lambda: task(served, "recall", body),
+            "MCP recall": lambda: tool(served, "recall", {"query": "soup", **AS_JSON}),
+            "MCP list": lambda: tool(served, "list_memories", AS_JSON),
+            "Python recall": lambda: client.recall("soup", filters=filters),
+            "Python list": lambda: client.list(filters),
+            "Python context": lambda: client.context("soup", filters=filters),
+            "Python api": lambda: client.api.list(**EXAMPLES),
+            "CLI recall": lambda: done(served, "recall", "soup", *options(NAMES)),
+            "CLI list": lambda: done(served, "list", *options(NAMES)),
+            "CLI context": lambda: done(served, "context", "soup", *options(NAMES)),
+        }
+        for interface, call in calls.items():
+            received.clear()
+            answer = await call()
+            assert expected in received, (interface, answer)
+
+
+async def test_other_nodes_get_every_filter(expected: Filters) -> None:
+    """They answer with the shared memories of one project, and so need neither condition."""
+    sent = replace(expected.ending_at_as_of(), projects=frozenset(), visibility=None)
+    assert read_filters(write_filters(expected)) == sent
+
+
+@pytest.mark.parametrize("command", ["delete", "forget"])
+async def test_a_deletion_takes_every_filter_for_own_memories(
+    served: Edge, expected: Filters, received: list[Filters], command: str
+) -> None:
+    await done(served, command, "--dry-run", *options(OWN_NAMES))
+    assert received == [replace(expected, agents=frozenset(), kinds=frozenset(), as_of=None)]
+
+
+def test_the_map_has_every_filter_for_own_memories() -> None:
+    flags = {each for option in memory_map.params for each in option.opts}
+    assert flags >= set(map(flag, OWN_NAMES))
+
+
+@pytest.mark.slow
+def test_typescript_declares_every_filter() -> None:
+    source = typescript.sources()["types.ts"]
+    wanted = {"HitFilters": NAMES, "ListFields": NAMES, "OwnFilters": OWN_NAMES}
+    for interface, names in wanted.items():
+        (members,) = re.findall(rf"^export interface {interface} {{(.*?)^}}", source, re.M | re.S)
+        assert set(re.findall(r"^  (\w+)\?:", members, re.M)) >= set(names), interface

@@ -180,8 +180,9 @@ def import_files(
       .json                      per memory or message of an export
       .chat                      per line: `[2026-08-01 12:00] ann: text`
 
-    Exports of ChatGPT, Claude, Slack, WhatsApp and other chat applications, of mem0 and of the MCP
-    memory server, and transcripts of Claude Code and Codex are recognised by their content.
+    Exports of ChatGPT, Claude, Open WebUI, Slack, WhatsApp and other chat applications, of mem0 and
+    of the MCP memory server, and transcripts of Claude Code and Codex are recognised by their
+    content. A daily note such as 2026-08-01.md gets the date in its name.
 
     The report lists what was guessed or left out. An item with an error is listed with its file
     and line, and the others are stored.

@@ -11,15 +11,17 @@ import json
 import os
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cache, partial
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 from unicodedata import is_normalized
 
 from node.importing.fitting import fitted
+from node.importing.note_dates import orders_in_folder
+from node.importing.notes import EMPTY_NOTE, read_note
 from node.importing.origins import Origin, label, readable
 from node.importing.parsers.formats import BY_SUFFIX, FORMATS, FileFormat
 from node.importing.parsers.piece import Fault, Piece, Skipped, SourceFile, add_note
@@ -97,6 +99,8 @@ class Findings:
     """The trails of the files that were read without an error."""
     identities: dict[int, int] = field(default_factory=dict)
     """Hashes of the source ids that records gave themselves, and of their texts."""
+    date_orders: Callable[[Path], set[str]] = field(default_factory=lambda: cache(orders_in_folder))
+    """`orders_in_folder`, which lists each folder at most once in an import."""
 
     def note(self, text: str, place: str, count: int = 1) -> None:
         add_note(self.notes, text, place, count, MAX_NOTES)
@@ -129,7 +133,7 @@ class _Reading:
         return FORMATS[given] if given else BY_SUFFIX.get(file.suffix.lower())
 
     def named_file(self, file: Path, origin: Origin | None) -> Iterator[Entry]:
-        """Unlike a file in a folder, one that the user named is never just skipped."""
+        """Unlike a file in a folder, one that the user named is skipped only as an empty note."""
         format_ = self._format(file)
         if format_ is None and file.suffix.lower() in _TEXT_IF_NAMED:
             format_ = FORMATS["text"]
@@ -139,9 +143,10 @@ class _Reading:
             yield ImportFault(readable(file.name), f"{_why_skipped(file)}{hint}")
             return
         for entry in self._file(file, file.name, format_, origin):
-            yield (
-                ImportFault(entry.place, entry.reason) if isinstance(entry, SkippedFile) else entry
-            )
+            if isinstance(entry, SkippedFile) and entry.reason != EMPTY_NOTE:
+                yield ImportFault(entry.place, entry.reason)
+            else:
+                yield entry
 
     def folder(self, source: Path, inside: str = "") -> Iterator[Entry]:
         root, folder = source.resolve(), source / inside
@@ -185,8 +190,13 @@ class _Reading:
             share=options.share,
         )
         origin = origin or Origin.of(path)
-        sources, is_empty, is_complete = _Sources(origin, name), True, True
-        for each in format_.read(file):
+        sources = _Sources(origin, name)
+        results = format_.read(file)
+        if format_.is_for_notes:
+            results = read_note(results, file, self.findings.date_orders)
+        is_empty = True
+        is_complete = True
+        for each in results:
             is_empty = False
             found = (_fault(each, file) or each) if isinstance(each, Piece) else each
             if isinstance(found, Piece):
@@ -200,7 +210,8 @@ class _Reading:
                         body["file_tags"] = tags
                     yield ImportItem(f"{name}{part.at}", body, origin.trail)
                 continue
-            is_complete = False
+            if found != Skipped(EMPTY_NOTE):  # `--sync` deletes what an emptied note once had
+                is_complete = False
             if isinstance(found, Skipped):
                 yield SkippedFile(name, found.reason)
             else:

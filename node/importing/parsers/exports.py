@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import IO, Any, Final
 
 from node.importing.parsers import mcp_memory, message_list, meta, slack, telegram
-from node.importing.parsers.assistants import chatgpt, claude, gemini, grok
+from node.importing.parsers.assistants import chatgpt, claude, gemini, grok, open_webui
 from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
 from node.text_files import MIB, TextError, check_depth, parse_json, too_large
 
@@ -21,6 +21,7 @@ EXPORTS: Final = (
     claude.READER,
     gemini.READER,
     grok.READER,
+    open_webui.READER,
     telegram.READER,
     slack.READER,
     meta.READER,  # Messenger and Instagram
@@ -37,7 +38,9 @@ def read_file(file: SourceFile) -> Iterator[ReadResult]:
     if file.path.stat().st_size > MAX_BYTES:
         yield from _read_large(file)
     else:
-        yield from read_value(parse_json(file.read(MAX_BYTES)), file)
+        value = parse_json(file.read(MAX_BYTES))
+        file.has_several_users = isinstance(value, list) and open_webui.has_several_users(value)
+        yield from read_value(value, file)
 
 
 def read_value(value: Any, file: SourceFile) -> Iterator[ReadResult]:
@@ -58,8 +61,13 @@ def read_value(value: Any, file: SourceFile) -> Iterator[ReadResult]:
 
 
 def _read_large(file: SourceFile) -> Iterator[ReadResult]:
+    are_users_known = False
     with file.open() as stream:
         for number, element in enumerate(_elements(stream), 1):
+            if not are_users_known and open_webui.fits(element):
+                with file.open() as whole_list:
+                    file.has_several_users = open_webui.has_several_users(_elements(whole_list))
+                are_users_known = True
             for found in read_value([element], file):
                 if not isinstance(found, Skipped):
                     yield replace(found, at=f"[{number}]{found.at}")

@@ -37,6 +37,7 @@ class FileFormat:
 
     module: str  # in this package
     suffixes: tuple[str, ...]
+    is_for_notes: bool = False  # see `node/importing/notes.py`
 
     @property
     def is_text(self) -> bool:
@@ -88,9 +89,9 @@ def _not_text(path: Path) -> str | None:
 
 
 FORMATS: Final = {
-    "markdown": FileFormat("markdown", (".md", ".markdown")),
-    "text": FileFormat("plain_text", (".txt",)),
-    "rst": FileFormat("restructured_text", (".rst",)),
+    "markdown": FileFormat("markdown", (".md", ".markdown"), is_for_notes=True),
+    "text": FileFormat("plain_text", (".txt",), is_for_notes=True),
+    "rst": FileFormat("restructured_text", (".rst",), is_for_notes=True),
     "html": FileFormat("web_page", (".html", ".htm", ".xhtml")),
     "notebook": FileFormat("notebook", (".ipynb",)),
     "jsonl": FileFormat("json_lines", (".jsonl", ".ndjson")),

@@ -63,6 +63,8 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     titles = (front.title,) if front.title else ()
     is_untitled = not titles and not has_title(parts)
     properties = front.searchable if parts else ""
+    # `searchable` lacks long values, so long front matter may still say something.
+    is_boilerplate = not parts and not front.searchable and len(front.source) < MAX_TITLE
     if not parts and front.source:  # a note with properties only
         parts = [block_of(2, front.source.split("\n"))]
     sections = _raw_sections(text, parts)
@@ -70,7 +72,14 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     for piece in split(parts, titles):
         raw = sections.pop(starts[bisect_right(starts, int(piece.at[1:])) - 1], None)
         whole, properties = f"{piece.text}\n\n{properties}" if properties else None, ""
-        yield replace(piece, fields=front.fields, is_untitled=is_untitled, whole=whole, raw=raw)
+        yield replace(
+            piece,
+            fields=front.fields,
+            is_untitled=is_untitled,
+            is_boilerplate=is_boilerplate,
+            whole=whole,
+            raw=raw,
+        )
 
 
 def _raw_sections(text: str, parts: Sequence[Heading | Block]) -> dict[int, str]:

@@ -57,6 +57,7 @@ class Piece:
     key: str | None = None  # its id in the file or conversation; defaults to titles, then text
     is_untitled: bool = False  # the file name serves as its title
     is_section: bool = False  # of a document, so it may be divided further
+    is_boilerplate: bool = False  # it is only front matter such as a title, tags, ids and dates
     is_message: bool = False  # its type defaults to `turn`
     other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
     whole: str | None = None  # stored instead of `text`, which still identifies it
@@ -94,6 +95,7 @@ class SourceFile:
     header_row: int | None = None  # from `--header-row`; 0 means that tables have no header
     projects: Collection[str] = ()  # names and ids of the node's projects
     share: bool = False  # from `--share`
+    has_several_users: bool = False  # so each conversation must stay with its own user
     notes: dict[str, tuple[str, int]] = field(default_factory=dict)  # first location and count
 
     def note(self, text: str, at: str = "", count: int = 1) -> None:

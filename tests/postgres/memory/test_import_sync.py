@@ -122,3 +122,17 @@ async def test_a_row_is_recognised_under_the_id_that_its_column_once_gave_it(ser
     report = await done(served, "import", write(tmp_path / "now", {"a.csv": table}))
     assert (report["stored"], report["updated"]) == (1, 1)
     assert await last_words(served) == ["figs", "pears", "plums"]
+
+
+async def test_a_later_import_dates_a_note_and_a_sync_deletes_an_emptied_one(
+    served: Edge, tmp_path: Path
+) -> None:
+    notes = write(tmp_path / "notes", {"05-03-2024.md": "- kept", "2024-03-06.md": "- emptied"})
+    await done(served, "import", notes)
+    undated, _ = await stored(served)
+    write(tmp_path / "notes", {"2024-03-06.md": "-"})
+    await done(served, "import", notes, "--date-order", "dmy", "--sync", "--yes")
+    (dated,) = await stored(served)
+    assert dated["id"] == undated["id"]
+    assert dated["created_at"] < undated["created_at"]
+    assert str(dated["created_at"].date()) == "2024-03-05"

@@ -16,6 +16,7 @@ from mcp.shared.exceptions import MCPError
 
 from erasure import driver
 from node.mcp.catalog import TOOLS
+from tests.postgres.recall.test_filter_interfaces import AS_JSON as FILTER_EXAMPLES
 from tests.support.mcp_calls import over_http, over_stdio, tool
 from tests.support.services import Edge, edge, served
 
@@ -166,6 +167,7 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
     slot = {"operation": "set_claim_value", "payload": claim, "agent_id": "ann"}
     assert (await edge.post("/api/ontology/operations/apply", slot)).is_success
     examples |= {"id": stored["id"], "ids": [stored["id"]]}
+    examples = FILTER_EXAMPLES | examples
     for each in TOOLS:
         given = {name: examples[name] for name in each.fields if name != "cursor"}
         answer = await tool(edge, each.name, given, place=place)

@@ -5,9 +5,9 @@ starts with the full key. Fields made by `_hot` may change while the node runs; 
 `_cold` need a restart. What all nodes must agree on (cost constants, frame size, encodings) is in
 code. `ops/dev reference` copies the comment of each field into the example file and the manual.
 
-Each message that carries it is a copy, with a hop header that each sender rewrites. A node wants
-(replicates) a memory whose affinity reaches `tau`, which is set, or measured on the node's own
-vectors. Exploration sends copies to peers regardless of their interests.
+Each message that carries a memory is a copy, with a hop header that each sender rewrites. A node
+wants (replicates) a memory whose affinity reaches `tau`, which is set, or measured on the node's
+own vectors. Exploration sends copies to peers regardless of their interests.
 """
 
 from __future__ import annotations
@@ -67,7 +67,8 @@ class RepairSettings(_Checked):
     """Pulling of tombstones and missed diffs."""
 
     SECTION: ClassVar[str] = "gossip.repair"
-    # interval for asking a peer for missed memories, +-20 %
+    # The node asks a peer for missed memories and deletions at this interval in seconds, give or
+    # take 20%.
     period_s: float = _hot(30.0, above=0, high=3_600)
 
 
@@ -76,9 +77,11 @@ class AckSettings(_Checked):
     """Retries of walk copies."""
 
     SECTION: ClassVar[str] = "gossip.ack"
-    # minimum wait for a copy to be acknowledged; longer on slow links
+    # The node waits at least this many seconds for a peer to acknowledge a copy, and longer on slow
+    # links.
     timeout_s: float = _hot(2.0, above=0, high=60)
-    retries: int = _hot(2, 0, 10)  # resends of an unacknowledged copy, 0 to 10
+    # A copy that is not acknowledged gets this many resends (0 to 10).
+    retries: int = _hot(2, 0, 10)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,8 +89,11 @@ class OutboxSettings(_Checked):
     """Back-off of outbox rows without an answer: doubled from `retry_min_s`, +-20 %."""
 
     SECTION: ClassVar[str] = "gossip.outbox"
-    retry_min_s: float = _hot(0.5, above=0, high=300)  # initial delay; doubles with each attempt
-    retry_max_s: float = _hot(300.0, above=0, high=3_600)  # maximum delay
+    # The outbox first resends a message after this many seconds, and doubles the delay with each
+    # attempt.
+    retry_min_s: float = _hot(0.5, above=0, high=300)
+    # The outbox waits at most this many seconds between two attempts.
+    retry_max_s: float = _hot(300.0, above=0, high=3_600)
 
     def __post_init__(self) -> None:
         _Checked.__post_init__(self)
@@ -102,11 +108,14 @@ class QuarantineSettings(_Checked):
     """When a node that may have missed deletions stops sending content, and when it resumes."""
 
     SECTION: ClassVar[str] = "gossip.quarantine"
-    down_s: float = _hot(60.0, above=0, high=DAY_S)  # starts after the node was down this long
-    # starts after this long without deletions from any peer
+    # Quarantine starts if the node was down for this many seconds.
+    down_s: float = _hot(60.0, above=0, high=DAY_S)
+    # Quarantine starts if the node could not check any peer for deletions for this many seconds.
     sync_s: float = _hot(300.0, above=0, high=DAY_S)
-    jump_s: float = _hot(5.0, above=0, high=DAY_S)  # starts after a clock jump of this size
-    # peers to get deletions from before it ends, 1 to 64; all if there are fewer
+    # Quarantine starts if the clock jumps by this many seconds.
+    jump_s: float = _hot(5.0, above=0, high=DAY_S)
+    # Quarantine ends once the node has the deletions of this many peers (1 to 64), or of all peers
+    # if there are fewer.
     peers: int = _hot(3, 1, 64)
 
 
@@ -115,17 +124,23 @@ class LimitSettings(_Checked):
     """Rate limits of peers and of local agents."""
 
     SECTION: ClassVar[str] = "gossip.limits"
-    peer_diffs_per_s: int = _hot(5_000, 1, 100_000)  # copies from one peer
-    peer_diffs_burst: int = _hot(5_000, 1, 1_000_000)  # burst of copies from one peer
-    peer_bytes_per_s: int = _hot(1 << 20, 1 << 16, 1 << 32)  # bytes from one peer, at least 65536
-    agent_diffs_per_s: int = _hot(5_000, 1, 100_000)  # announcements by one local agent
-    # energy units for the walks of one local agent
+    # One peer may send this many copies per second.
+    peer_diffs_per_s: int = _hot(5_000, 1, 100_000)
+    # One peer may send this many copies in a burst.
+    peer_diffs_burst: int = _hot(5_000, 1, 1_000_000)
+    # One peer may send this many bytes per second (at least 65536).
+    peer_bytes_per_s: int = _hot(1 << 20, 1 << 16, 1 << 32)
+    # One agent of this node may announce this many memories per second.
+    agent_diffs_per_s: int = _hot(5_000, 1, 100_000)
+    # The walks of one agent of this node may spend this many units of energy per minute.
     agent_energy_per_min: int = _hot(20_000_000, 16, 1_000_000_000)
-    profiles_per_min: int = _hot(12, 1, 60)  # interest profiles from one peer, per project
-    repair_per_min: int = _hot(30, 1, 6_000)  # requests for missed memories per link and project
-    # deletions that one peer pushes; excess is delayed, never refused
+    # One peer may send this many interest profiles per minute for each project.
+    profiles_per_min: int = _hot(12, 1, 60)
+    # One peer may ask for missed memories this many times per minute for each project.
+    repair_per_min: int = _hot(30, 1, 6_000)
+    # One peer may push this many deletions per second. Further ones are delayed, but never refused.
     tombstones_per_s: int = _hot(200, 1, 100_000)
-    # links between other members through this node; 0 relays none
+    # The node relays up to this many links between other members, so 0 turns relaying off.
     relayed_links: int = _hot(512, 0, 65_536)
 
 
@@ -134,7 +149,7 @@ class HlcSettings(_Checked):
     """Tolerance for hybrid logical clocks (HLC) that lag; `clock.DRIFT_MS` limits a lead."""
 
     SECTION: ClassVar[str] = "gossip.hlc"
-    # clock skew allowance added to a diff's expiry, at most 60
+    # A diff expires this many seconds late, to allow for clocks that differ (at most 60).
     drift_s: float = _cold(5.0, above=0, high=60)
 
 
@@ -143,15 +158,17 @@ class MembershipSettings(_Checked):
     """How many members have a standing link, and when a silent one becomes suspect and dead."""
 
     SECTION: ClassVar[str] = "gossip.membership"
-    # lan or wan; wan sets the values below to 5, 15 and 45 s
+    # The timeouts suit a local network (`lan`) or slow links (`wan`). With `wan`, the defaults of
+    # `ping_s`, `suspect_s` and `dead_s` are 5, 15 and 45 seconds.
     preset: Literal["lan", "wan"] = _cold("lan")
-    # interval between pings, each to the link that has been silent longest
+    # At this interval in seconds, the node pings the peer that has been silent longest.
     ping_s: float = _cold(1.0, above=0, high=60)
-    # silence, despite a ping, after which a peer is suspect
+    # A peer becomes suspect when it stays silent for this many seconds despite a ping.
     suspect_s: float = _cold(3.0, above=0, high=600)
-    # time after which a suspect that cannot be reached is dead
+    # A suspect peer that cannot be reached counts as dead after this many seconds.
     dead_s: float = _cold(12.0, above=0, high=3_600)
-    # standing links in a project, 2 to 1000; other members are dialled on demand
+    # The node keeps about this many links open in a project (2 to 1000), and dials other members on
+    # demand.
     links: int = _cold(16, 2, 1_000)
 
     def __post_init__(self) -> None:
@@ -189,43 +206,65 @@ class GossipSettings(_Checked):
     """The section `gossip` of the configuration."""
 
     SECTION: ClassVar[str] = "gossip"
-    name: str | None = _cold(None)  # shown by `mnemesh members`; null: the host name
-    listen: str | None = _cold(None)  # host:port for peers, usually port 3851; null: none
-    advertise: str | None = _cold(None)  # host:port that peers dial, if not `listen`
-    peers: tuple[str, ...] = _cold(())  # host:port list to connect to on startup
-    kappa: int = _hot(5, 1, 50)  # a new memory's energy per interested peer, 1 to 50
-    # share of the energy for copies to peers of unknown interests, 0 to 0.5
+    # The node appears in `mnemesh members` under this name, or with null under its host name.
+    name: str | None = _cold(None)
+    # The node accepts peers at this host:port, usually with port 3851. With null, it makes only
+    # outgoing connections.
+    listen: str | None = _cold(None)
+    # Peers dial this host:port to reach the node. Set it if it differs from `gossip.listen`.
+    advertise: str | None = _cold(None)
+    # The node connects to these peers, each written as host:port, when it starts.
+    peers: tuple[str, ...] = _cold(())
+    # The walk of a new memory gets this many units of energy for each interested peer (1 to 50).
+    kappa: int = _hot(5, 1, 50)
+    # A walk may spend this share of its energy on peers whose interests are unknown (0 to 0.5).
     eps: float = _hot(0.12, 0, 0.5)
-    fanout: int = _hot(6, 1, 24)  # copies forwarded per copy received
-    fanout_cap: int = _hot(24, 1, 24)  # most copies of one memory a node ever sends, 1 to 24
-    patience: int = _hot(16, 0, 16)  # uninterested peers in a row that may pass a copy on, 0 to 16
-    skip: int = _hot(32, 0, 32)  # peers a copy lists as already having it, 0 to 32
-    hop_max: int = _hot(64, 1, 64)  # maximum hops from the origin, 1 to 64
-    ttl_s: int = _hot(3_600, 1, DAY_S)  # age at which a walk ends, at most 86400
-    # copies per project up to which this node keeps every shared memory; beyond that, interests
-    # select. `mnemesh init` writes 20000
+    # The node forwards each copy that it receives to at most this many peers (1 to
+    # `gossip.fanout_cap`).
+    fanout: int = _hot(6, 1, 24)
+    # The node sends at most this many copies of one memory in total (1 to 24).
+    fanout_cap: int = _hot(24, 1, 24)
+    # A copy may pass through this many uninterested peers in a row (0 to 16).
+    patience: int = _hot(16, 0, 16)
+    # A copy lists up to this many peers that already have it, so that the walk skips them (0 to
+    # 32).
+    skip: int = _hot(32, 0, 32)
+    # A copy travels at most this many hops from its origin (1 to 64).
+    hop_max: int = _hot(64, 1, 64)
+    # A walk ends after this many seconds (1 to 86400).
+    ttl_s: int = _hot(3_600, 1, DAY_S)
+    # The node keeps every shared memory of a project until it has this many copies, and then takes
+    # only those that match its interests. `mnemesh init` writes 20000.
     keep_all: int = _hot(0, 0, 100_000_000)
-    # copies of each shared memory that this node gives to members, 0 to 8, even if they do not want
-    # it. `mnemesh init` writes 2
+    # The node gives each memory that it shares to this many peers, even if they do not want it (0
+    # to 8). `mnemesh init` writes 2.
     min_copies: int = _hot(0, 0, 8)
-    # minimum cosine similarity to want a memory, -1 to 1; null or auto: measured for the model
+    # The node wants a memory whose cosine similarity to its interests reaches this value (-1 to 1).
+    # With null or `auto`, the threshold is measured for the embedding model.
     tau: float | None = _hot(None)
-    # lower bound of an automatic `tau`; null or auto: none for a calibrated model, 0.30 for
-    # precomputed vectors
+    # A measured `gossip.tau` never falls below this cosine similarity. With null or `auto`, the
+    # floor is 0.30 for precomputed vectors, and a calibrated model has none.
     tau_floor: float | None = _hot(None)
-    relay_cache_s: int = _hot(600, 0, DAY_S)  # how long copies are kept for forwarding
-    relay_cache_mib: int = _hot(64, 0, 65_536)  # RAM for these copies
+    # The node caches a copy for this many seconds in order to forward it.
+    relay_cache_s: int = _hot(600, 0, DAY_S)
+    # The copies that are cached for forwarding may take this many MiB of RAM.
+    relay_cache_mib: int = _hot(64, 0, 65_536)
+    # Repair fetches what walks have missed.
     repair: RepairSettings = field(default_factory=RepairSettings, metadata={"hot": True})
+    # Peers acknowledge each copy that they receive.
     ack: AckSettings = field(default_factory=AckSettings, metadata={"hot": True})
-    # retries of deletions and documents
+    # The outbox resends deletions and signed documents until a peer acknowledges them.
     outbox: OutboxSettings = field(default_factory=OutboxSettings, metadata={"hot": True})
-    # the node sends no memories until it has all deletions
+    # A node that may have missed deletions is in quarantine, and sends no memories until it has
+    # caught up.
     quarantine: QuarantineSettings = field(
         default_factory=QuarantineSettings, metadata={"hot": True}
     )
-    # excess is delayed or refused
+    # Traffic above one of the `limits` is delayed or refused.
     limits: LimitSettings = field(default_factory=LimitSettings, metadata={"hot": True})
+    # Each diff has a timestamp from a hybrid logical clock (`hlc`).
     hlc: HlcSettings = field(default_factory=HlcSettings, metadata={"hot": False})
+    # The keys under `membership` decide when a silent peer counts as dead.
     membership: MembershipSettings = field(
         default_factory=MembershipSettings, metadata={"hot": False}
     )

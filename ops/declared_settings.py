@@ -21,12 +21,12 @@ from node.config.sections import RateLimit
 from node.config.units import format_duration, format_size, quantity_of
 
 HEADER: Final = """\
-# Every agent.yaml key with its default. All keys are optional; copy only those you change.
+# This file has every key of agent.yaml with its default. Copy only the keys that you change.
 #
-# Durations: 30d, 6h, 15m, 10s, 500ms, 6y, always with a unit. Sizes: 512KiB, 1MiB, or bytes.
-# Keys that end in _s, _h, _d, _days or _mib are plain numbers in that unit.
-# [hot]  applied by SIGHUP or `mnemesh reload`; a file with an error changes nothing.
-# [cold] needs a restart; a reload lists the changed key.
+# A duration always has a unit, as in 30d, 6h, 15m, 10s, 500ms or 6y. A size is written as 512KiB,
+# 1MiB or a number of bytes. A key that ends in a unit, such as _s or _mib, takes a plain number.
+# SIGHUP or `mnemesh reload` applies the [hot] keys; a file with an error changes nothing.
+# A [cold] key needs a restart, and a reload lists it if it has changed.
 # A mark after a section applies to all of its keys.
 # MNEMESH_PORT, MNEMESH_HOST, MNEMESH_BIND, MNEMESH_AGENT_ID (agent.name) and MNEMESH_DSN override
 # this file.

@@ -126,41 +126,63 @@ def _gossip(raw: object) -> GossipSettings:
 class Config(Section):
     """The whole configuration."""
 
-    version: Literal[1] = 1  # version of this file format; other values are rejected
-    # name of this format
+    # The file has this version of the format, and the node rejects any other.
+    version: Literal[1] = 1
+    # The file's format has this name, and the node rejects any other.
     schema_: Literal["mnemesh/v1"] = Field(default="mnemesh/v1", alias="schema")
+    # Every node has one agent of its own.
     agent: AgentSection = AgentSection()
+    # The node serves its HTTP API and its web page at one address.
     network: NetworkSection = NetworkSection()
-    # the unix socket .daemon/agent.sock always exists
+    # The agent port is the binary API that the Python client uses. Its Unix socket,
+    # `.daemon/agent.sock`, always exists.
     agent_port: AgentPortSection = AgentPortSection()
+    # The node stores its data in PostgreSQL.
     database: DatabaseSection = DatabaseSection()
-    # processes that answer reads and pass writes to the active node
+    # Readers are additional processes that answer reads and pass writes to the active node.
     readers: ReadersSection = ReadersSection()
+    # Eviction removes memories from RAM. They stay in the database, and recalls still find them.
     eviction: Hot[EvictionSection] = EvictionSection()
-    # a new memory is sent from peer to peer (a walk); each copy costs energy, which limits the
-    # number of copies
+    # A new memory is forwarded from peer to peer, which is called a walk. Each copy is paid from
+    # the walk's budget of energy, which limits the number of copies.
     gossip: Annotated[InstanceOf[GossipSettings], BeforeValidator(_gossip)] = GossipSettings()
-    erasure: ErasureSection = ErasureSection()  # a running erasure keeps the values it started with
-    backup: BackupSection = BackupSection()  # see docs/backup.md
+    # An erasure deletes data on every node and signs a certificate. A running erasure keeps the
+    # values that it started with.
+    erasure: ErasureSection = ErasureSection()
+    # A keyring encrypts backups, so that erasures reach them too (see docs/backup.md).
+    backup: BackupSection = BackupSection()
+    # The node authenticates its callers and limits their rates (see docs/security.md).
     auth: AuthSection = AuthSection()
+    # You can declare agents in this file instead of adding them with commands.
     agents: AgentsSection = AgentsSection()
+    # These keys apply to the text of every memory.
     content: ContentSection = ContentSection()
-    # writes over a quota are rejected; deleted memories count
+    # The node refuses a write that would exceed a quota. Deleted memories count until they are
+    # purged.
     quotas: Hot[QuotasSection] = QuotasSection()
-    # change the model with `mnemesh model use` or `mnemesh reembed`
+    # The embedding model turns texts into vectors. To change the model of a node that has memories,
+    # use `mnemesh model use` or `mnemesh reembed`.
     embedding: EmbeddingSection = EmbeddingSection()
+    # These keys decide where a recall searches and how it ranks its hits.
     search: Hot[SearchSection] = SearchSection()
-    # a cross-encoder that rescores the best hits; needs onnxruntime
+    # An optional cross-encoder rescores the best hits of a recall. It needs onnxruntime.
     reranker: RerankerSection = RerankerSection()
+    # The knowledge graph holds entities with their claims and links (see docs/knowledge.md).
     knowledge: Hot[KnowledgeSection] = KnowledgeSection()
-    # extracts facts and writes summaries; see docs/knowledge.md
+    # An optional language model extracts facts and writes summaries (see docs/knowledge.md).
     language_model: Hot[LanguageModelSection] = LanguageModelSection()
-    pipeline: Hot[PipelineSection] = PipelineSection()  # compares new memories with earlier ones
-    ask: Hot[AskSection] = AskSection()  # queries to other nodes in a project; see docs/security.md
-    # values out of range are clamped, with a warning
+    # The pipeline compares new memories with earlier ones, to find those that they replace.
+    pipeline: Hot[PipelineSection] = PipelineSection()
+    # A mesh recall sends its query to other members of the project (see docs/security.md).
+    ask: Hot[AskSection] = AskSection()
+    # Retention deletes rows whose time to live has ended. A duration or `batch_limit` that is out
+    # of range is clamped, with a warning.
     retention: Hot[RetentionSection] = RetentionSection()
-    log: LogSection = LogSection()  # JSON lines in the workspace's .daemon/logs, one file per day
-    telemetry: Hot[TelemetrySection] = TelemetrySection()  # stays on this node
+    # The node logs JSON lines to `.daemon/logs` in the workspace, with one file per day.
+    log: LogSection = LogSection()
+    # The node records its usage locally and sends none of it anywhere.
+    telemetry: Hot[TelemetrySection] = TelemetrySection()
+    # Other agents can call the node over the Agent2Agent (A2A) protocol.
     a2a: A2aSection = A2aSection()
 
     @model_validator(mode="before")

@@ -4,8 +4,8 @@ Unknown keys, wrong types and values out of range are errors that name the key. 
 milliseconds, sizes in bytes. `settings()` converts a section to the settings class of its layer;
 the section `gossip` is GossipSettings itself.
 
-The comment above or beside a field is written for users: `ops/dev reference` copies it into
-the example file and the manual.
+The comment above a field is written for users, as a whole sentence with its subject and unit:
+`ops/dev reference` copies it into the example file and the manual.
 """
 
 from __future__ import annotations
@@ -61,14 +61,18 @@ from storage.rows.knowledge.graph_walk import TraversalConfig
 class AgentSection(Section):
     """The node's own agent."""
 
-    name: LocalName = "default"  # agent used for local requests that name none
+    # A local request that names no agent acts as the agent with this name.
+    name: LocalName = "default"
 
 
 class TlsSection(Section):
     """The certificate of the HTTP API; both keys or none."""
 
-    certificate: Text | None = None  # PEM certificate chain, relative to the workspace
-    key: Text | None = None  # PEM private key, without a password
+    # The node serves HTTPS with the PEM certificate chain at this path, which is relative to the
+    # workspace.
+    certificate: Text | None = None
+    # The certificate's private key is in this PEM file, which must have no password.
+    key: Text | None = None
 
     @model_validator(mode="after")
     def _both(self) -> TlsSection:
@@ -80,14 +84,19 @@ class TlsSection(Section):
 class NetworkSection(Section):
     """Addresses of the HTTP API, and its transport security."""
 
-    # localhost: bind 127.0.0.1; tailscale: bind 0.0.0.0
+    # The HTTP API binds 127.0.0.1 in the mode `localhost`, and 0.0.0.0 in the mode `tailscale`.
     mode: Literal["localhost", "tailscale"] = "localhost"
-    host: Host = "127.0.0.1"  # address for clients on this machine
-    bind: Host | None = None  # address to bind, overriding `mode`
-    port: Annotated[int, Field(ge=0, le=65_535)] = 3850  # TCP port for HTTP; 0: any free port
-    tls: TlsSection = TlsSection()  # serves HTTPS; required for non-loopback addresses
-    behind_proxy: bool = False  # true: a reverse proxy terminates TLS, so none is needed here
-    # other web origins allowed to call the API: https://host:port
+    # Clients on this machine connect to this address when the HTTP API binds more than loopback.
+    host: Host = "127.0.0.1"
+    # The HTTP API binds this address. With null, `network.mode` chooses the address.
+    bind: Host | None = None
+    # The HTTP API listens on this TCP port, or on any free port if the value is 0.
+    port: Annotated[int, Field(ge=0, le=65_535)] = 3850
+    # An address other than loopback needs HTTPS, unless `network.behind_proxy` is true.
+    tls: TlsSection = TlsSection()
+    # If true, the node relies on a reverse proxy for TLS and needs no certificate of its own.
+    behind_proxy: bool = False
+    # Web pages from these other origins, written as `https://host:port`, may call the API.
     origins: Annotated[tuple[Origin, ...], BeforeValidator(as_tuple)] = ()
 
     @property
@@ -115,8 +124,11 @@ def _host_and_port(value: str | None) -> str | None:
 class AgentPortSection(Section):
     """The agent port, the binary API for agents; its unix socket in the workspace always exists."""
 
-    listen: Text | None = None  # host:port for agents on other machines, over TLS
-    connections: Annotated[int, Field(ge=1, le=4096)] = 256  # concurrent connections, 1 to 4096
+    # Agents on other machines connect to this host:port over TLS. With null, there is only the Unix
+    # socket.
+    listen: Text | None = None
+    # The agent port accepts this many connections at a time (1 to 4096).
+    connections: Annotated[int, Field(ge=1, le=4096)] = 256
 
     @field_validator("listen")
     @classmethod
@@ -136,29 +148,33 @@ class AgentPortSection(Section):
 class DatabaseSection(Section):
     """The PostgreSQL server."""
 
-    # null: embedded PostgreSQL; else postgresql://user@host/name. host1,host2: uses the writable
-    # one; poolers must run in session mode
+    # The node connects to this database, written as `postgresql://user@host/name`, or with null
+    # runs its embedded PostgreSQL. Of several hosts (`host1,host2`), it uses the one that accepts
+    # writes. A pooler must run in session mode.
     dsn: Dsn | None = None
-    # with a cluster key: how long a standby waits for a silent node; 1s to 10m. Raise it if commits
-    # or the node can stall for that long
+    # A standby waits this long for a silent active node before it takes over (1s to 10m). The lease
+    # applies only with a cluster key. Raise it if commits or the node can stall for that long.
     lease: Annotated[Duration, Field(ge=1_000, le=600_000)] = 3_000
 
 
 class ReadersSection(Section):
     """Processes that answer recalls and reads, and pass writes to the active node."""
 
-    # readers that the node starts beside itself, 0 to 64; each has its own indexes and 7 database
-    # connections (MNEMESH_READERS)
+    # The node starts this many readers beside itself (0 to 64), each with its own indexes and 7
+    # database connections. MNEMESH_READERS overrides the value.
     count: Annotated[int, Field(ge=0, le=64)] = 0
-    # how long a reader answers without the primary database, and so the longest that a deletion
-    # waits for a paused or killed one; 1s to 10m
+    # A reader goes on answering for this long without the primary database (1s to 10m). A deletion
+    # therefore waits up to this long for a reader that was paused or killed.
     lease: Annotated[Duration, Field(ge=1_000, le=600_000)] = 10_000
-    # DSN of the one server that a reader queries; null: the primary (MNEMESH_REPLICA_DSN)
+    # A reader queries the single server with this DSN, or with null the primary.
+    # MNEMESH_REPLICA_DSN overrides the value.
     replica: Dsn | None = None
-    # host:port for the requests of readers, over TLS; opened once there is a reader. null: the
-    # address of the HTTP API, with any free port
+    # Once there is a reader, the active node takes its requests at this host:port, over TLS. With
+    # null, the node uses the address of the HTTP API and any free port.
     listen: Text | None = None
-    advertise: Text | None = None  # host:port at which readers reach it, if that is another
+    # Readers dial this host:port to reach the active node. Set it if it differs from
+    # `readers.listen`.
+    advertise: Text | None = None
 
     @field_validator("listen", "advertise")
     @classmethod
@@ -169,10 +185,11 @@ class ReadersSection(Section):
 class EvictionSection(Section):
     """Limits of the hot graph (the in-memory vector index); evicted memories stay in PostgreSQL."""
 
-    # memories in RAM, 1 to 100000000, or a size such as 4GiB; 2.5 KB each at 256 dimensions
+    # The node keeps at most this many memories in RAM (1 to 100000000), or as many as fit in a size
+    # such as 4GiB. A memory takes 2.5 KB at 256 dimensions.
     ceiling: Ceiling = 1_000_000
-    # evict memories not recalled for this long; null: off. `mnemesh init` writes 7d. Also named
-    # `cell_idle_eviction`
+    # A memory leaves RAM when it has not been recalled for this long; null turns that off. `mnemesh
+    # init` writes 7d. The key is also named `cell_idle_eviction`.
     idle: PositiveDuration | None = None
 
     def settings(self, index: IndexChoice = "auto") -> HotSettings:
@@ -187,9 +204,11 @@ class EvictionSection(Section):
 class BackupSection(Section):
     """Encrypted backups."""
 
-    # file with the keys of encrypted backups, outside the workspace; none gives it up
+    # The node keeps the keys of its encrypted backups in this file, which needs an absolute path
+    # outside the workspace. With null, backups are not encrypted. The value `none` lets a node
+    # start without the keyring that it has used so far.
     keyring: Text | None = None
-    # how long your copies and snapshots of the keyring are kept, 0d to 10y
+    # You declare that your copies and snapshots of the keyring are kept for this long (0d to 10y).
     keyring_copies: Duration | None = None
 
     @field_validator("keyring")
@@ -222,25 +241,38 @@ _BackupWindow: TypeAlias = Annotated[int | Literal["auto"], BeforeValidator(_bac
 class ErasureSection(Section):
     """Erasures; ErasureSettings checks the ranges."""
 
-    batch_rows: Hot[int] = 500  # rows per transaction, 1 to 10000
-    # overwrite only erased vectors, or rebuild the hot graph
+    # An erasure deletes this many rows in each transaction (1 to 10000).
+    batch_rows: Hot[int] = 500
+    # An erasure either overwrites only the erased vectors in the HNSW graph (`overwrite`) or builds
+    # the graph anew (`rebuild`).
     graph: Hot[Literal["rebuild", "overwrite"]] = "overwrite"
-    k_min: Hot[int] = 5  # minimum memories in a cluster summary, 2 to 100
-    # how long your backups are kept, 0d to 10y; null: not stated; auto: none until `mnemesh backup`
+    # A cluster summary covers at least this many memories (2 to 100), so that it does not reveal a
+    # single one.
+    k_min: Hot[int] = 5
+    # You declare that your backups are kept for this long (0d to 10y), and certificates say so.
+    # With null, they promise nothing about backups. With `auto`, they state that the node has made
+    # none, until `mnemesh backup` first runs. `mnemesh init` writes `auto`.
     backup_window: Hot[_BackupWindow | None] = None
-    # rewrite of database files: manual, auto, or a window in UTC such as 02:00-04:00
+    # The node rewrites its database files after an erasure on command (`manual`), at a quiet moment
+    # (`auto`), or in a daily window in UTC such as 02:00-04:00. `mnemesh init` writes `auto`.
     physical: Hot[str] = "manual"
-    max_offline: Hot[Duration] = 30 * DAY_MS  # a peer silent for longer is reported absent
-    due: Hot[Duration] = 30 * DAY_MS  # deadline for completing an erasure, 1d to 90d
-    # retention of names in the node's list of erasures, 0d to 10y
+    # When an erasure closes without the answer of a peer, its evidence gives that peer this much
+    # more time (at least 1d). The node never revokes the peer by itself.
+    max_offline: Hot[Duration] = 30 * DAY_MS
+    # An erasure is due to be complete within this time (1d to 90d).
+    due: Hot[Duration] = 30 * DAY_MS
+    # The node's list of erasures keeps the erased names for this long (0d to 10y).
     keep_names: Hot[Duration] = YEAR_MS
-    content_suppression: Hot[Duration] = 0  # how long erased texts are refused, 0d to 10y
-    # retention of erased ids' keyed hashes and their key, 1y to 100y
+    # The node refuses to store an erased text again for this long (0d to 10y).
+    content_suppression: Hot[Duration] = 0
+    # The node keeps the keyed hashes of erased ids, and their key, for this long (1y to 100y).
     audit_until: Hot[Duration] = 6 * YEAR_MS
-    # ids of nodes whose officers may search and erase here
+    # Officers on the nodes with these ids may search and erase this node's memories.
     officer_nodes: Hot[Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)]] = ()
-    two_keys: bool = False  # a second credential approves erasures of projects
-    mode: Literal["clear"] = "clear"  # contents are stored unencrypted
+    # If true, a second credential must approve the erasure of a project.
+    two_keys: bool = False
+    # Memories are stored unencrypted, so `clear` is the only mode.
+    mode: Literal["clear"] = "clear"
 
     def settings(self) -> ErasureSettings:
         """The settings of the erasure layer."""
@@ -290,17 +322,27 @@ class RateLimits(Section):
     needs: 2,000 memories a second in batches of 250 are 480 calls a minute.
     """
 
-    # memories, batches and imports stored
+    # A caller may make `max` requests that store memories, batches or imports in each `window`,
+    # with a total size of `bytes`.
     remember: VolumeLimit = VolumeLimit(max=600_000, bytes=2 << 30)
-    # recalls and other reads of memories
+    # A caller may make `max` recalls and other reads of memories in each `window`, with a total
+    # request size of `bytes`.
     recall: VolumeLimit = VolumeLimit(max=6_000_000, bytes=8 << 30)
-    forget: RateLimit = RateLimit(max=30)  # one memory forgotten
-    modify: RateLimit = RateLimit(max=60)  # a memory changed or recovered
-    batchForget: RateLimit = RateLimit(max=5)  # several memories forgotten or deleted
-    # self-erasure, `erase physical`, or an agent removed with its memories
+    # A caller may make `max` requests that forget a single memory or session in each `window`.
+    forget: RateLimit = RateLimit(max=30)
+    # A caller may make `max` requests that change or recover a memory, or change the knowledge
+    # graph, in each `window`.
+    modify: RateLimit = RateLimit(max=60)
+    # A caller may make `max` requests that forget or delete several memories in each `window`.
+    batchForget: RateLimit = RateLimit(max=5)
+    # A caller may make `max` requests that erase its own agent, rewrite the database files or
+    # remove an agent with its memories in each `window`.
     forceDelete: RateLimit = RateLimit(max=3)
-    erase: RateLimit = RateLimit(max=120)  # erasures by an officer, and data subject requests
-    admin: RateLimit = RateLimit(max=10)  # agents, projects, tokens, reload, audits
+    # An officer may make `max` calls for erasures and data subject requests in each `window`.
+    erase: RateLimit = RateLimit(max=120)
+    # A caller may make `max` administrative requests in each `window`, such as reloads, audits and
+    # changes of agents, projects or tokens.
+    admin: RateLimit = RateLimit(max=10)
 
     @model_validator(mode="before")
     @classmethod
@@ -325,13 +367,15 @@ class AuthSection(Section):
     token; `local` binds only loopback addresses. `team` needs a token for every HTTP request.
     """
 
-    # local, team or hybrid; see docs/security.md
+    # The HTTP API serves only this machine (`local`), also serves other machines that have a token
+    # (`hybrid`), or requires a token even from the node's own user (`team`).
     mode: Literal["local", "team", "hybrid"] = "local"
-    open_metrics: bool = False  # true: /metrics needs no token
-    # for tokens issued without a lifetime, at most 365d
+    # If true, `/metrics` needs no token.
+    open_metrics: bool = False
+    # A token that is issued without a lifetime lasts this long (at most 365d).
     default_token_ttl: Annotated[PositiveDuration, Field(le=YEAR_MS)] = 7 * DAY_MS
-    # calls per token or local agent in each window; in local mode, only the first two apply to the
-    # node's user
+    # Rate limits count separately for each token and each local agent. In the mode `local`, only
+    # `remember` and `recall` apply to the node's own user.
     rate_limits: Hot[RateLimits] = RateLimits()
 
 
@@ -373,8 +417,9 @@ class RosterEntry(Section):
 class AgentsSection(Section):
     """Agents that are created or changed at start and on reload."""
 
-    # list of {name, description, read_policy, policy_group}; read_policy: isolated (default),
-    # shared or group
+    # The node creates or updates these agents at each start and reload. An entry has the keys
+    # `name`, `description`, `read_policy` and `policy_group`. The read policy is `isolated` (the
+    # default), `shared` or `group`.
     roster: Hot[Annotated[tuple[RosterEntry, ...], BeforeValidator(as_tuple)]] = ()
 
     @field_validator("roster")
@@ -388,16 +433,20 @@ class AgentsSection(Section):
 class ContentSection(Section):
     """Contents of memories; neither key changes their hashes."""
 
-    collapse_storage_whitespace: bool = True  # for indexing only; text is returned unchanged
-    # larger content is rejected; at most 1MiB
+    # If true, the node collapses runs of whitespace before it indexes a text, but still returns the
+    # text unchanged.
+    collapse_storage_whitespace: bool = True
+    # The node refuses a text that is larger than this size (at most 1MiB).
     max_bytes: Annotated[Size, Field(ge=1, le=MAX_BYTES)] = MAX_BYTES
 
 
 class QuotaSection(Section):
     """The quota of one agent, project or user on this node, deleted memories included."""
 
-    memories: Annotated[int, Field(ge=1)] | None = None  # memories; null: unlimited
-    # total text size, such as 1GiB; null: unlimited
+    # The agent, project or user may have this many memories, or with null any number.
+    memories: Annotated[int, Field(ge=1)] | None = None
+    # The texts of the agent, project or user may add up to this size, such as 1GiB, or with null to
+    # any size.
     bytes: Annotated[Size, Field(ge=1)] | None = None
 
     def settings(self) -> Quota:
@@ -408,9 +457,12 @@ class QuotaSection(Section):
 class QuotasSection(Section):
     """Quotas; a write beyond one is refused."""
 
-    agent: QuotaSection = QuotaSection()  # limits for each agent on this node
-    project: QuotaSection = QuotaSection()  # combined limits for this node's agents in a project
-    user: QuotaSection = QuotaSection()  # limits for each user of an agent
+    # The agent quota applies to each agent of this node.
+    agent: QuotaSection = QuotaSection()
+    # The project quota applies to this node's agents in a project together.
+    project: QuotaSection = QuotaSection()
+    # The user quota applies to each user of an agent.
+    user: QuotaSection = QuotaSection()
 
 
 def _path(root: Path, value: str | None, key: str) -> Path | None:
@@ -430,22 +482,35 @@ def _absolute(value: str | None) -> str | None:
 class EmbeddingSection(Section):
     """The embedding model; `open_embedder` checks what the provider needs."""
 
-    provider: Provider = "bundled"  # bundled, onnx, remote or precomputed
-    # onnx: minilm, multilingual or a folder; remote, precomputed: name
+    # Vectors come from the built-in model (`bundled`), a local ONNX model (`onnx`), an
+    # OpenAI-compatible server (`remote`) or the clients (`precomputed`).
+    provider: Provider = "bundled"
+    # The provider uses the model with this name. For `onnx`, give `minilm`, `multilingual` or a
+    # folder.
     model: Annotated[Text, Field(min_length=1)] | None = None
-    # required for remote and precomputed; also sent to a remote server
+    # Each vector has this many dimensions (1 to 4000). The providers `remote` and `precomputed`
+    # require the number, and a remote server is sent it too.
     dimensions: Annotated[int, Field(ge=1, le=4000)] | None = None
-    # remote: http://host:port/v1; a query such as ?api-version= is kept
+    # The provider `remote` calls the server at this URL, such as `http://host:port/v1`, and keeps a
+    # query such as `?api-version=`.
     base_url: Text | None = None
-    api_key_env: Name | None = None  # remote: environment variable that holds the API key
-    batch_size: Annotated[int, Field(ge=1, le=1024)] = 64  # texts per call, 1 to 1024
-    # remote: per attempt, at most 10m
+    # The provider `remote` reads its API key from the environment variable or stored secret with
+    # this name.
+    api_key_env: Name | None = None
+    # The model embeds up to this many texts in one call (1 to 1024).
+    batch_size: Annotated[int, Field(ge=1, le=1024)] = 64
+    # The provider `remote` waits this long for an answer in each attempt (at most 10m).
     timeout: Annotated[PositiveDuration, Field(le=10 * MINUTE_MS)] = 30_000
-    query_prefix: Text = ""  # prepended to each query; e5 models: "query: "
-    document_prefix: Text = ""  # prepended to each memory; e5 models: "passage: "
-    threads: Annotated[int, Field(ge=1, le=256)] | None = None  # onnx: 1 to 256; null: one per core
-    ca_file: Text | None = None  # remote: absolute path of a private CA's PEM certificate
-    # remote: http://[user:password@]host:port; HTTPS_PROXY is not read
+    # The node puts this text before each query that it embeds, such as "query: " for e5 models.
+    query_prefix: Text = ""
+    # The node puts this text before each memory that it embeds, such as "passage: " for e5 models.
+    document_prefix: Text = ""
+    # An ONNX model runs on this many threads (1 to 256), or with null on one per core.
+    threads: Annotated[int, Field(ge=1, le=256)] | None = None
+    # The provider `remote` trusts the private CA whose PEM certificate is at this absolute path.
+    ca_file: Text | None = None
+    # The provider `remote` connects through this proxy, written as
+    # `http://[user:password@]host:port`, and does not read HTTPS_PROXY.
     proxy: Annotated[Text | None, Field(repr=False)] = None
 
     _ca_file = field_validator("ca_file")(_absolute)
@@ -472,12 +537,16 @@ class EmbeddingSection(Section):
 class RerankerSection(Section):
     """An optional cross-encoder that rescores the best hits of a recall; needs onnxruntime."""
 
-    # its folder, from `mnemesh model get`; null: no reranker
+    # The node loads the reranker from this folder, which `mnemesh model get` creates. With null,
+    # recalls are not reranked.
     model: Annotated[Text, Field(min_length=1)] | None = None
-    candidates: Annotated[int, Field(ge=1, le=200)] = 20  # number of hits to rescore, 1 to 200
-    # at most 1m; after that, a recall returns without reranking
+    # The reranker rescores this many of the best hits (1 to 200).
+    candidates: Annotated[int, Field(ge=1, le=200)] = 20
+    # A recall waits this long for the reranker (at most 1m), and then returns its hits without
+    # reranking.
     deadline: Annotated[PositiveDuration, Field(le=MINUTE_MS)] = 1_000
-    threads: Annotated[int, Field(ge=1, le=256)] | None = None  # 1 to 256; null: one per core
+    # The reranker runs on this many threads (1 to 256), or with null on one per core.
+    threads: Annotated[int, Field(ge=1, le=256)] | None = None
 
     def settings(self, root: Path) -> RerankerSettings:
         """The settings of `load_reranker`, for the workspace in `root`."""
@@ -492,21 +561,27 @@ class RerankerSection(Section):
 class SearchSection(Section):
     """Ranking of a recall."""
 
-    # weight of vector search versus keywords, 0 to 1; null: measured for the model
+    # Vector similarity has this weight against keyword matches (0 to 1). With null, the node uses
+    # the weight that was measured for the embedding model.
     alpha: Annotated[float, Field(ge=0, le=1)] | None = None
-    # minimum hits fetched by each internal search, 1 to 1000
+    # Each search within a recall fetches at least this many hits for the ranking (1 to 1000).
     top_k: Annotated[int, Field(ge=1, le=1000)] = 20
-    # minimum score of a hit; 0.3 if only alpha is set
+    # A recall leaves out hits with a score below this value (0 to 1). The default becomes 0.3 if
+    # you set `search.alpha`.
     min_score: Annotated[float, Field(ge=0, le=1)] = 0.1
-    # weight of importance in the score of claims from the graph, 0 to 1; 0: off
+    # The importance of a claim has this weight in its score (0 to 1). With 0, recalls do not walk
+    # the knowledge graph.
     graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3
-    # default for recalls; mesh also asks other nodes, auto only if local results are weak, project
-    # only if this node does not keep everything. `mnemesh init` writes project
+    # By default, a recall asks other nodes never (`local`), always (`mesh`), when its local results
+    # are weak (`auto`), or when this node does not keep every shared memory (`project`). `mnemesh
+    # init` writes `project`.
     reach: Literal["local", "auto", "mesh", "project"] = "local"
-    # how vectors in RAM are searched: graph (HNSW), scan, auto (the faster one), or prefer_graph
-    # (the graph, unless it fails the node's trial). `mnemesh init` writes prefer_graph
+    # The node searches the vectors in RAM with HNSW (`graph`), by a scan (`scan`), with the faster
+    # of the two (`auto`), or with HNSW unless that fails a trial of its accuracy and speed
+    # (`prefer_graph`). `mnemesh init` writes `prefer_graph`.
     index: IndexChoice = "auto"
-    # overrides of the ranking signals' weights, such as {recency: 0}
+    # These weights replace the defaults of the ranking signals that they name, as in `{recency:
+    # 0}`.
     weights: dict[str, Annotated[float, Field(ge=0, le=100)]] = Field(default_factory=dict)
 
     @field_validator("weights")
@@ -528,18 +603,20 @@ class SearchSection(Section):
 class TraversalSection(Section):
     """How much of the knowledge graph a recall reads. Constraints count toward no limit."""
 
-    # aspects, the heaviest first, 1 to 100
+    # A recall reads this many aspects of an entity, those with the highest weight first (1 to 100).
     max_aspects_per_entity: Annotated[int, Field(ge=1, le=100)] = 20
-    # the most important claims, 1 to 200
+    # A recall reads this many claims of an aspect, the most important first (1 to 200).
     max_attributes_per_aspect: Annotated[int, Field(ge=1, le=200)] = 50
-    # links followed from each start entity, 0 to 50
+    # A recall follows this many links from each entity that it starts at (0 to 50).
     max_branching: Annotated[int, Field(ge=0, le=50)] = 4
-    # claims and memories in all, 1 to 500
+    # A recall reads at most this many claims and memories from the graph in total (1 to 500).
     max_traversal_paths: Annotated[int, Field(ge=1, le=500)] = 50
-    # least score (strength times confidence) of a followed link
+    # A recall follows a link only if its score, which is strength times confidence, reaches this
+    # value (0 to 1).
     min_dependency_strength: Share = 0.3
-    min_confidence: Share = 0.5  # least confidence of a followed link, as a share
-    # at most 5s; after that, a recall uses what was read so far
+    # A recall follows a link only if its confidence reaches this value (0 to 1).
+    min_confidence: Share = 0.5
+    # A recall reads the graph for up to this long (at most 5s), and then uses what it has read.
     timeout: Annotated[PositiveDuration, Field(le=5_000)] = 2_000
 
     def settings(self) -> TraversalConfig:
@@ -558,15 +635,20 @@ class TraversalSection(Section):
 class FeedbackSection(Section):
     """How the outcomes of sessions change the weights of aspects."""
 
-    enabled: bool = True  # false: weights never change
-    # weight added for each prompt that matches a memory of a context
+    # If false, the weights of aspects never change.
+    enabled: bool = True
+    # An aspect gains this much weight for each prompt that matches one of its memories in a context
+    # (0 to 1).
     fts_weight_delta: Share = 0.02
-    min_aspect_weight: Share = 0.1  # weight at which decay stops
-    max_aspect_weight: Share = 1.0  # weight at which feedback stops
-    decay_rate: Share = 0.005  # weight taken from a stale aspect; 0: no decay
-    # days without a change, feedback or decay, 1 to 365
+    # Decay never lowers the weight of an aspect below this value (0 to 1).
+    min_aspect_weight: Share = 0.1
+    # Feedback never raises the weight of an aspect above this value (0 to 1).
+    max_aspect_weight: Share = 1.0
+    # A stale aspect loses this much weight in each round of decay (0 to 1), so 0 turns decay off.
+    decay_rate: Share = 0.005
+    # An aspect is stale after this many days without a change, feedback or decay (1 to 365).
     stale_days: Annotated[int, Field(ge=1, le=365)] = 14
-    # ended sessions between decays, 1 to 1000
+    # A round of decay runs whenever this many sessions have ended (1 to 1000).
     decay_interval_sessions: Annotated[int, Field(ge=1, le=1000)] = 10
 
     @model_validator(mode="after")
@@ -584,37 +666,54 @@ class FeedbackSection(Section):
 class LanguageModelSection(Section):
     """An optional language model with the OpenAI chat interface, for facts and summaries."""
 
-    # an OpenAI-compatible server, such as http://localhost:8080/v1; null: no model
+    # The node calls the OpenAI-compatible server at this URL, such as `http://localhost:8080/v1`.
+    # With null, it uses no language model.
     base_url: Text | None = None
-    model: Name | None = None  # its name there
-    api_key_env: Name | None = None  # environment variable or stored secret with the key
-    ca_file: Text | None = None  # absolute path of a private CA's PEM certificate
-    # http://[user:password@]host:port; HTTPS_PROXY is not read
+    # The node asks the server for the model with this name.
+    model: Name | None = None
+    # The node reads the server's API key from the environment variable or stored secret with this
+    # name.
+    api_key_env: Name | None = None
+    # For this server, the node trusts the private CA whose PEM certificate is at this absolute
+    # path.
+    ca_file: Text | None = None
+    # The node reaches the server through this proxy, written as `http://[user:password@]host:port`,
+    # and does not read HTTPS_PROXY.
     proxy: Annotated[Text | None, Field(repr=False)] = None
-    # per request, at most 1h
+    # The node waits this long for each answer of the model (at most 1h).
     timeout: Annotated[PositiveDuration, Field(le=HOUR_MS)] = 2 * MINUTE_MS
-    # tokens per answer; reasoning models need more
+    # An answer may have this many tokens (64 to 100000). Reasoning models need more than the
+    # default.
     max_output_tokens: Annotated[int, Field(ge=64, le=100_000)] = 2_048
-    # tokens in and out per day in UTC; after that, work waits
+    # Requests and answers together may use this many tokens per day in UTC, after which work waits
+    # for the next day.
     daily_tokens: Annotated[int, Field(ge=1)] = 500_000
-    private: bool = False  # true: also send private memories, which those of users are by default
-    # only these agents' memories are sent; empty: all
+    # If true, the model is also sent private memories. The memories of users are private by
+    # default.
+    private: bool = False
+    # The model is sent only the memories of these agents, or those of all agents if the list is
+    # empty.
     agents: Annotated[tuple[LocalName, ...], BeforeValidator(as_tuple)] = ()
-    # false: only `ontology extract --model` and `consolidate --model` use it
+    # If false, the model runs only for `mnemesh ontology extract --model` and `mnemesh ontology
+    # consolidate --model`.
     background: bool = True
-    # true: apply extracted facts without review; never the corrections of a dreaming pass
+    # If true, extracted facts are applied without review. The corrections that a dreaming pass
+    # proposes always need a review.
     apply: bool = False
-    # true: send users' memories, and keep their profiles current without review; false: do not
+    # If true, the model is sent users' memories and keeps their profiles current without review.
+    # False leaves that off, and so does null, but then `mnemesh status` may suggest it.
     profiles: bool | None = None
-    # your own text for the extraction, such as which facts matter to you
+    # The node adds this text to its prompt for extracting facts, for example to say which facts
+    # matter to you.
     instructions: Annotated[str, Field(max_length=4_000)] | None = None
-    # your own types of entities, such as [product, store]
+    # The model may use these types of entities beside the built-in ones, as in `[product, store]`.
     entity_types: Annotated[
         tuple[Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,39}$")], ...],
         BeforeValidator(as_tuple),
         Field(max_length=50),
     ] = ()
-    # minimum time between passes over a changed graph; null: none
+    # The node waits at least this long between dreaming passes, in which the model summarises and
+    # checks a changed graph. With null, there are no such passes.
     dream_interval: PositiveDuration | None = 6 * HOUR_MS
 
     _ca_file = field_validator("ca_file")(_absolute)
@@ -648,27 +747,37 @@ class LanguageModelSection(Section):
 class KnowledgeSection(Section):
     """The knowledge graph."""
 
-    supersede: bool = True  # a new value replaces the value of the same claim that it corrects
-    # how much of the graph a recall reads; constraints count toward no limit
+    # If true, a new value of a claim replaces the earlier value that it corrects.
+    supersede: bool = True
+    # The keys under `traversal` limit how much of the graph a recall reads. Constraints count
+    # toward no limit.
     traversal: TraversalSection = TraversalSection()
-    feedback: FeedbackSection = FeedbackSection()  # how sessions change the weights of aspects
+    # The keys under `feedback` decide how sessions change the weights of aspects.
+    feedback: FeedbackSection = FeedbackSection()
 
 
 class PipelineSection(Section):
     """The comparison of new memories with earlier ones."""
 
-    enabled: bool = False  # compare each new memory; `mnemesh pipeline list` shows the results
-    destructive: bool = False  # true: supersede replaced memories without review
+    # If true, the node compares each new memory with earlier ones, and `mnemesh pipeline list`
+    # shows the results.
+    enabled: bool = False
+    # If true, the pipeline supersedes a replaced memory without review.
+    destructive: bool = False
 
 
 class AskSection(Section):
     """Recall queries sent to the members of a project."""
 
-    serve: bool = True  # answer members; false: send no answers and no digest
-    members: Annotated[int, Field(ge=1, le=8)] = 3  # peers queried in parallel, 1 to 8
-    # maximum wait for their answers, 50 to 60000
+    # If false, the node answers no queries of other members and sends them no digest (a summary of
+    # what it stores).
+    serve: bool = True
+    # A mesh recall asks this many peers in parallel (1 to 8).
+    members: Annotated[int, Field(ge=1, le=8)] = 3
+    # A mesh recall waits up to this many milliseconds for the peers' answers (50 to 60000).
     deadline_ms: Annotated[int, Field(ge=50, le=60_000)] = 1_000
-    # maximum digest size per project, 1 to 48; matters above 700 memories
+    # The node's digest of a project takes at most this many KiB (1 to 48), which matters only above
+    # 700 memories.
     digest_kib: Annotated[int, Field(ge=1, le=48)] = 16
 
     def settings(self) -> AskSettings:
@@ -688,33 +797,42 @@ _Ttl: TypeAlias = Annotated[Duration, clamp_duration("retention", 0, 3650 * DAY_
 class RetentionSection(Section):
     """The retention worker: its schedule, and how long rows are kept."""
 
-    interval: _Interval = HOUR_MS  # time between runs, 60s to 7d
-    lifecycle_interval: _Interval = 6 * HOUR_MS  # time between runs of the slower steps, 60s to 7d
-    soft_deleted_ttl: _Ttl = 30 * DAY_MS  # how long deleted memories can be recovered, 0 to 3650d
-    history_ttl: _Ttl = 180 * DAY_MS  # memory history, 0 to 3650d
-    completed_job_ttl: _Ttl = 14 * DAY_MS  # finished jobs, 0 to 3650d
-    dead_job_ttl: _Ttl = 30 * DAY_MS  # failed jobs, 0 to 3650d
-    # answered data subject requests and released holds, 0 to 3650d
+    # Retention runs its quick steps at this interval (60s to 7d).
+    interval: _Interval = HOUR_MS
+    # Retention runs its slower steps, such as purging deleted memories, at this interval (60s to
+    # 7d).
+    lifecycle_interval: _Interval = 6 * HOUR_MS
+    # A deleted memory can be recovered for this long (0d to 3650d).
+    soft_deleted_ttl: _Ttl = 30 * DAY_MS
+    # The history of memories and of the knowledge graph is kept for this long (0d to 3650d).
+    history_ttl: _Ttl = 180 * DAY_MS
+    # A finished job is kept for this long (0d to 3650d).
+    completed_job_ttl: _Ttl = 14 * DAY_MS
+    # A failed job is kept for this long (0d to 3650d).
+    dead_job_ttl: _Ttl = 30 * DAY_MS
+    # Answered data subject requests and released legal holds are kept for this long (0d to 3650d).
     register_ttl: _Ttl = 1095 * DAY_MS
-    # rows per transaction, 1 to 10000
+    # Retention deletes this many rows in each transaction (1 to 10000).
     batch_limit: Annotated[int, clamp("retention", 500, 1, 10_000)] = 500
-    # hours to keep announcements (diffs) after their expiry, at least 1. Also named
-    # `diff_retention`
+    # An announcement (diff) is kept for this many hours after it expires (at least 1). The key is
+    # also named `diff_retention`.
     diff_grace_h: Annotated[int, Field(ge=1, le=87_600)] = 24
-    # days to keep delivery records, at least 1. Also named `delivery_retention`
+    # The record of a delivery is kept for this many days (at least 1). The key is also named
+    # `delivery_retention`.
     delivery_retention_d: Annotated[int, Field(ge=1, le=3_650)] = 30
-    # deletion records (tombstones), at least 7
+    # The record of a deletion (tombstone) is kept for at least this many days (7 to 3650).
     tomb_min_retention_d: Annotated[int, Field(ge=7, le=3_650)] = 90
 
 
 class LogSection(Section):
     """Logs: JSON lines in `.daemon/logs` of the workspace, and the log on standard error."""
 
-    # debug, info, warning or error
+    # The node logs messages of this level and above: `debug`, `info`, `warning` or `error`.
     level: Hot[Literal["debug", "info", "warning", "error"]] = "info"
-    # on standard error: text, json; auto: text on a terminal
+    # The log on standard error is written as `text` or `json`, or with `auto` as text only on a
+    # terminal.
     format: Literal["auto", "text", "json"] = "auto"
-    # days to keep each file, 1 to 3650
+    # Each log file is kept for this many days (1 to 3650).
     keep_days: Annotated[int, Field(ge=1, le=3_650)] = KEEP_DAYS
 
     def settings(self) -> LogSettings:
@@ -725,12 +843,15 @@ class LogSection(Section):
 class TelemetrySection(Section):
     """Usage data that the node records locally."""
 
-    recall_qa_enabled: bool = False  # log recall queries and the ids of their hits
-    retention_days: Annotated[int, Field(ge=1, le=365)] = 90  # days to keep them, 1 to 365
+    # If true, the node logs the query of each recall and the ids of its hits.
+    recall_qa_enabled: bool = False
+    # Logged recalls, and the records of the contexts that sessions received, are kept for this many
+    # days (1 to 365).
+    retention_days: Annotated[int, Field(ge=1, le=365)] = 90
 
 
 class A2aSection(Section):
     """Tasks of the Agent2Agent (A2A) protocol."""
 
-    # finished A2A tasks, 1 to 3650
+    # A finished A2A task is kept for this many days (1 to 3650).
     task_retention_days: Hot[Annotated[int, clamp("a2a", 30, 1, 3650)]] = 30

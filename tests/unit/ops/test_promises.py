@@ -31,11 +31,20 @@ EXAMPLE = Path(__file__).parents[3] / "ops" / "agent.example.yaml"
 KEY = re.compile(
     r"(?P<indent> *)(?P<name>\w+):(?P<value>[^#]*)(?:# *(?P<mark>\[\w+\])?(?P<text>.*))?"
 )
-UNIT_SUFFIX = re.compile(r"_(s|ms|h|d|days|kib|mib)$")
+UNIT_BY_SUFFIX = {
+    "ms": "millisecond",
+    "s": "second",
+    "min": "minute",
+    "h": "hour",
+    "d": "day",
+    "days": "day",
+    "kib": "KiB",
+    "mib": "MiB",
+}
 UNITS = {
     *("announcements", "bytes", "comparisons", "connections", "copies", "cosine", "energy"),
     *("format", "hits", "hops", "memories", "peers", "port", "profiles", "resends", "rows"),
-    *("score", "share", "steps", "texts", "tombstones"),
+    *("score", "share", "steps", "texts", "tombstones", "confidence"),
     *("aspects", "claims", "links", "readers", "sessions", "tokens", "weight"),
 }
 """What a number without a unit in its name may count or measure."""
@@ -84,21 +93,28 @@ def unused_options(group: click.Group, passed_on: Set[str]) -> list[str]:
     return unused
 
 
+def names_its_unit(key: str, meaning: str) -> bool:
+    if unit := UNIT_BY_SUFFIX.get(key.rpartition("_")[2]):
+        return unit in meaning
+    return not UNITS.isdisjoint(re.findall(r"[a-z]+", meaning))
+
+
 def unexplained(example: str) -> list[str]:
     """Keys of a commented file whose meaning, unit or mark is missing or wrong."""
     faults: list[str] = []
     above: list[tuple[str, str]] = []
-    for match in filter(None, map(KEY.fullmatch, example.splitlines())):
+    unwrapped = re.sub(r"\n +#", "", example)
+    for match in filter(None, map(KEY.fullmatch, unwrapped.splitlines())):
         depth = len(match["indent"]) // 2
         mark = match["mark"] or (above[depth - 1][1] if depth else "")
         above = [*above[:depth], (match["name"], mark)]
         key, value = ".".join(name for name, _ in above), match["value"].strip()
         if not value:
             continue
-        words = set(re.findall(r"[a-z]+", match["text"] or ""))
-        if not words:
+        meaning = (match["text"] or "").strip()
+        if not meaning:
             faults.append(f"{key}: no meaning")
-        if re.fullmatch(r"\d+(\.\d+)?", value) and not (UNIT_SUFFIX.search(key) or words & UNITS):
+        if re.fullmatch(r"\d+(\.\d+)?", value) and not names_its_unit(key, meaning):
             faults.append(f"{key}: no unit")
         if mark != ("[hot]" if is_hot(key) else "[cold]"):
             faults.append(f"{key}: wrong mark")
@@ -247,6 +263,7 @@ search:             # [hot]
         "gossip.listen: no meaning",
         "gossip.kappa: no unit",
         "gossip.fanout: wrong mark",
+        "gossip.ttl_s: no unit",
         "gossip.ack.retries: no meaning",
         "gossip.ack.retries: no unit",
     ]

@@ -254,7 +254,9 @@ def history(
     cursor: str | None,
     as_json: bool,
 ) -> None:
-    """Show a memory's history: when it was created, changed, deleted or forgotten.
+    """Show a memory's history: when it was created, updated, deleted or recovered.
+
+    A forget also appears as `deleted`, and removes the texts from all events.
 
     \b
     Example:

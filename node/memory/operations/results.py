@@ -160,7 +160,11 @@ class HitInfo(HitRecord):
 
 
 class HistoryEvent(Result):
-    """One event of a memory's history; `id` grows with each event of that memory."""
+    """One event of a memory's history; `id` grows with each event of that memory.
+
+    `event` is `created`, `updated`, `deleted`, `recovered`, or `none` for a repeat of its text. A
+    forget is recorded as `deleted` too, and removes the texts from all events.
+    """
 
     id: int
     memory_id: str

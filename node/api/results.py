@@ -23,6 +23,8 @@ Omittable: TypeAlias = T | UnsetType
 """A field whose key is left out while its value is UNSET, which must be its default."""
 Time: TypeAlias = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
 """ISO 8601 in UTC; see `iso_time`."""
+UsedLimit: TypeAlias = Omittable[int]
+"""The request's `limit` after clamping. Clients do not require it, since older nodes omit it."""
 JsonObject: TypeAlias = dict[str, Any]
 """An object whose keys the user chooses, such as metadata."""
 

@@ -15,7 +15,7 @@ from msgspec import UNSET
 from node.access.tokens import Permission
 from node.api.inputs import AllUsers, Flag, Input, Name, Nothing, Timestamp, User, clamped
 from node.api.operation import Call, operation
-from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
+from node.api.results import CamelResult, JsonObject, Omittable, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.maps.maker import labels_of
 from node.telemetry.logs import RECENT
@@ -84,6 +84,7 @@ class RecentErrors(Result):
     """Warnings and errors, newest first."""
 
     errors: list[LogLine]
+    limit: UsedLimit = UNSET
 
 
 class LoggedHit(Result):
@@ -147,7 +148,7 @@ async def latency(call: Call, given: Nothing) -> dict[str, Latency]:
 @operation(Permission.ANALYTICS, Route("GET", "/api/telemetry/errors"))
 async def recent_errors(call: Call, given: RecentInput) -> RecentErrors:
     """The last warnings and errors of the log, newest first."""
-    return RecentErrors(msgspec.convert(RECENT.lines(given.limit), list[LogLine]))
+    return RecentErrors(msgspec.convert(RECENT.lines(given.limit), list[LogLine]), given.limit)
 
 
 @operation(Permission.ANALYTICS, Route("GET", "/api/telemetry/memory-search"))

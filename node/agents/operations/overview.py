@@ -26,7 +26,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import CursorPage, Result, Time
+from node.api.results import CursorPage, Result, Time, UsedLimit
 from node.api.route import Route
 from node.validation import expected
 from storage.model import iso_time
@@ -94,6 +94,7 @@ class UserPage(CursorPage):
 
     users: list[UserInfo]
     total: int
+    limit: UsedLimit = UNSET
 
 
 class Totals(Result):
@@ -128,6 +129,7 @@ async def list_users(call: Call, given: UsersQuery) -> UserPage:
             for row in shown
         ],
         total,
+        given.limit,
         next_cursor=_write_cursor(shown[-1].place) if len(rows) > given.limit else UNSET,
     )
 

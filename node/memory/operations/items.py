@@ -6,6 +6,7 @@ import json
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, TypeAlias
 
+from msgspec import UNSET
 from pydantic import Field
 
 from node.access.tokens import Permission
@@ -24,7 +25,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import Count, JsonObject, Result, Time
+from node.api.results import Count, JsonObject, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.items import store
 from node.memory.items.store import MAX_KEYS, Key, NewItem
@@ -177,15 +178,17 @@ class Item(Result):
 
 
 class ItemList(Result):
-    """Items with their values."""
+    """Items with their values; only a search has a `limit`."""
 
     items: list[Item]
+    limit: UsedLimit = UNSET
 
 
 class NamespaceList(Result):
     """Namespaces as lists of labels."""
 
     namespaces: list[list[str]]
+    limit: UsedLimit = UNSET
 
 
 def _count(call: Call, given: Input, count: int) -> Count:
@@ -282,10 +285,14 @@ async def delete_items(call: Call, given: DeleteItemsInput) -> int:
     )
 
 
+def _item_page(call: Call, given: SearchItemsInput, found: list[FoundItem]) -> ItemList:
+    return ItemList(_item_list(call, given, found).items, given.limit)
+
+
 @operation(
     Permission.RECALL,
     Route("POST", "/api/items/search"),
-    view=_item_list,
+    view=_item_page,
     rate="recall",
     reach="within",
     reads_only=True,
@@ -324,8 +331,10 @@ async def refresh_items(call: Call, given: RefreshItemsInput) -> int:
     return await store.refresh_together(call.services.index, agent, given.namespaces)
 
 
-def _namespace_list(call: Call, given: Input, found: list[tuple[str, ...]]) -> NamespaceList:
-    return NamespaceList([*map(list, found)])
+def _namespace_list(
+    call: Call, given: NamespacesInput, found: list[tuple[str, ...]]
+) -> NamespaceList:
+    return NamespaceList([*map(list, found)], given.limit)
 
 
 @operation(

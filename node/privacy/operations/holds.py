@@ -24,7 +24,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation, project_label
-from node.api.results import CursorPage, Result, Time
+from node.api.results import CursorPage, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.forget import MAX_IDS
 from node.privacy import restriction
@@ -90,6 +90,7 @@ class HoldPage(CursorPage):
     """Legal holds, newest first."""
 
     holds: list[HoldInfo]
+    limit: UsedLimit = UNSET
 
 
 def hold_info(call: Call, hold: Hold) -> HoldInfo:
@@ -143,7 +144,7 @@ async def list_holds(call: Call, given: HoldListInput) -> HoldPage:
         holds.page, released=given.released, before=given.cursor, limit=given.limit
     )
     cursor = str(rows[-1].hold_id) if len(rows) == given.limit else UNSET
-    return HoldPage([hold_info(call, each) for each in rows], next_cursor=cursor)
+    return HoldPage([hold_info(call, each) for each in rows], given.limit, next_cursor=cursor)
 
 
 @operation(Permission.ERASE, Route("DELETE", "/api/holds/{id}"), rate="admin")
@@ -194,6 +195,7 @@ class RestrictionPage(CursorPage):
     """Restricted memories in id order."""
 
     memories: list[RestrictionInfo]
+    limit: UsedLimit = UNSET
 
 
 @operation(Permission.ERASE, Route("POST", "/api/restrictions"), rate="admin")
@@ -228,4 +230,4 @@ async def list_restricted(call: Call, given: RestrictionListInput) -> Restrictio
         for each in rows
     ]
     cursor = id_text(rows[-1].id) if len(rows) == given.limit else UNSET
-    return RestrictionPage(memories, next_cursor=cursor)
+    return RestrictionPage(memories, given.limit, next_cursor=cursor)

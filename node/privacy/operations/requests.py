@@ -29,7 +29,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import CursorPage, Omittable, Result, Time
+from node.api.results import CursorPage, Omittable, Result, Time, UsedLimit
 from node.api.route import TEXT, Reply, Route
 from node.privacy.answer_letter import RequestFile, letter
 from node.privacy.operations.erasures import READERS, find_request
@@ -144,6 +144,7 @@ class RequestPage(CursorPage):
     """Data subject requests, newest first."""
 
     requests: list[RequestInfo]
+    limit: UsedLimit = UNSET
 
 
 def _request_info(request: SubjectRequest) -> RequestInfo:
@@ -182,7 +183,7 @@ async def list_requests(call: Call, given: RequestListInput) -> RequestPage:
         subject_requests.page, answered=given.answered, before=given.cursor, limit=given.limit
     )
     cursor = str(rows[-1].number) if len(rows) == given.limit else UNSET
-    return RequestPage([*map(_request_info, rows)], next_cursor=cursor)
+    return RequestPage([*map(_request_info, rows)], given.limit, next_cursor=cursor)
 
 
 @operation(READERS, Route("GET", "/api/requests/{id}"))

@@ -37,7 +37,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation, project_label
-from node.api.results import CursorPage, Result, Time
+from node.api.results import CursorPage, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.forget import checked_filters
 from node.privacy.finder import Conditions
@@ -171,6 +171,7 @@ class SubjectMatches(CursorPage):
     node_id: str
     other_projects: int
     not_searched: list[UnsearchedNode]
+    limit: UsedLimit = UNSET
 
 
 class SubjectReport(Holdings):
@@ -213,6 +214,7 @@ async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectMatche
         node_id=node_id.hex(),
         other_projects=found.other_projects,
         not_searched=[] if member else _unsearched(call),
+        limit=given.limit,
         next_cursor=UNSET if found.next is None else id_text(found.next),
     )
 

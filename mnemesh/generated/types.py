@@ -1258,7 +1258,11 @@ class HeldRecord(Record, frozen=True, kw_only=True):
 
 
 class HistoryEvent(Record, frozen=True, kw_only=True):
-    """One event of a memory's history; `id` grows with each event of that memory."""
+    """One event of a memory's history; `id` grows with each event of that memory.
+
+    `event` is `created`, `updated`, `deleted`, `recovered`, or `none` for a repeat of its text. A
+    forget is recorded as `deleted` too, and removes the texts from all events.
+    """
 
     id: int
     memory_id: str
@@ -1357,6 +1361,7 @@ class HoldPage(Record, frozen=True, kw_only=True):
     """Legal holds, newest first."""
 
     holds: list[HoldInfo]
+    limit: int | None = None
     next_cursor: str | None = field(default=None, name="nextCursor")
 
 
@@ -1507,9 +1512,10 @@ class ItemInput(TypedDict, total=False):
 
 
 class ItemList(Record, frozen=True, kw_only=True):
-    """Items with their values."""
+    """Items with their values; only a search has a `limit`."""
 
     items: list[Item]
+    limit: int | None = None
 
 
 class JobCounts(Record, frozen=True, kw_only=True):
@@ -1996,6 +2002,7 @@ class NamespaceList(Record, frozen=True, kw_only=True):
     """Namespaces as lists of labels."""
 
     namespaces: list[list[str]]
+    limit: int | None = None
 
 
 class NetworkNode(Record, frozen=True, kw_only=True):
@@ -2430,6 +2437,7 @@ class RecentErrors(Record, frozen=True, kw_only=True):
     """Warnings and errors, newest first."""
 
     errors: list[LogLine]
+    limit: int | None = None
 
 
 class Recipient(Record, frozen=True, kw_only=True):
@@ -2514,6 +2522,7 @@ class RequestPage(Record, frozen=True, kw_only=True):
     """Data subject requests, newest first."""
 
     requests: list[RequestInfo]
+    limit: int | None = None
     next_cursor: str | None = field(default=None, name="nextCursor")
 
 
@@ -2537,6 +2546,7 @@ class RestrictionPage(Record, frozen=True, kw_only=True):
     """Restricted memories in id order."""
 
     memories: list[RestrictionInfo]
+    limit: int | None = None
     next_cursor: str | None = field(default=None, name="nextCursor")
 
 
@@ -2880,6 +2890,7 @@ class SubjectMatches(Record, frozen=True, kw_only=True):
     node_id: str
     other_projects: int
     not_searched: list[UnsearchedNode]
+    limit: int | None = None
     next_cursor: str | None = field(default=None, name="nextCursor")
 
 
@@ -3133,6 +3144,7 @@ class UserPage(Record, frozen=True, kw_only=True):
 
     users: list[UserInfo]
     total: int
+    limit: int | None = None
     next_cursor: str | None = field(default=None, name="nextCursor")
 
 

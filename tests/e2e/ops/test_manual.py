@@ -1,6 +1,7 @@
 """The `sh` and `python` examples of the manual, pasted in order into a terminal of 80 columns.
 
 `# → text` in an example is text that it must print, `# exits with N` the status of its line.
+An `output` block after an example is an excerpt of what it must print.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import pytest
 
@@ -35,7 +36,7 @@ PAGES: Final = [ROOT / "README.md"] + [
     ROOT / "docs" / f"{name}.md"
     for name in (
         "tutorial", "python", "recall", "users", "sessions", "http", "mcp", "a2a", "importing",
-        "knowledge", "mesh", "backup",
+        "security", "web", "knowledge", "mesh", "backup",
     )
 ]  # fmt: skip
 BLOCK_S: Final = 90.0
@@ -47,13 +48,35 @@ trap 'echo "<$?> failed"' ERR
 """
 
 
-def blocks(page: Path) -> list[str]:
-    """The examples as commands; a program is the input of `python`."""
+class Example(NamedTuple):
+    commands: str
+    output: str = ""
+
+
+def blocks(page: Path) -> list[Example]:
+    """The examples of a page; a program is the input of `python`."""
     text = page.read_text(encoding="utf-8")
+    found = re.findall(r"(?ms)^```(sh|python)\n(.*?)^```$(?:\n\n```output\n(.*?)^```$)?", text)
+    assert text.count("```output") == sum(bool(output) for _, _, output in found), page
     return [
-        code if language == "sh" else f"python - <<'END'\n{code}END\n"
-        for language, code in re.findall(r"^```(sh|python)\n(.*?)^```$", text, re.M | re.S)
+        Example(code if language == "sh" else f"python - <<'END'\n{code}END\n", output)
+        for language, code, output in found
     ]
+
+
+def is_excerpt(excerpt: str, shown: str) -> bool:
+    """Whether the lines of `excerpt` occur in order in `shown`.
+
+    `…` stands for any text. A word with a digit, a path and the rule of a table match any word.
+    """
+    rest = re.sub(r"\x1b\[[\d;]*m", "", shown)  # without bold type
+    for part in re.split(r"[\n…]", excerpt):
+        words = [r"\S+" if re.search(r"[\d/─]", word) else re.escape(word) for word in part.split()]
+        found = re.search(r"\s+".join(words), rest)
+        if found is None:
+            return False
+        rest = rest[found.end() :]
+    return True
 
 
 def warm_command(home: Path) -> Path:
@@ -124,13 +147,14 @@ def test_the_readme_starts_a_mesh_reloads_a_ttl_and_invites_an_officer(home: Pat
     examples = re.findall(r"^```bash\n(.*?)^```$", starts, re.M | re.S)
     assert len(examples) == 3
     # A person, unlike this test, is slower than the node's handling of a signal.
-    paste_and_check(home, [re.sub(r"(kill -HUP .*)", r"\1; sleep 2", each) for each in examples])
+    slowed = [re.sub(r"(kill -HUP .*)", r"\1; sleep 2", each) for each in examples]
+    paste_and_check(home, [Example(each) for each in slowed])
 
 
-def paste_and_check(home: Path, examples: list[str]) -> None:
+def paste_and_check(home: Path, examples: list[Example]) -> None:
     ports = {port: str(free_port()) for port in ("3850", "3950", "3951")}
     with closing(Terminal(home)) as terminal:
-        for block in examples:
+        for block, output in examples:
             text = block.replace("mnemesh init\n", "mnemesh init --port 3850\n")
             text = re.sub("|".join(ports), lambda found: ports[found[0]], text)
             shown = terminal.paste(re.sub(r" +# → .*", "", text))
@@ -139,6 +163,14 @@ def paste_and_check(home: Path, examples: list[str]) -> None:
             assert statuses == re.findall(r"# exits with (\d+)", block), report
             missing = [each for each in re.findall(r"# → (.*)", block) if each not in shown]
             assert missing == [], report
+            assert is_excerpt(output, shown), f"{report}\nThe manual shows:\n{output}"
+
+
+def test_an_excerpt_may_differ_only_in_numbers_paths_and_omissions() -> None:
+    shown = "workspace  /tmp/a\nname  second\nstored  12 records\n"
+    assert is_excerpt("workspace /home/you\n…\nstored 3 records\n", shown)
+    assert not is_excerpt("stored 12 rows\n", shown)
+    assert not is_excerpt("name second\nworkspace /tmp/a\n", shown)
 
 
 def test_every_page_with_examples_is_run() -> None:

@@ -254,7 +254,7 @@ async def test_bad_items_are_refused_by_name_and_nothing_is_stored(edge: Edge) -
     ):
         answer = await edge.post("/api/items/put", {"items": [good, good | changes]})
         assert answer.json()["error"] == error
-    assert (await edge.post("/api/items/search", {})).json() == {"items": []}
+    assert (await edge.post("/api/items/search", {})).json() == {"items": [], "limit": 10}
     answer = await edge.post("/api/items/search", {"filter": {"a": {"$in": [1]}}})
     assert answer.json()["error"] == "filter has an unknown comparison"
 

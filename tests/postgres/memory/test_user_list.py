@@ -41,7 +41,7 @@ async def populate(edge: Edge) -> None:
 
 
 async def test_users_are_listed_by_activity_with_their_counts(node: Edge) -> None:
-    assert await read(node, "/api/users") == {"users": [], "total": 0}
+    assert await read(node, "/api/users") == {"users": [], "total": 0, "limit": 50}
     await populate(node)
     found = await listed(node)
     assert sorted(found[:2]) == [("cy", 2, 1), ("di", 0, 1)]

@@ -34,7 +34,6 @@ KEY = re.compile(
 UNIT_BY_SUFFIX = {
     "ms": "millisecond",
     "s": "second",
-    "min": "minute",
     "h": "hour",
     "d": "day",
     "days": "day",
@@ -44,7 +43,7 @@ UNIT_BY_SUFFIX = {
 UNITS = {
     *("announcements", "bytes", "comparisons", "connections", "copies", "cosine", "energy"),
     *("format", "hits", "hops", "memories", "peers", "port", "profiles", "resends", "rows"),
-    *("score", "share", "steps", "texts", "tombstones", "confidence"),
+    *("score", "share", "steps", "texts", "tombstones", "confidence", "minute"),
     *("aspects", "claims", "links", "readers", "sessions", "tokens", "weight"),
 }
 """What a number without a unit in its name may count or measure."""

@@ -34,7 +34,7 @@ class Description(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     meaning: str
     remedy: str
-    status: int | None = None  # the HTTP status, if it is 500 or the code has no class
+    status: int | None = None  # the HTTP status, if it is 500 or a route sets it
 
 
 class Catalogue(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -35,7 +35,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import Count, Omittable, Result, Time
+from node.api.results import Count, Omittable, Result, Time, UsedLimit
 from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
@@ -183,6 +183,7 @@ class SessionPage(Result):
     sessions: list[SessionInfo]
     has_more: bool
     next_cursor: Omittable[str] = UNSET
+    limit: UsedLimit = UNSET
 
 
 class ReceivedMemory(Result):
@@ -215,6 +216,7 @@ class Transcript(SessionInfo):
     turns: list[MemoryInfo]
     contexts: list[ReceivedContext]
     has_more: bool
+    limit: UsedLimit = UNSET
 
 
 @operation(
@@ -330,9 +332,9 @@ async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
     known = await services.db.read(summaries, [each.id for each in shown], services.index.now())
     infos = [_session_info(each, known.get(each.id, ())) for each in shown]
     if len(found) <= given.limit:
-        return SessionPage(infos, has_more=False)
+        return SessionPage(infos, has_more=False, limit=given.limit)
     _, cursor = found[given.limit - 1]
-    return SessionPage(infos, has_more=True, next_cursor=write_cursor(cursor))
+    return SessionPage(infos, has_more=True, next_cursor=write_cursor(cursor), limit=given.limit)
 
 
 async def _page(
@@ -369,6 +371,7 @@ async def get_session(call: Call, given: SessionQuery) -> Transcript:
         turns=[memory_info(services, turn) for turn in turns[: given.limit]],
         contexts=[_received(each, rows) for each in contexts],
         has_more=len(turns) > given.limit,
+        limit=given.limit,
     )
 
 

@@ -506,7 +506,7 @@ async def _sign_closure(
     node = ctx.node
     documents = await erasures.documents(tx, row.erasure_id)
     own = [one for one in documents if one.node_id == node.node_id]
-    # A peer that stays offline until then is expelled from the cluster.
+    # The date by which a silent peer should be revoked. The node does not do that by itself.
     expelled_at = now + timedelta(milliseconds=int(row.config["max_offline_ms"]))
     counted = set((row.tiers or {})["counted"])
     entry = await journal.next_entry(tx, node, now)

@@ -48,7 +48,7 @@ class ErasureSettings:
     backup_window_ms: int | None = None  # age at which backups are deleted; None: not stated
     counts_backups: bool = False  # without a window: there are none until the node makes one
     physical: str = MANUAL  # when files are rewritten: MANUAL, AUTO or a window "02:00-04:00"
-    max_offline_ms: int = 30 * DAY_MS  # then an erasure gives up on an unreachable peer
+    max_offline_ms: int = 30 * DAY_MS  # the further time that a closure gives a silent peer
     due_ms: int = 30 * DAY_MS  # from the request to the closure
     audit_until_ms: int = 6 * YEAR_MS  # how long HMACs of erased ids and their key are kept
     keep_names_ms: int = YEAR_MS  # how long erased agents and projects stay named; 0: not at all

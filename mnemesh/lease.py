@@ -71,13 +71,22 @@ class Lease:
         self._make_folders()
         self.join()
 
+    def __del__(self) -> None:
+        if self._users and self.is_joined:
+            _close(self._users.pop(os.getpid()))
+
+    @property
+    def is_joined(self) -> bool:
+        """Whether this process counts among the users."""
+        return os.getpid() in self._users
+
     def join(self) -> None:
         """Count this process among the users, unless it is one; a forked process is not."""
-        if os.getpid() in self._users:
+        if self.is_joined:
             return
         deadline = time.monotonic() + self._timeout_s
         with self._turn(deadline):
-            if self._is_released or os.getpid() in self._users:
+            if self._is_released or self.is_joined:
                 return
             users = _open(self._daemon / _USERS)
             try:

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import atexit
 import socket
+import weakref
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 import anyio
 import anyio.abc
@@ -16,9 +19,20 @@ from mnemesh.client.blocking import BlockingClient
 from mnemesh.client.exceptions import ClientError
 from mnemesh.lease import Lease
 
+_clients: Final[weakref.WeakSet[EmbeddedClient]] = weakref.WeakSet()
+_abandoned_leases: Final[dict[Path, Lease]] = {}
+"""For each workspace, the lease of the last client that was dropped without being closed.
+
+Without it, a program that calls `open` in each request would start and stop a node each time.
+"""
+
 
 class EmbeddedClient(BlockingClient):
-    """The `BlockingClient` that `open` returns; it keeps its node running until it is closed."""
+    """The `BlockingClient` that `open` returns; it keeps its node running until it is closed.
+
+    A client that is dropped without `close` frees its connections, and the node then runs until the
+    program exits.
+    """
 
     def __init__(self, lease: Lease, *, agent: str | None, token: str | None) -> None:
         self._lease = lease
@@ -27,7 +41,8 @@ class EmbeddedClient(BlockingClient):
         except BaseException:
             lease.release()
             raise
-        atexit.register(self.close)
+        _clients.add(self)
+        weakref.finalize(self, _keep_node_running, lease)
 
     @property
     def path(self) -> Path:
@@ -36,11 +51,24 @@ class EmbeddedClient(BlockingClient):
 
     def close(self) -> None:
         """Close the connection; the last user also waits for the node to stop. Idempotent."""
-        atexit.unregister(self.close)
         try:
             super().close()
         finally:
             self._lease.release()
+
+
+def _keep_node_running(lease: Lease) -> None:
+    if lease.is_joined:
+        _abandoned_leases[lease.workspace] = lease
+
+
+@atexit.register
+def _close_all() -> None:
+    with ExitStack() as closing:  # which goes on after an error
+        for client in list(_clients):
+            closing.callback(client.close)
+        for lease in list(_abandoned_leases.values()):
+            closing.callback(lease.release)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +79,10 @@ class _LeasedAddress(NodeAddress):
 
     def connect_blocking(self, timeout_s: float) -> socket.socket:
         self.lease.join()
+        try:
+            return NodeAddress.connect_blocking(self, timeout_s)
+        except (FileNotFoundError, ConnectionRefusedError):
+            self.lease.revive()
         return NodeAddress.connect_blocking(self, timeout_s)
 
     async def connect(self) -> anyio.abc.ByteStream:

@@ -11,7 +11,7 @@ them too, including agents on other nodes.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
@@ -37,6 +37,7 @@ from mnemesh.client.address import Addresses
 
 Place: TypeAlias = tuple[tuple[str, ...], str]  # namespace and key
 Kinds: TypeAlias = frozenset[type[Op]]
+RunAll: TypeAlias = Callable[[Sequence[Callable[[], Any]]], Awaitable[None]]
 MINUTE: Final = 60.0  # seconds; LangGraph gives TTLs in minutes
 
 
@@ -79,7 +80,7 @@ class MnemeshStore(BaseStore):
             if self._blocking is None:
                 self._blocking = self._open_blocking()
             blocking = self._blocking
-        return blocking.run(lambda client: self._run(client, given))
+        return blocking._call(lambda client: self._run(client, _in_turn, given))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
         """`batch` for asyncio. Concurrent calls with the same operation types share requests."""
@@ -88,7 +89,7 @@ class MnemeshStore(BaseStore):
         if kinds not in self._joined:
             with self._opening:
                 self._async = self._async or self._open_async()
-            self._joined[kinds] = JoinedCalls(partial(self._run, self._async))
+            self._joined[kinds] = JoinedCalls(partial(self._run, self._async, _together))
         return [*await self._joined[kinds].submit(given)]
 
     def close(self) -> None:
@@ -125,8 +126,8 @@ class MnemeshStore(BaseStore):
     ) -> None:
         await self.aclose()
 
-    async def _run(self, client: Client, ops: Sequence[Op]) -> list[Result]:
-        """Run all reads concurrently, then all writes; each phase takes one round trip."""
+    async def _run(self, client: Client, run_all: RunAll, ops: Sequence[Op]) -> list[Result]:
+        """Run all reads, and then all writes."""
         if self._user_id is not None:
             client = client.for_user(self._user_id)
         for op in ops:
@@ -146,7 +147,7 @@ class MnemeshStore(BaseStore):
                 reads.append(partial(_search, client, at, op, results))
             else:
                 reads.append(partial(_list_namespaces, client, at, op, results))
-        await _together(reads)
+        await run_all(reads)
         for at, op in asked.items():
             results[at] = results[first[repr(op)]]
         # The last write to a key wins.
@@ -157,13 +158,19 @@ class MnemeshStore(BaseStore):
         drafts = [self._draft(op, op.value) for op in puts.values() if op.value is not None]
         if drafts:
             writes.append(partial(client.put_items, drafts, visibility=self._visibility))
-        await _together(writes)
+        await run_all(writes)
         return results
 
     def _draft(self, op: PutOp, value: Mapping[str, Any]) -> Any:
         index = self._fields if op.index is None else (op.index or ())
         ttl_s = None if op.ttl is None else op.ttl * MINUTE
         return item_draft(op.namespace, op.key, value, index=index, ttl_s=ttl_s)
+
+
+async def _in_turn(calls: Sequence[Callable[[], Any]]) -> None:
+    """Run calls one after another, which needs no event loop."""
+    for call in calls:
+        await call()
 
 
 async def _together(calls: Sequence[Callable[[], Any]]) -> None:

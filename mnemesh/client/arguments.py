@@ -13,6 +13,7 @@ import numpy as np
 
 from mnemesh.client.chat import plain_messages, prompt_text
 from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.wire.messages import MAX_CREDIT
 from mnemesh.client.wire.values import ChatMessage
 
 Moment: TypeAlias = datetime | date | str
@@ -145,3 +146,9 @@ def raw_id(given: MemoryRef) -> bytes:
         return uuid.UUID(given if isinstance(given, str) else given.id).bytes
     except (ValueError, AttributeError, TypeError) as error:
         raise InvalidArgument("the memory id is not a UUID") from error
+
+
+def check_credit(credit: int) -> None:
+    """Check the `credit` of a subscription."""
+    if not 0 < credit <= MAX_CREDIT:
+        raise InvalidArgument(f"credit: expected 1 to {MAX_CREDIT}")

@@ -68,6 +68,9 @@ class LoopConnections:
             tuple[int, asyncio.AbstractEventLoop], tuple[Connection, asyncio.Task[None]]
         ] = {}
 
+    def __del__(self) -> None:
+        self._cancel_tasks()
+
     def current(self) -> Connection:
         """See `Route.current`. Raises Closed."""
         if self._is_closed:
@@ -82,11 +85,12 @@ class LoopConnections:
         connection = Connection(self.destination)
         task = key[1].create_task(connection.run(), name="mnemesh-client")
         self._open[key] = connection, task
+        still_open = self._open  # a reference to `self` would keep a dropped client alive
 
         def ended(_: object) -> None:
             connection.close()  # the task may not have begun
-            if self._open.get(key) == (connection, task):
-                del self._open[key]
+            if still_open.get(key) == (connection, task):
+                del still_open[key]
 
         task.add_done_callback(ended)
         return connection
@@ -114,6 +118,9 @@ class LoopConnections:
         """Close the connections of all event loops, for good."""
         self._is_closed = True
         await self.disconnect()
+        self._cancel_tasks()
+
+    def _cancel_tasks(self) -> None:
         for (pid, loop), (_, task) in self._open.copy().items():
             if pid == os.getpid():
                 with suppress(RuntimeError):  # the loop is closed

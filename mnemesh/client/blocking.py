@@ -9,21 +9,17 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Never, Self, TypeVar, cast
 
-import trio
-
 from mnemesh.client.address import Addresses
+from mnemesh.client.arguments import check_credit
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.client import (
     CONNECT_TIMEOUT_S,
     Client,
-    Subscription,
     destination_of,
 )
+from mnemesh.client.deliveries import Deliveries as Deliveries
 from mnemesh.client.exceptions import Closed
 from mnemesh.client.invocation import invoke
-from mnemesh.client.results import (
-    Delivery,
-)
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import Users
 from mnemesh.generated.blocking_calls import BlockingCalls
@@ -33,10 +29,10 @@ T = TypeVar("T")
 
 
 class BlockingClient(BlockingCalls):
-    """`Client` for synchronous programs: calls block, and several threads can share it.
+    """`Client` for synchronous programs: calls block, and threads or greenlets can share it.
 
-    It connects at the first call, also the first after a fork, and stays open until `close` or the
-    end of the `with` block. Takes the arguments of `open_client`.
+    It connects at the first call, also the first after a fork, and stays open until `close`, the
+    end of the `with` block, or its garbage collection. Takes the arguments of `open_client`.
     """
 
     def __init__(
@@ -98,7 +94,7 @@ class BlockingClient(BlockingCalls):
             route.close()
 
     def run(self, work: Callable[[Client], Awaitable[T]]) -> T:
-        """Run `work` with the `Client` of this connection, in its thread, for several calls."""
+        """Run `work` with an asynchronous `Client` in a trio thread; not possible under gevent."""
         loop = self._route().loop
         return loop.run(lambda: work(Client(loop.connection, self._users)))
 
@@ -113,17 +109,9 @@ class BlockingClient(BlockingCalls):
         The iteration stops after `idle_s` seconds without a delivery; iterating again continues it.
         None: it never stops.
         """
-
-        async def subscribe(client: Client) -> Subscription:
-            subscription = client._subscribe(after, credit)
-            try:
-                await subscription.ready()
-            except BaseException:
-                subscription.end()
-                raise
-            return subscription
-
-        return Deliveries(self, self.run(subscribe), idle_s)
+        check_credit(credit)
+        wait_s = math.inf if idle_s is None else idle_s
+        return Deliveries(self._route(), self._users, after, credit, wait_s)
 
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Run a method of `Client` in this thread; it awaits only requests, which block here."""
@@ -155,54 +143,3 @@ class _ForUser(BlockingClient):
 
     def _route(self) -> BlockingRoute:
         return self._parent._route()
-
-
-class Deliveries:
-    """A subscription of a BlockingClient: an iterator, and a context manager that closes it.
-
-    Raises the errors of `Subscription`, and Closed when another thread closes it or the client.
-    Stops after `idle_s` seconds without a delivery.
-    """
-
-    def __init__(
-        self, client: BlockingClient, subscription: Subscription, idle_s: float | None
-    ) -> None:
-        self._loop = client._route().loop
-        self._pid = os.getpid()
-        self._subscription = subscription
-        self._idle_s = math.inf if idle_s is None else idle_s
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self.close()
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Delivery:
-        async def take() -> Delivery | None:
-            with trio.move_on_after(self._idle_s):
-                return await self._subscription.__anext__()
-            return None
-
-        if os.getpid() != self._pid:
-            raise Closed("a subscription does not pass through a fork; call `watch` again")
-        delivery = self._loop.run(take)
-        if delivery is None:
-            raise StopIteration
-        return delivery
-
-    def __del__(self) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Unsubscribe. Idempotent, also after the client was closed."""
-        if os.getpid() == self._pid:
-            self._loop.soon(self._subscription.end)

@@ -46,6 +46,7 @@ from mnemesh.client.arguments import (
     Moment,
     as_tuple,
     chat_messages,
+    check_credit,
     id_texts,
     json_text,
     lifetime_ms,
@@ -517,8 +518,7 @@ class Client(ItemCalls, SessionCalls):
             subscription.end()
 
     def _subscribe(self, after: int | None, credit: int) -> Subscription:
-        if not 0 < credit <= messages.MAX_CREDIT:
-            raise InvalidArgument(f"credit: expected 1 to {messages.MAX_CREDIT}")
+        check_credit(credit)
         connection = self._shared.current()
         return Subscription(connection, connection.subscribe(after, credit, self._users))
 

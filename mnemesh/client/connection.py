@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import logging
 import math
-import random
 from collections import deque
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -22,7 +21,16 @@ from anyio import Event  # here, since anyio would import it during the first ca
 
 from mnemesh.client.address import NodeAddress
 from mnemesh.client.attempts import ENVELOPE_BYTES, Attempts, may_store
-from mnemesh.client.dialing import BROKEN, READ_BYTES, Link, NotPermitted, dial, open_ready
+from mnemesh.client.backoff import Backoff
+from mnemesh.client.dialing import (
+    BROKEN,
+    READ_BYTES,
+    Link,
+    connection_lost,
+    dial,
+    is_permanent,
+    open_ready,
+)
 from mnemesh.client.exceptions import (
     ClientError,
     Closed,
@@ -48,9 +56,6 @@ from mnemesh.versions import VERSION, restart_notice
 
 log = logging.getLogger(__name__)
 
-MIN_PAUSE_S: Final = 0.05
-"""Seconds before the first retry; doubles with each retry."""
-MAX_PAUSE_S: Final = 0.5
 MAX_UNSENT: Final = 4 << 20
 """Bytes of queued, unsent requests above which new requests wait."""
 PING_S: Final = 30.0
@@ -241,18 +246,17 @@ class Connection:
 
     async def _keep_connected(self) -> None:
         """Reconnect until nothing is pending, or no connection worked for the timeout."""
-        pause, deadline = MIN_PAUSE_S, anyio.current_time() + self._timeout
+        backoff = Backoff(anyio.current_time() + self._timeout)
         while self._pending or self._subscriptions:
             self._answered, self._welcomed = False, math.inf
             error = await self._connect_and_serve()
             if self._answered or anyio.current_time() - self._welcomed > STABLE_S:
-                pause, deadline = MIN_PAUSE_S, anyio.current_time() + self._timeout
-            elif anyio.current_time() + pause > deadline:
+                backoff = Backoff(anyio.current_time() + self._timeout)
+            elif backoff.is_over(anyio.current_time()):
                 self._fail_all(error)
                 return
             self._fail_overdue(error)
-            await anyio.sleep(random.uniform(pause / 2, pause))
-            pause = min(MAX_PAUSE_S, pause * 2)
+            await anyio.sleep(backoff.next_pause_s())
 
     async def request(
         self,
@@ -261,33 +265,29 @@ class Connection:
         *,
         is_repeatable: bool = True,
         users: Users | None = None,
-        attempts: Attempts | None = None,
     ) -> R:
         """Send the request that `make` builds from an id; returns the reply, of type `kind`.
-
-        `attempts` are those that the call has already made on another connection.
 
         Raises Refused by the node, InvalidArgument for a field outside its limits, NodeUnavailable
         after the timeout, and Closed.
         """
-        pause, deadline = MIN_PAUSE_S, anyio.current_time() + self._timeout
+        backoff = Backoff(anyio.current_time() + self._timeout)
         give_up_at = math.inf
-        attempts = attempts or Attempts()
+        attempts = Attempts()
         while True:
             reply = await self._once(make, is_repeatable, users, give_up_at, attempts)
             if isinstance(reply, kind):
                 return reply
             if not isinstance(reply, messages.Failed):
                 raise ProtocolError("the reply does not match the request")
-            give_up_at = deadline
+            give_up_at = backoff.deadline
             if isinstance(reply, messages.Late):
                 self.destination.node_time = reply.time
                 if attempts.begin_anew():
                     continue
-            if not may_repeat(reply, is_repeatable) or anyio.current_time() + pause > deadline:
+            if not may_repeat(reply, is_repeatable) or backoff.is_over(anyio.current_time()):
                 raise self.destination.refusal(reply)
-            await anyio.sleep(random.uniform(pause / 2, pause))
-            pause = min(MAX_PAUSE_S, pause * 2)
+            await anyio.sleep(backoff.next_pause_s())
 
     async def _once(
         self,
@@ -350,10 +350,10 @@ class Connection:
         try:
             link = await dial(self._addresses, self._hello)
         except ClientError as error:
-            if not error.retryable or isinstance(error, NotPermitted):
+            if is_permanent(error):
                 self._fail_all(error)
             return error
-        reason: ClientError = NodeUnavailable(f"the connection to {link.address} was lost")
+        reason: ClientError = connection_lost(link.address)
         try:
             async with link.stream as stream, anyio.create_task_group() as tasks:
                 self._open(link)

@@ -26,6 +26,7 @@ READY_S: Final = 3.0
 """Seconds in which one of several processes must say that it is ready."""
 HEAD_START_S: Final = 0.25
 """Seconds for which an address is tried alone before the next one is tried as well."""
+ASK_READY: Final = messages.Invoke(1, "ready", b"{}")
 BROKEN: Final = (
     anyio.BrokenResourceError,
     anyio.ClosedResourceError,
@@ -75,11 +76,7 @@ async def dial(addresses: Sequence[NodeAddress], hello: messages.Hello) -> Link:
     finally:
         for link in links:
             await anyio.aclose_forcefully(link.stream)
-    errors = [faults[number] for number in range(len(addresses))]
-    for error in errors:
-        if not error.retryable:  # such as a wrong token, which no other process would accept
-            raise error
-    raise NodeUnavailable("; ".join(map(str, errors)))
+    raise none_ready([faults[number] for number in range(len(addresses))])
 
 
 async def open_ready(address: NodeAddress, hello: messages.Hello) -> Link:
@@ -97,27 +94,22 @@ async def _open(
     try:
         with anyio.fail_after(seconds):
             stream, buffer = await address.connect(), FrameBuffer()
-            welcome = await _ask(stream, buffer, hello)
-            if not isinstance(welcome, messages.Welcome):
-                raise ProtocolError("the first reply is not a welcome")
+            welcome = read_welcome(await _ask(stream, buffer, hello))
             if must_be_ready:
-                _check_ready(await _ask(stream, buffer, messages.Invoke(1, "ready", b"{}")))
+                check_ready(await _ask(stream, buffer, ASK_READY))
             link = Link(address, stream, buffer, welcome)
             return link
     except Refused as error:
-        if error.code != ProtocolError.code or hello.version == messages.FIRST_VERSION:
+        older = older_hello(hello, error)
+        if older is None:
             raise
-        older = messages.Hello(hello.version - 1, hello.agent, hello.token)
         return await _open(address, older, seconds, must_be_ready=must_be_ready)
     except TimeoutError:
-        text = f"no node is responding at {address}: no answer within {seconds:g} s"
-        raise NodeUnavailable(text) from None
+        raise no_answer(address, seconds) from None
     except BROKEN as error:
         if stream is not None:
-            raise NodeUnavailable(f"the connection to {address} was lost") from None
-        cause = f": {error.strerror or error}" if isinstance(error, OSError) else ""
-        kind = NotPermitted if isinstance(error, PermissionError) else NodeUnavailable
-        raise kind(f"no node is responding at {address}{cause}") from None
+            raise connection_lost(address) from None
+        raise unreachable(address, error) from None
     finally:
         if stream is not None and link is None:
             await anyio.aclose_forcefully(stream)
@@ -130,13 +122,32 @@ async def _ask(
     frames: list[bytes] = []
     while not frames:
         frames = buffer.feed(await stream.receive(READ_BYTES))
-    reply = read_reply(frames[0])
+    return read_reply(frames[0])
+
+
+# --- shared with the blocking client -----------------------------------------------------------
+
+
+def read_welcome(reply: messages.Reply) -> messages.Welcome:
+    """The reply to a hello. Raises ClientError unless the node has accepted the connection."""
     if isinstance(reply, messages.Failed):
         raise Refused(reply.code, reply.text, reply.retryable)
+    if not isinstance(reply, messages.Welcome):
+        raise ProtocolError("the first reply is not a welcome")
     return reply
 
 
-def _check_ready(reply: messages.Reply) -> None:
+def older_hello(hello: messages.Hello, refusal: Refused) -> messages.Hello | None:
+    """The hello of the previous protocol version, if the node may accept that one instead."""
+    if refusal.code != ProtocolError.code or hello.version == messages.FIRST_VERSION:
+        return None
+    return messages.Hello(hello.version - 1, hello.agent, hello.token)
+
+
+def check_ready(reply: messages.Reply) -> None:
+    """Raise ClientError unless the reply to ASK_READY says that the process serves."""
+    if isinstance(reply, messages.Failed):
+        raise Refused(reply.code, reply.text, reply.retryable)
     try:
         state = json.loads(reply.data) if isinstance(reply, messages.Result) else None
     except ValueError:
@@ -145,3 +156,33 @@ def _check_ready(reply: messages.Reply) -> None:
         raise ProtocolError("the reply does not match the request")
     if not state.get("ready"):
         raise Refused(NodeUnavailable.code, str(state.get("error", "not ready")), retryable=True)
+
+
+def is_permanent(error: ClientError) -> bool:
+    """Whether another attempt to connect would fail in the same way."""
+    return not error.retryable or isinstance(error, NotPermitted)
+
+
+def unreachable(address: NodeAddress, error: Exception) -> NodeUnavailable:
+    """The error for a socket that could not be opened."""
+    cause = f": {error.strerror or error}" if isinstance(error, OSError) else ""
+    kind = NotPermitted if isinstance(error, PermissionError) else NodeUnavailable
+    return kind(f"no node is responding at {address}{cause}")
+
+
+def no_answer(address: NodeAddress, seconds: float) -> NodeUnavailable:
+    """The error for a process that stayed silent."""
+    return NodeUnavailable(f"no node is responding at {address}: no answer within {seconds:g} s")
+
+
+def connection_lost(address: NodeAddress) -> NodeUnavailable:
+    """The error for an open connection that broke."""
+    return NodeUnavailable(f"the connection to {address} was lost")
+
+
+def none_ready(errors: Sequence[ClientError]) -> ClientError:
+    """One error for the failures of all addresses."""
+    for error in errors:
+        if not error.retryable:  # such as a wrong token, which no other process would accept
+            return error
+    return NodeUnavailable("; ".join(map(str, errors)))

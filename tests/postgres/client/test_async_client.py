@@ -8,7 +8,6 @@ import threading
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
-from unittest.mock import patch
 
 import pytest
 import trio
@@ -238,5 +237,4 @@ async def test_a_blocking_call_needs_no_other_thread(port: Port) -> None:
                 client.get(bytes(16))
             assert threads() <= before
 
-    with patch("mnemesh.client.blocking_route.DIAL_S", 60.0):
-        await trio.to_thread.run_sync(work)
+    await trio.to_thread.run_sync(work)

@@ -17,7 +17,7 @@ from mnemesh.client import (
     InvalidArgument,
     NodeUnavailable,
     Refused,
-    blocking_route,
+    blocking_socket,
     connection,
     open_client,
 )
@@ -374,10 +374,9 @@ async def test_more_connections_than_the_node_has_room_for_wait_their_turn(port:
 async def test_a_blocking_call_is_sent_again_only_if_that_is_safe(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, is_repeatable: bool
 ) -> None:
-    monkeypatch.setattr(blocking_route, "DIAL_S", 60.0)
     if fault == "is silent":
-        monkeypatch.setattr(blocking_route, "PING_S", 0.05)
-        monkeypatch.setattr(blocking_route, "SILENCE_S", 0.1)
+        monkeypatch.setattr(blocking_socket, "PING_S", 0.05)
+        monkeypatch.setattr(blocking_socket, "SILENCE_S", 0.1)
     connections = []
 
     async def answer(stream: trio.SocketStream) -> None:
@@ -404,10 +403,7 @@ async def test_a_blocking_call_is_sent_again_only_if_that_is_safe(
     assert len(connections) == 1 + is_repeatable
 
 
-async def test_a_waiting_thread_holds_up_no_other_and_ends_with_the_client(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(blocking_route, "DIAL_S", 60.0)
+async def test_a_waiting_thread_holds_up_no_other_and_ends_with_the_client(tmp_path: Path) -> None:
     waiting = trio.Event()
 
     async def answer(stream: trio.SocketStream) -> None:

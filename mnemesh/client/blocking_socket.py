@@ -1,0 +1,213 @@
+"""One connection of a `BlockingClient`, which one thread uses at a time.
+
+It waits only in `socket` and `select`, so under gevent other greenlets run meanwhile.
+"""
+
+from __future__ import annotations
+
+import math
+import select
+import socket
+import time
+from collections import deque
+from contextlib import suppress
+from typing import Final
+
+from mnemesh.client import dialing
+from mnemesh.client.address import NodeAddress
+from mnemesh.client.connection import PING_S, SILENCE_S, WATCH_S, Destination
+from mnemesh.client.exceptions import ClientError, ProtocolError, Refused
+from mnemesh.client.repeatable import TRANSIENT
+from mnemesh.client.wire import messages
+from mnemesh.client.wire.codec import FrameBuffer, encode, read_reply
+
+REQUEST_ID: Final = 1
+"""The id of every request, since a socket carries one at a time. Pings have higher ids."""
+
+
+class BlockingSocket:
+    """A connection to one address. After any error it must be closed."""
+
+    def __init__(
+        self, destination: Destination, address: NodeAddress, connected: socket.socket
+    ) -> None:
+        self.address = address
+        self._destination = destination
+        self._socket = connected
+        self._buffer = FrameBuffer()
+        self._frames: deque[bytes] = deque()
+        self._has_failover = len(destination.addresses) > 1
+        self._ping_interval_s = WATCH_S if self._has_failover else PING_S
+        self._until_ping_s = self._ping_interval_s
+        self._unanswered_pings = 0
+
+    def __del__(self) -> None:
+        self._socket.close()  # without a shutdown, since this may be a forked copy
+
+    def greet(self, hello: messages.Hello) -> None:
+        """Introduce the client. With several addresses, the process must also be ready."""
+        welcome = dialing.read_welcome(self._ask(hello))
+        if self._has_failover:
+            dialing.check_ready(self._ask(dialing.ASK_READY))
+        self._destination.greeted(self.address, welcome)
+        self._socket.settimeout(dialing.READY_S if self._has_failover else SILENCE_S)
+
+    def is_stale(self) -> bool:
+        """Whether the node has closed this idle connection."""
+        return self._is_readable(0)
+
+    def exchange(self, frame: bytes) -> messages.Reply:
+        """Send a request, and wait for its whole reply."""
+        self.send(frame)
+        parts: list[bytes] = []
+        while isinstance(reply := self.receive(), messages.ResultPart):
+            parts.append(reply.data)
+        assert reply is not None  # there is no deadline
+        if parts and isinstance(reply, messages.Result):
+            return messages.Result(reply.id, reply.media_type, b"".join([*parts, reply.data]))
+        return reply
+
+    def send(self, frame: bytes) -> None:
+        """Send a frame. The timeout applies to each write, so a slow network is no failure."""
+        while frame:
+            began = time.monotonic()
+            try:
+                sent_bytes = self._socket.send(frame)
+            except OSError as error:
+                raise self._failure(error, began) from None
+            frame = frame[sent_bytes:]
+
+    def receive(self, deadline: float = math.inf) -> messages.Reply | None:
+        """The next reply to the request, or None at the deadline."""
+        while True:
+            while not self._frames:
+                if not self._wait_for_data(deadline):
+                    return None
+                self._read()
+            reply = read_reply(self._frames.popleft())
+            if isinstance(reply, messages.Welcome):
+                raise ProtocolError("a second welcome")
+            if reply.id == REQUEST_ID:
+                return reply
+            if isinstance(reply, messages.Failed) and reply.id == 0:
+                raise self._destination.refusal(reply)
+
+    def shut_down(self) -> None:
+        """End the connection from any thread; a thread that is waiting on it wakes up."""
+        with suppress(OSError):  # it has ended already
+            # The method of a TLS socket would let another thread go on in plain text.
+            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        """Close the socket, which no other thread may be using. The node cancels its request."""
+        self.shut_down()
+        self._socket.close()
+
+    def _ask(self, request: messages.Hello | messages.Invoke) -> messages.Reply:
+        self.send(encode(request))
+        while not self._frames:
+            self._read()
+        return read_reply(self._frames.popleft())
+
+    def _read(self) -> None:
+        began = time.monotonic()
+        try:
+            # This is more than a TLS record, so nothing stays buffered where `poll` cannot see it.
+            data = self._socket.recv(dialing.READ_BYTES)
+        except OSError as error:
+            raise self._failure(error, began) from None
+        if not data:
+            raise dialing.connection_lost(self.address)
+        self._until_ping_s = self._ping_interval_s
+        self._unanswered_pings = 0
+        self._frames.extend(self._buffer.feed(data))
+
+    def _wait_for_data(self, deadline: float) -> bool:
+        """Whether data has arrived by the deadline. A silent node is pinged meanwhile."""
+        while True:
+            left_s = max(0.0, deadline - time.monotonic())
+            if self._is_readable(min(left_s, self._until_ping_s)):
+                return True
+            if left_s < self._until_ping_s:
+                self._until_ping_s -= left_s
+                return False
+            self._check_alive()
+            self._until_ping_s = self._ping_interval_s
+            self._unanswered_pings += 1
+            self.send(encode(messages.Ping(REQUEST_ID + self._unanswered_pings)))
+
+    def _check_alive(self) -> None:
+        """Raise ClientError if the unanswered pings mean that the process no longer serves."""
+        if self._unanswered_pings * self._ping_interval_s >= SILENCE_S:
+            raise dialing.no_answer(self.address, SILENCE_S)
+        if self._has_failover and self._unanswered_pings:
+            try:
+                _open(self._destination, self.address, dialing.READY_S).close()
+            except ClientError as error:
+                if error.code in TRANSIENT:  # other refusals show that it is alive
+                    raise
+
+    def _is_readable(self, wait_s: float) -> bool:
+        events = select.poll()
+        events.register(self._socket, select.POLLIN)
+        return bool(events.poll(wait_s * 1000))
+
+    def _failure(self, error: OSError, began: float) -> Exception:
+        timeout_s = self._socket.gettimeout() or 0.0
+        if _is_from_signal_handler(error, began, timeout_s):
+            return error
+        if isinstance(error, TimeoutError):
+            return dialing.no_answer(self.address, timeout_s)
+        return dialing.connection_lost(self.address)
+
+
+def dial(destination: Destination) -> BlockingSocket:
+    """Connect to the first address that is ready. Raises ClientError with the fault of each.
+
+    A paused process accepts connections and never answers. So that it does not hold up the next
+    address, a first round gives each only a moment.
+    """
+    if len(destination.addresses) == 1:
+        return _open(destination, destination.addresses[0], dialing.CONNECT_S)
+    faults: dict[NodeAddress, ClientError] = {}
+    for timeout_s in (dialing.HEAD_START_S, dialing.READY_S):
+        for address in destination.addresses:
+            try:
+                return _open(destination, address, timeout_s)
+            except Refused as error:
+                faults[address] = Refused(error.code, f"{address}: {error}", error.retryable)
+            except ClientError as error:
+                faults[address] = error
+    raise dialing.none_ready(list(faults.values()))
+
+
+def _open(destination: Destination, address: NodeAddress, timeout_s: float) -> BlockingSocket:
+    """Connect with the newest protocol version that the node accepts."""
+    hello = destination.hello
+    while True:
+        opened = BlockingSocket(destination, address, _connect(address, timeout_s))
+        try:
+            opened.greet(hello)
+            return opened
+        except BaseException as error:
+            opened.close()
+            older = dialing.older_hello(hello, error) if isinstance(error, Refused) else None
+            if older is None:
+                raise
+            hello = older
+
+
+def _connect(address: NodeAddress, timeout_s: float) -> socket.socket:
+    began = time.monotonic()
+    try:
+        return address.connect_blocking(timeout_s)
+    except OSError as error:
+        if _is_from_signal_handler(error, began, timeout_s):
+            raise
+        raise dialing.unreachable(address, error) from None
+
+
+def _is_from_signal_handler(error: OSError, began: float, timeout_s: float) -> bool:
+    """Whether a TimeoutError came too early for the socket's, so the caller limits the call."""
+    is_early = time.monotonic() - began < 0.9 * timeout_s  # gevent's timers are not exact
+    return isinstance(error, TimeoutError) and not error.errno and is_early

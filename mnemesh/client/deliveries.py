@@ -1,0 +1,151 @@
+"""The subscription of a `BlockingClient`.
+
+It has a socket of its own, which the iterating thread reads. The node keeps all deliveries, so
+after a broken connection the subscription resumes behind the last one that it returned.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from types import TracebackType
+from typing import Self
+
+from mnemesh.client.backoff import Backoff
+from mnemesh.client.blocking_route import BlockingRoute
+from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
+from mnemesh.client.connection import request_frame
+from mnemesh.client.dialing import is_permanent
+from mnemesh.client.exceptions import ClientError, Closed, ProtocolError
+from mnemesh.client.results import Delivery
+from mnemesh.client.wire import messages
+from mnemesh.client.wire.codec import encode
+from mnemesh.client.wire.values import Users
+
+
+class Deliveries:
+    """A subscription of a BlockingClient: an iterator, and a context manager that closes it.
+
+    Raises the errors of `Subscription`, and Closed when another thread closes it or the client.
+    Stops after `idle_s` seconds without a delivery.
+    """
+
+    def __init__(
+        self,
+        route: BlockingRoute,
+        users: Users | None,
+        after: int | None,
+        credit: int,
+        idle_s: float,
+    ) -> None:
+        self._route = route
+        self._users = users
+        self._after = after
+        self._credit = credit
+        self._used_credit = 0
+        self._idle_s = idle_s
+        self._socket: BlockingSocket | None = None
+        self._backoff: Backoff | None = None  # during an outage
+        self._reading = threading.Lock()
+        self._is_closed = False
+        while self._socket is None:
+            try:
+                self._subscribe()
+            except ClientError as error:
+                self._pause_or_raise(error)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        self.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Delivery:
+        if os.getpid() != self._route.pid:
+            raise Closed("a subscription does not pass through a fork; call `watch` again")
+        deadline = time.monotonic() + self._idle_s
+        with self._reading:
+            while True:
+                try:
+                    return self._receive(deadline)
+                except ClientError as error:
+                    self._pause_or_raise(error)
+                if time.monotonic() >= deadline:
+                    raise StopIteration
+
+    def close(self) -> None:
+        """Unsubscribe. Idempotent, also after the client was closed."""
+        self._is_closed = True
+        if os.getpid() == self._route.pid:
+            self._disconnect()
+
+    def _subscribe(self) -> BlockingSocket:
+        frame = request_frame(messages.Watch(REQUEST_ID, self._after, self._credit), self._users)
+        opened = self._route.pool.connect()
+        try:
+            reply = opened.exchange(frame)
+            if not isinstance(reply, messages.Watching):
+                raise self._error_for(reply)
+        except BaseException:
+            opened.close()
+            raise
+        if self._after is None:
+            self._after = reply.after
+        self._used_credit = 0
+        self._backoff = None
+        self._socket = opened
+        return opened
+
+    def _receive(self, deadline: float) -> Delivery:
+        """The next delivery. Raises StopIteration at the deadline."""
+        self._check_open()
+        opened = self._socket or self._subscribe()
+        self._check_open()  # another thread may have closed it while it was connecting
+        if self._used_credit * 2 >= self._credit:
+            opened.send(encode(messages.Credit(REQUEST_ID, self._used_credit)))
+            self._used_credit = 0
+        reply = opened.receive(deadline)
+        if reply is None:
+            raise StopIteration
+        if not isinstance(reply, messages.Delivery):
+            raise self._error_for(reply)
+        self._used_credit += 1
+        self._after = reply.seq
+        return Delivery(reply.seq, reply.memory)
+
+    def _error_for(self, reply: messages.Reply) -> ClientError:
+        if isinstance(reply, messages.Failed):
+            return self._route.destination.refusal(reply)
+        return ProtocolError("the reply does not match the request")
+
+    def _pause_or_raise(self, error: ClientError) -> None:
+        """Wait before the next connection, or raise the error if there should be none."""
+        self._disconnect()
+        self._check_open()
+        if self._backoff is None:
+            self._backoff = Backoff(time.monotonic() + self._route.destination.timeout_s)
+        if is_permanent(error) or self._backoff.is_over(time.monotonic()):
+            raise error
+        time.sleep(self._backoff.next_pause_s())
+
+    def _check_open(self) -> None:
+        if self._route.pool.is_closed:
+            raise Closed from None
+        if self._is_closed:
+            raise Closed("the subscription is closed") from None
+
+    def _disconnect(self) -> None:
+        """From any thread. The socket closes itself once no thread refers to it."""
+        opened = self._socket
+        self._socket = None
+        if opened is not None:
+            opened.shut_down()

@@ -80,6 +80,14 @@ class ReaderTies:
     """Offers a socket of the agent port, and whether it is TLS, to the readers beside the node."""
 
 
+@dataclass(slots=True)
+class PortUsage:
+    """How full the agent port of this process is; its listener sets both fields."""
+
+    connections: int = 0
+    limit: int | None = None  # None before the port listens
+
+
 @dataclass(frozen=True, slots=True)
 class Services:
     """Every part that a request or a worker may call. Each part owns the state that it changes."""
@@ -121,6 +129,7 @@ class Services:
     problems: ProblemList = field(default_factory=ProblemList)
     call_clock: CallClock = field(default_factory=CallClock)
     readers: ReaderTies = field(default_factory=ReaderTies)
+    port_usage: PortUsage = field(default_factory=PortUsage)
 
     async def probe_embedders(self) -> None:
         """Check an embedder again whose last call failed."""

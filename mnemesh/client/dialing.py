@@ -39,6 +39,10 @@ class NotPermitted(NodeUnavailable):
     """This user may not open the node's socket; waiting does not help."""
 
 
+class ConnectionLimit(Refused, NodeUnavailable):
+    """The node has no room for this connection, so it is unavailable to this client."""
+
+
 @dataclass(frozen=True, slots=True)
 class Link:
     """A connection on which the node has accepted the hello."""
@@ -131,7 +135,8 @@ async def _ask(
 def read_welcome(reply: messages.Reply) -> messages.Welcome:
     """The reply to a hello. Raises ClientError unless the node has accepted the connection."""
     if isinstance(reply, messages.Failed):
-        raise Refused(reply.code, reply.text, reply.retryable)
+        kind = ConnectionLimit if reply.code == "too_many_connections" else Refused
+        raise kind(reply.code, reply.text, reply.retryable)
     if not isinstance(reply, messages.Welcome):
         raise ProtocolError("the first reply is not a welcome")
     return reply

@@ -22,7 +22,11 @@ from gossip.drivers.handshake import address_text
 from gossip.drivers.tls import open_context
 from gossip.settings import parse_address
 from mnemesh.client.address import SOCKET, short_socket_path
+from mnemesh.client.wire.codec import encode
+from mnemesh.client.wire.messages import MAX_HELLO
 from node.access.authority import Credential
+from node.access.refusals import TooManyConnections
+from node.agentport import views
 from node.agentport.session import AgentSession
 from node.agentport.settings import PortSettings
 from node.services import Services
@@ -32,6 +36,8 @@ log = logging.getLogger(__name__)
 
 BACKLOG: Final = 256
 """Connections that may wait to be accepted."""
+MAX_REFUSING: Final = 64
+"""Connections over the limit that wait for their error; further ones are closed without it."""
 HANDSHAKE_S: Final = 10.0
 KEEPALIVE: Final = {
     getattr(socket, name): value
@@ -79,7 +85,7 @@ class Connections:
     """Serves up to `settings.connections` connections at once.
 
     At the limit, a new connection evicts the oldest one that has not sent its hello. If there is
-    none, the new connection is closed.
+    none, the new connection is refused with an error that names the limit.
     """
 
     def __init__(
@@ -91,6 +97,8 @@ class Connections:
         self._open: dict[trio.CancelScope, AgentSession | None] = {}
         """The session for each connection's cancel scope, oldest first; None during TLS setup."""
         self._tls = open_context(services.local.identity)
+        self._refusing = trio.CapacityLimiter(MAX_REFUSING)
+        services.port_usage.limit = settings.connections
 
     async def serve_unix(self, stream: trio.SocketStream) -> None:
         """Serve one connection over the unix socket."""
@@ -132,8 +140,10 @@ class Connections:
                 len(self._open) >= self._settings.connections
                 and not self._close_oldest_without_hello()
             ):
+                await self._refuse(stream)
                 return
             self._open[scope] = None
+            self._services.port_usage.connections = len(self._open)
             with scope:
                 if isinstance(stream, trio.SSLStream):
                     with trio.fail_after(HANDSHAKE_S):
@@ -154,7 +164,21 @@ class Connections:
             log.exception("the task of an agent's connection failed; the port stays open")
         finally:
             self._open.pop(scope, None)
+            self._services.port_usage.connections = len(self._open)
             raw.socket.close()
+
+    async def _refuse(self, stream: trio.abc.Stream) -> None:
+        """Answer the hello with the limit. A client could miss an answer that came earlier."""
+        if not self._refusing.available_tokens:
+            return
+        error = TooManyConnections(
+            f"the node has reached its limit of {self._settings.connections} connections; "
+            "close unused clients, or raise `agent_port.connections`"
+        )
+        with trio.move_on_after(self._settings.hello_s):
+            async with self._refusing:
+                await stream.receive_some(MAX_HELLO)
+                await stream.send_all(encode(views.failed(0, error)))
 
     def _may_connect(self, credential: Credential) -> bool:
         """Whether a token has at most half of all connections, including its new one."""

@@ -140,7 +140,10 @@ class AgentSession:
             self._version = hello.version
             self.credential = self._identify(hello.token)
             if not self._may_connect(self.credential):
-                raise TooManyConnections
+                raise TooManyConnections(
+                    "this token has reached its limit of half of all connections; close unused "
+                    f"clients, or raise `agent_port.connections` ({self._settings.connections})"
+                )
             call = Call(self._services, self._authority, self.credential, connect)
             agent: AgentProfile = await call.run(ConnectInput(agent_id=hello.agent))
             self._agent_id = agent.id

@@ -181,6 +181,17 @@ def graph_problems(services: Services) -> Iterator[NodeProblem]:
         yield NodeProblem("graph_incomplete", degraded, todo)
 
 
+def port_problems(services: Services) -> Iterator[NodeProblem]:
+    """An agent port that has no room for another client."""
+    usage = services.port_usage
+    if usage.limit is not None and usage.connections >= usage.limit:
+        yield NodeProblem(
+            "connection_limit",
+            f"the agent port is at its limit of {usage.limit} connections, and refuses new clients",
+            "close unused clients, or raise `agent_port.connections` and restart the node",
+        )
+
+
 def task_problems(services: Services) -> Iterator[NodeProblem]:
     """Workers, the embedder, snapshots, erasures and links whose last attempts failed."""
     health = services.local.health

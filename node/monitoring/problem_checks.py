@@ -35,6 +35,7 @@ async def _find(services: Services) -> list[NodeProblem]:
         *node_problems.start_problems(services),
         *node_problems.disk_problems(services.workspace.root),
         *node_problems.graph_problems(services),  # of the in-memory vector index
+        *node_problems.port_problems(services),
         *node_problems.task_problems(services),
         *node_problems.certificate_problems(services),
         *node_problems.configuration_problems(services),

@@ -476,8 +476,10 @@ async def test_more_connections_than_allowed_are_turned_away(port: Port) -> None
     async with port.client() as client:
         await client.ping()
         second = await port.raw()
-        third = await trio.open_unix_socket(str(port.path))
-        assert await Raw(third).hear() is None
+        third = await port.raw(hello=False)
+        await third.say(messages.Hello(messages.VERSION))
+        assert (await third.hear()).code == "too_many_connections"
+        assert await third.hear() is None
         await second.say(messages.Ping(1))
         assert isinstance(await second.hear(), messages.Pong)
 

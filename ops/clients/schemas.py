@@ -37,6 +37,11 @@ from mnemesh.client.records import Record
 
 PROMPTS: Final = frozenset({"PromptContext", "UserProfile"})
 """Results that programs put into a prompt, so that `str` gives their `text`."""
+EARLIER_NAMES: Final = {
+    "node__admin__operations__model__ModelState": "EmbeddingModelState",
+    "node__memory__operations__pipeline__ModelState": "LanguageModelState",
+}
+"""Released names of types, which stay as aliases."""
 
 
 class Types:
@@ -49,7 +54,9 @@ class Types:
 
     def source(self) -> str:
         """The module with all classes that were referred to so far."""
-        return HEAD + "\n\n".join(self._classes[name] for name in sorted(self._classes))
+        classes = "\n\n".join(self._classes[name] for name in sorted(self._classes))
+        aliases = "".join(f"{old} = {new}\n" for old, new in EARLIER_NAMES.items())
+        return f"{HEAD}{classes}\n\n# The names of earlier releases.\n{aliases}"
 
     def annotation(self, schema: Schema, *, is_input: bool, prefix: str = "") -> str:
         """The type of an argument or of a result; `prefix` goes before the names of classes."""
@@ -87,6 +94,8 @@ class Types:
         return SCALARS[kind]
 
     def _define(self, name: str, is_input: bool) -> None:
+        if "_" in name:  # the schema tells equal names apart by their modules
+            raise ValueError(f"{name} shares its class name with another type; rename one")
         if name in self._is_input:
             if self._is_input[name] != is_input:
                 raise ValueError(f"{name} is both an input and a result")

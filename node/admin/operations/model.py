@@ -37,7 +37,7 @@ class SwitchInfo(Result):
     error: str | None  # why the last attempt failed; the node tries again
 
 
-class ModelState(Result):
+class EmbeddingModelState(Result):
     """The embedding model in use, and the switch to another one."""
 
     model: str
@@ -52,13 +52,13 @@ class CancelledSwitch(Result):
 
 
 @operation(Permission.DIAGNOSTICS, Route("GET", "/api/model"))
-async def get_model(call: Call, given: Nothing) -> ModelState:
+async def get_model(call: Call, given: Nothing) -> EmbeddingModelState:
     """The embedding model, and the progress of a switch."""
-    return ModelState(call.services.index.embedder.model_id, switch_info(call))
+    return EmbeddingModelState(call.services.index.embedder.model_id, switch_info(call))
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/model/switch"), rate="admin")
-async def use_model(call: Call, given: ModelInput) -> ModelState:
+async def use_model(call: Call, given: ModelInput) -> EmbeddingModelState:
     """Embed all memories with another model in the background, and then switch to it.
 
     The node downloads nothing: `mnemesh model get` must have put a named model into its workspace.

@@ -91,7 +91,7 @@ class DecisionPage(Result):
     offset: int
 
 
-class ModelState(CamelResult):
+class LanguageModelState(CamelResult):
     """The language model: its waiting jobs, which `jobs` includes, and today's tokens.
 
     The facts of all its answers so far were accepted, replaced by their quotation, or dropped.
@@ -113,7 +113,7 @@ class PipelineState(Result):
     destructive: bool
     jobs: JobCounts
     dead: list[FailedJob]
-    language_model: ModelState | None
+    language_model: LanguageModelState | None
 
 
 @operation(Permission.DIAGNOSTICS, Route("GET", "/api/pipeline"))
@@ -129,7 +129,7 @@ async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
     if (chosen := model.settings()).is_on:
         waiting = await db.read(model_jobs.waiting)
         facts = await db.read(model_jobs.fact_counts)
-        state = ModelState(
+        state = LanguageModelState(
             model=chosen.model,
             waiting=waiting,
             tokens_today=await model.spent_today(),

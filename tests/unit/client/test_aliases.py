@@ -37,3 +37,11 @@ def test_unknown_names_fail_as_usual() -> None:
     with pytest.raises(ModuleNotFoundError, match=r"node\.client\.nothing"):
         import_module("node.client.nothing")
     assert not hasattr(mnemesh, "nothing")
+
+
+def test_result_types_have_plain_names_and_keep_their_earlier_ones() -> None:
+    types = mnemesh.types
+    names = [each.__name__ for each in vars(types).values() if isinstance(each, type)]
+    assert [name for name in names if "_" in name] == []
+    assert types.node__admin__operations__model__ModelState is types.EmbeddingModelState
+    assert types.node__memory__operations__pipeline__ModelState is types.LanguageModelState

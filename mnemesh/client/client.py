@@ -79,6 +79,7 @@ from mnemesh.client.results import (
 from mnemesh.client.session_calls import SessionCalls
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.messages import MessagesRemembered, RememberMessages
+from mnemesh.client.wire.readable import RawIds
 from mnemesh.client.wire.values import (
     DEFAULT_VISIBILITY,
     HistoryEntry,
@@ -321,7 +322,7 @@ class Client(ItemCalls, SessionCalls):
             MessagesRemembered,
         )
         return StoredConversation(
-            reply.sequence, reply.next_position, reply.memories, reply.deduped
+            reply.sequence, reply.next_position, RawIds(reply.memories), reply.deduped
         )
 
     async def recall(
@@ -388,7 +389,7 @@ class Client(ItemCalls, SessionCalls):
         reply = await self._for(user_id).request(
             lambda number: messages.GetMany(number, raw), messages.FoundMany
         )
-        return FoundMany(reply.memories, reply.missing)
+        return FoundMany(reply.memories, RawIds(reply.missing))
 
     async def list(
         self,
@@ -461,7 +462,7 @@ class Client(ItemCalls, SessionCalls):
         reply = await self._for(user_id).request(
             lambda number: messages.Delete(number, raw, reason), messages.Deleted
         )
-        return Deleted(reply.deleted, reply.already)
+        return Deleted(RawIds(reply.deleted), RawIds(reply.already))
 
     async def recover(self, memory_id: str | bytes, *, user_id: str | None = None) -> MemoryRecord:
         """Restore a deleted memory and return it."""
@@ -479,7 +480,7 @@ class Client(ItemCalls, SessionCalls):
         reply = await self._for(user_id).request(
             lambda number: messages.Forget(number, raw, reason), messages.Forgotten
         )
-        return Forgotten(reply.forgotten, reply.already)
+        return Forgotten(RawIds(reply.forgotten), RawIds(reply.already))
 
     async def history(
         self, memory_id: str | bytes, *, user_id: str | None = None

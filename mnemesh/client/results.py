@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from mnemesh.client.wire.readable import ReadableRepr, texts_of
 from mnemesh.client.wire.values import Constraint, GraphOperation, Hit, MemoryRecord, MeshReport
 
 
@@ -21,7 +22,7 @@ class Remembered(msgspec.Struct, frozen=True):
         return self.memory.id
 
 
-class StoredConversation(msgspec.Struct, frozen=True):
+class StoredConversation(ReadableRepr, msgspec.Struct, frozen=True):
     """The result of `remember_messages`; a turn is one message."""
 
     sequence: str  # the conversation's name
@@ -29,8 +30,15 @@ class StoredConversation(msgspec.Struct, frozen=True):
     memories: tuple[bytes, ...]  # ids of the turns with a text, 16 bytes each, in order
     deduped: bool  # all existed already
 
+    _SHOWN = ("sequence", "next_position", "memory_ids", "deduped")
 
-class Answer(msgspec.Struct, frozen=True):
+    @property
+    def memory_ids(self) -> tuple[str, ...]:
+        """The ids of the turns with a text, in order, as UUID text."""
+        return texts_of(self.memories)
+
+
+class Answer(ReadableRepr, msgspec.Struct, frozen=True):
     """The hits of a recall, best first."""
 
     hits: tuple[Hit, ...]
@@ -42,6 +50,9 @@ class Answer(msgspec.Struct, frozen=True):
     claims: tuple[str, ...] = ()
     around: tuple[tuple[MemoryRecord, ...], ...] = ()  # per hit: adjacent turns or file parts
     signals: tuple[dict[str, float], ...] = ()  # with `explain`, per hit: the shares of its score
+
+    _SHOWN = ("hits",)
+    _SHOWN_UNLESS_EMPTY = ("degraded", "weak", "mesh", "constraints", "claims", "around", "signals")
 
     @property
     def partial(self) -> bool:
@@ -56,25 +67,56 @@ class ListedPage(msgspec.Struct, frozen=True):
     cursor: str | None = None  # for the next page; None: this is the last
 
 
-class Forgotten(msgspec.Struct, frozen=True):
-    """The ids of a forget (permanent deletion), 16 bytes each, in one of the two lists."""
+class Forgotten(ReadableRepr, msgspec.Struct, frozen=True):
+    """The result of `forget`."""
 
-    forgotten: tuple[bytes, ...]  # by this call
-    already: tuple[bytes, ...]  # forgotten earlier
+    forgotten: tuple[bytes, ...]  # `forgotten_ids` as 16 bytes each
+    already: tuple[bytes, ...]  # `already_ids` as 16 bytes each
+
+    _SHOWN = ("forgotten_ids", "already_ids")
+
+    @property
+    def forgotten_ids(self) -> tuple[str, ...]:
+        """The ids that this call has forgotten, as UUID text."""
+        return texts_of(self.forgotten)
+
+    @property
+    def already_ids(self) -> tuple[str, ...]:
+        """The ids that were forgotten earlier, as UUID text."""
+        return texts_of(self.already)
 
 
-class Deleted(msgspec.Struct, frozen=True):
-    """The ids of a soft delete, 16 bytes each, in one of the two lists."""
+class Deleted(ReadableRepr, msgspec.Struct, frozen=True):
+    """The result of `delete`."""
 
-    deleted: tuple[bytes, ...]  # by this call
-    already: tuple[bytes, ...]  # deleted earlier
+    deleted: tuple[bytes, ...]  # `deleted_ids` as 16 bytes each
+    already: tuple[bytes, ...]  # `already_ids` as 16 bytes each
+
+    _SHOWN = ("deleted_ids", "already_ids")
+
+    @property
+    def deleted_ids(self) -> tuple[str, ...]:
+        """The ids that this call has deleted, as UUID text."""
+        return texts_of(self.deleted)
+
+    @property
+    def already_ids(self) -> tuple[str, ...]:
+        """The ids that were deleted earlier, as UUID text."""
+        return texts_of(self.already)
 
 
-class FoundMany(msgspec.Struct, frozen=True):
+class FoundMany(ReadableRepr, msgspec.Struct, frozen=True):
     """Memories in the order of the ids that were asked for."""
 
     memories: tuple[MemoryRecord, ...]
     missing: tuple[bytes, ...]  # ids, 16 bytes each, that the agent cannot read
+
+    _SHOWN = ("memories", "missing_ids")
+
+    @property
+    def missing_ids(self) -> tuple[str, ...]:
+        """The ids that the agent cannot read, as UUID text."""
+        return texts_of(self.missing)
 
 
 class Delivery(msgspec.Struct, frozen=True):

@@ -15,6 +15,7 @@ from typing import Annotated, Final, Literal, TypeAlias
 import msgspec
 from msgspec import Meta
 
+from mnemesh.client.wire.readable import ReadableRepr
 from mnemesh.client.wire.values import (
     ChatMessage,
     Constraint,
@@ -307,7 +308,7 @@ Request: TypeAlias = Hello | Cancel | ForUsers | Timed | NumberedRequest
 # --- from the node ----------------------------------------------------------------------------
 
 
-class Welcome(Message, tag=1, frozen=True):
+class Welcome(ReadableRepr, Message, tag=1, frozen=True):
     """The reply to a valid `Hello`."""
 
     version: int  # of the protocol
@@ -316,6 +317,13 @@ class Welcome(Message, tag=1, frozen=True):
     model: str  # embedding model of the node
     dimension: int  # numbers in a vector of the model
     now_ms: int  # the node's wall clock
+
+    _SHOWN = ("node_id", "agent", "model", "dimension")
+
+    @property
+    def node_id(self) -> str:
+        """The node's id as 32 hex digits, as in its status."""
+        return self.node.hex()
 
 
 class Remembered(Message, tag=2, frozen=True):

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-import uuid
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final, TypeAlias, cast
 
 import msgspec
 from msgspec import Meta
+
+from mnemesh.client.wire.readable import ReadableRepr, id_text, utc_time
 
 RawId: TypeAlias = Annotated[bytes, Meta(min_length=16, max_length=16)]
 Vector: TypeAlias = Annotated[bytes, Meta(min_length=4, max_length=4 * 8192)]
@@ -50,7 +51,8 @@ class MemoryDraft(Part, frozen=True):
     who: Label | None = None  # the person or agent that said it
     importance: float = 0.5  # 0 to 1
     pinned: bool = False  # a flag for filters
-    # `global`, or `private`: for this agent only, never sent to peers
+    # `global`, or `private`: for this agent only, never sent to peers. The default is `private` for
+    # the memory of an end user, and `global` otherwise
     visibility: Label | None = DEFAULT_VISIBILITY
     scope: Label | None = None  # label for filters; equal texts in two scopes are two memories
     source_type: Label | None = None  # kind of its source, such as `file`
@@ -66,12 +68,19 @@ class MemoryDraft(Part, frozen=True):
     user_id: Label | None = None  # the end user that it belongs to
 
 
-class GraphOperation(Part, frozen=True):
+class GraphOperation(ReadableRepr, Part, frozen=True):
     """A knowledge graph operation that was submitted with a memory."""
 
     raw_id: bytes  # of its entry in the log of graph operations (a proposal)
     operation: str  # such as `add_claim_value`
     status: str  # `pending`, `applied`, or the decision on an equal proposal for the same text
+
+    _SHOWN = ("id", "operation", "status")
+
+    @property
+    def id(self) -> str:
+        """The id of the proposal as UUID text."""
+        return id_text(self.raw_id)
 
 
 class ChatMessage(Part, frozen=True):
@@ -106,7 +115,7 @@ class RecallFilters(Part, frozen=True):
 
 
 class MemoryChanges(Part, frozen=True):
-    """New values of a memory; None keeps the old one."""
+    """The new values that `modify` takes as keywords; None keeps the old one."""
 
     content: Text | None = None
     type: Label | None = None
@@ -119,23 +128,35 @@ class MemoryChanges(Part, frozen=True):
     metadata: JsonText | None = None  # replaces the whole object
 
 
-class _Readable:
+class _MemoryAccessors(ReadableRepr):
     """Accessors that convert a memory's wire fields to Python types."""
 
     __slots__ = ()
     raw_id: bytes
     created_ms: int
+    updated_ms: int
+    expires_ms: int | None
     metadata_json: str | None
 
     @property
     def id(self) -> str:
         """The id as UUID text, as in the HTTP API."""
-        return str(uuid.UUID(bytes=self.raw_id))
+        return id_text(self.raw_id)
 
     @property
     def created_at(self) -> datetime:
-        """Time of creation, aware, UTC."""
-        return datetime.fromtimestamp(self.created_ms / 1000, UTC)
+        """When it was created, in UTC."""
+        return utc_time(self.created_ms)
+
+    @property
+    def updated_at(self) -> datetime:
+        """When it was last changed, in UTC."""
+        return utc_time(self.updated_ms)
+
+    @property
+    def expires_at(self) -> datetime | None:
+        """When it expires, in UTC; None if it never does."""
+        return None if self.expires_ms is None else utc_time(self.expires_ms)
 
     @property
     def metadata(self) -> dict[str, Any]:
@@ -151,7 +172,7 @@ class _Readable:
         return {"id": self.id, **msgspec.to_builtins(fields), **read}
 
 
-class GeneralRecord(_Readable, Part, frozen=True):
+class GeneralRecord(_MemoryAccessors, Part, frozen=True):
     """What the node sends of a memory without a user, since older clients refuse further fields."""
 
     raw_id: bytes
@@ -183,14 +204,27 @@ class GeneralRecord(_Readable, Part, frozen=True):
     position: int | None = None
     agent_name: str | None = None  # display name, also for another node's agent
 
+    _SHOWN = ("id", "content", "created_at")
+
+    @property
+    def superseded_by_id(self) -> str | None:
+        """The id of the memory that replaces this one, as UUID text."""
+        return None if self.superseded_by is None else id_text(self.superseded_by)
+
+    def to_dict(self) -> dict[str, Any]:
+        """The fields as values that JSON can hold, with ids as text and `metadata` as a dict."""
+        return {**super().to_dict(), "superseded_by_id": self.superseded_by_id}
+
 
 class MemoryRecord(GeneralRecord, frozen=True):
     """A stored memory. `agent` and `project` are names where the node knows one, else UUIDs."""
 
     user_id: str | None = None  # the end user that it belongs to
 
+    _SHOWN_UNLESS_EMPTY = ("user_id", "who", "tags", "metadata", "superseded_by_id")
 
-class GeneralHit(_Readable, Part, frozen=True):
+
+class GeneralHit(_MemoryAccessors, Part, frozen=True):
     """The fields of a hit without a user in the first version of the protocol."""
 
     score: float  # 0 to 1, weighted sum of `cosine` and `words`
@@ -200,7 +234,7 @@ class GeneralHit(_Readable, Part, frozen=True):
     words: float  # score of the full-text search, 0 to 1
     raw_id: bytes
     content: str
-    kind: str  # from here on as in MemoryRecord
+    kind: str
     agent: str
     type: str
     tags: tuple[str, ...]
@@ -222,6 +256,8 @@ class GeneralHit(_Readable, Part, frozen=True):
     position: int | None = None
     agent_name: str | None = None
 
+    _SHOWN = ("id", "content", "score", "created_at")
+
 
 class UserHit(GeneralHit, frozen=True):
     """The fields of a user's hit in the first version of the protocol."""
@@ -235,6 +271,8 @@ class Hit(UserHit, frozen=True):
     node: str | None = None  # the name of the other node whose agent wrote it
     # 0 to 1; unlike `score`, it compares between queries. None from a node before release 0.4
     relevance: float | None = None
+
+    _SHOWN_UNLESS_EMPTY = ("user_id", "who", "tags", "metadata")
 
 
 class Users(Part, frozen=True):
@@ -307,7 +345,7 @@ class ItemDraft(Part, frozen=True):
     ttl_ms: Annotated[int, Meta(ge=1, le=1 << 42)] | None = None  # time to live, from now
 
 
-class ItemRecord(Part, frozen=True):
+class ItemRecord(ReadableRepr, Part, frozen=True):
     """A stored item."""
 
     namespace: tuple[str, ...]
@@ -319,6 +357,9 @@ class ItemRecord(Part, frozen=True):
     expires_ms: int | None = None  # None: never
     score: float | None = None  # its cosine to the query of a search
 
+    _SHOWN = ("namespace", "key", "value")
+    _SHOWN_UNLESS_EMPTY = ("score", "expires_at")
+
     @property
     def value(self) -> dict[str, Any]:
         """The object that was put."""
@@ -328,7 +369,7 @@ class ItemRecord(Part, frozen=True):
     @property
     def id(self) -> str:
         """The id of the underlying memory, as UUID text."""
-        return str(uuid.UUID(bytes=self.raw_id))
+        return id_text(self.raw_id)
 
     @property
     def created_at(self) -> datetime:
@@ -340,21 +381,29 @@ class ItemRecord(Part, frozen=True):
         """When the value changed last, in UTC."""
         return datetime.fromtimestamp(self.updated_us / 1_000_000, UTC)
 
+    @property
+    def expires_at(self) -> datetime | None:
+        """When it expires, in UTC; None if it never does."""
+        return None if self.expires_ms is None else utc_time(self.expires_ms)
 
-class HistoryEntry(Part, frozen=True):
+
+class HistoryEntry(ReadableRepr, Part, frozen=True):
     """One event of a memory's history. Texts are None after a permanent deletion."""
 
-    event: str  # such as `created`, `modified` or `forgotten` (deleted for good)
+    event: str  # such as `created`, `modified` or `deleted`; a forget is `deleted` too
     at_ms: int
     changed_by: str  # agent, token or worker
     old_content: str | None = None
     new_content: str | None = None
     reason: str | None = None
 
+    _SHOWN = ("event", "at", "changed_by")
+    _SHOWN_UNLESS_EMPTY = ("old_content", "new_content", "reason")
+
     @property
     def at(self) -> datetime:
-        """Time of the event, aware, UTC."""
-        return datetime.fromtimestamp(self.at_ms / 1000, UTC)
+        """When the event happened, in UTC."""
+        return utc_time(self.at_ms)
 
 
 class DraftFault(Part, frozen=True):
@@ -365,7 +414,7 @@ class DraftFault(Part, frozen=True):
     retryable: bool = False  # the same draft may be stored later
 
 
-class Outcome(Part, frozen=True):
+class Outcome(ReadableRepr, Part, frozen=True):
     """The result of one draft of a batch: an id or a fault."""
 
     raw_id: bytes | None = None  # None with a fault
@@ -373,7 +422,10 @@ class Outcome(Part, frozen=True):
     fault: DraftFault | None = None
     merged: tuple[str, ...] = ()  # fields of the equal memory that the draft changed
 
+    _SHOWN = ("id",)
+    _SHOWN_UNLESS_EMPTY = ("deduped", "merged", "fault")
+
     @property
     def id(self) -> str | None:
         """The id as UUID text."""
-        return None if self.raw_id is None else str(uuid.UUID(bytes=self.raw_id))
+        return None if self.raw_id is None else id_text(self.raw_id)

@@ -1,0 +1,58 @@
+"""Shows ids, times and results the way that people read them. No IO."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import ClassVar
+
+
+def id_text(raw_id: bytes) -> str:
+    """The 16 bytes of an id as UUID text."""
+    return str(uuid.UUID(bytes=raw_id))
+
+
+def texts_of(raw_ids: Iterable[bytes]) -> tuple[str, ...]:
+    """Several ids as UUID text."""
+    return tuple(map(id_text, raw_ids))
+
+
+def utc_time(since_1970_ms: int) -> datetime:
+    """A time of the protocol as a datetime."""
+    return datetime.fromtimestamp(since_1970_ms / 1000, UTC)
+
+
+class RawIds(tuple[bytes, ...]):
+    """Ids of 16 bytes each. `in` also finds an id that is given as text or as a UUID."""
+
+    __slots__ = ()
+
+    def __contains__(self, wanted: object) -> bool:
+        if isinstance(wanted, str | uuid.UUID):
+            with suppress(ValueError):  # any other text is not among the ids
+                wanted = uuid.UUID(str(wanted)).bytes
+        return super().__contains__(wanted)
+
+
+class ReadableRepr:
+    """A result that prints its main attributes instead of the fields of the protocol."""
+
+    __slots__ = ()
+    _SHOWN: ClassVar[tuple[str, ...]]
+    _SHOWN_UNLESS_EMPTY: ClassVar[tuple[str, ...]] = ()
+
+    def __repr__(self) -> str:
+        shown = ", ".join(f"{name}={value!r}" for name, value in self.__rich_repr__())
+        return f"{type(self).__name__}({shown})"
+
+    def __rich_repr__(self) -> list[tuple[str, object]]:
+        filled = [name for name in self._SHOWN_UNLESS_EMPTY if getattr(self, name)]
+        return [(name, _shortened(getattr(self, name))) for name in (*self._SHOWN, *filled)]
+
+
+def _shortened(value: object) -> object:
+    if isinstance(value, datetime):
+        return value.isoformat(timespec="seconds")
+    return round(value, 3) if isinstance(value, float) else value

@@ -8,12 +8,13 @@ from __future__ import annotations
 import math
 import select
 import socket
+import ssl
 import time
 from collections import deque
 from contextlib import suppress
 from typing import Final
 
-from mnemesh.client import dialing
+import mnemesh.client.dialing as dialing  # `from mnemesh.client` would import the whole package
 from mnemesh.client.address import NodeAddress
 from mnemesh.client.connection import PING_S, SILENCE_S, WATCH_S, Destination
 from mnemesh.client.exceptions import ClientError, ProtocolError, Refused
@@ -23,17 +24,26 @@ from mnemesh.client.wire.codec import FrameBuffer, encode, read_reply
 
 REQUEST_ID: Final = 1
 """The id of every request, since a socket carries one at a time. Pings have higher ids."""
+_WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 class BlockingSocket:
     """A connection to one address. After any error it must be closed."""
 
     def __init__(
-        self, destination: Destination, address: NodeAddress, connected: socket.socket
+        self,
+        destination: Destination,
+        address: NodeAddress,
+        connected: socket.socket,
+        timeout_s: float,
     ) -> None:
         self.address = address
         self._destination = destination
         self._socket = connected
+        self._socket.setblocking(False)  # a socket's own timeout costs a system call at each use
+        self._timeout_s = timeout_s  # of each write, and of each reply during the greeting
+        self._readable = select.poll()
+        self._readable.register(connected, select.POLLIN)
         self._buffer = FrameBuffer()
         self._frames: deque[bytes] = deque()
         self._has_failover = len(destination.addresses) > 1
@@ -50,11 +60,11 @@ class BlockingSocket:
         if self._has_failover:
             dialing.check_ready(self._ask(dialing.ASK_READY))
         self._destination.greeted(self.address, welcome)
-        self._socket.settimeout(dialing.READY_S if self._has_failover else SILENCE_S)
+        self._timeout_s = dialing.READY_S if self._has_failover else SILENCE_S
 
     def is_stale(self) -> bool:
         """Whether the node has closed this idle connection."""
-        return self._is_readable(0)
+        return bool(self._readable.poll(0))
 
     def exchange(self, frame: bytes) -> messages.Reply:
         """Send a request, and wait for its whole reply."""
@@ -70,12 +80,15 @@ class BlockingSocket:
     def send(self, frame: bytes) -> None:
         """Send a frame. The timeout applies to each write, so a slow network is no failure."""
         while frame:
-            began = time.monotonic()
             try:
                 sent_bytes = self._socket.send(frame)
+            except _WOULD_BLOCK:
+                sent_bytes = 0
             except OSError as error:
-                raise self._failure(error, began) from None
+                raise self._failure(error) from None
             frame = frame[sent_bytes:]
+            if frame:
+                self._wait_until(select.POLLOUT)
 
     def receive(self, deadline: float = math.inf) -> messages.Reply | None:
         """The next reply to the request, or None at the deadline."""
@@ -106,16 +119,18 @@ class BlockingSocket:
     def _ask(self, request: messages.Hello | messages.Invoke) -> messages.Reply:
         self.send(encode(request))
         while not self._frames:
+            self._wait_until(select.POLLIN)
             self._read()
         return read_reply(self._frames.popleft())
 
     def _read(self) -> None:
-        began = time.monotonic()
         try:
             # This is more than a TLS record, so nothing stays buffered where `poll` cannot see it.
             data = self._socket.recv(dialing.READ_BYTES)
+        except _WOULD_BLOCK:  # the rest of a TLS record is still on its way
+            return
         except OSError as error:
-            raise self._failure(error, began) from None
+            raise self._failure(error) from None
         if not data:
             raise dialing.connection_lost(self.address)
         self._until_ping_s = self._ping_interval_s
@@ -126,7 +141,7 @@ class BlockingSocket:
         """Whether data has arrived by the deadline. A silent node is pinged meanwhile."""
         while True:
             left_s = max(0.0, deadline - time.monotonic())
-            if self._is_readable(min(left_s, self._until_ping_s)):
+            if self._readable.poll(1000 * min(left_s, self._until_ping_s)):
                 return True
             if left_s < self._until_ping_s:
                 self._until_ping_s -= left_s
@@ -147,18 +162,14 @@ class BlockingSocket:
                 if error.code in TRANSIENT:  # other refusals show that it is alive
                     raise
 
-    def _is_readable(self, wait_s: float) -> bool:
+    def _wait_until(self, event: int) -> None:
         events = select.poll()
-        events.register(self._socket, select.POLLIN)
-        return bool(events.poll(wait_s * 1000))
+        events.register(self._socket, event)
+        if not events.poll(1000 * self._timeout_s):
+            raise dialing.no_answer(self.address, self._timeout_s)
 
-    def _failure(self, error: OSError, began: float) -> Exception:
-        timeout_s = self._socket.gettimeout() or 0.0
-        if _is_from_signal_handler(error, began, timeout_s):
-            return error
-        if isinstance(error, TimeoutError):
-            return dialing.no_answer(self.address, timeout_s)
-        return dialing.connection_lost(self.address)
+    def _failure(self, error: OSError) -> Exception:
+        return error if _is_python_timeout(error) else dialing.connection_lost(self.address)
 
 
 def dial(destination: Destination) -> BlockingSocket:
@@ -185,7 +196,7 @@ def _open(destination: Destination, address: NodeAddress, timeout_s: float) -> B
     """Connect with the newest protocol version that the node accepts."""
     hello = destination.hello
     while True:
-        opened = BlockingSocket(destination, address, _connect(address, timeout_s))
+        opened = BlockingSocket(destination, address, _connect(address, timeout_s), timeout_s)
         try:
             opened.greet(hello)
             return opened
@@ -202,12 +213,12 @@ def _connect(address: NodeAddress, timeout_s: float) -> socket.socket:
     try:
         return address.connect_blocking(timeout_s)
     except OSError as error:
-        if _is_from_signal_handler(error, began, timeout_s):
+        is_early = time.monotonic() - began < 0.9 * timeout_s  # gevent's timers are not exact
+        if is_early and _is_python_timeout(error):
             raise
         raise dialing.unreachable(address, error) from None
 
 
-def _is_from_signal_handler(error: OSError, began: float, timeout_s: float) -> bool:
-    """Whether a TimeoutError came too early for the socket's, so the caller limits the call."""
-    is_early = time.monotonic() - began < 0.9 * timeout_s  # gevent's timers are not exact
-    return isinstance(error, TimeoutError) and not error.errno and is_early
+def _is_python_timeout(error: OSError) -> bool:
+    """Whether the error may come from a signal handler, with which a program limits its call."""
+    return isinstance(error, TimeoutError) and not error.errno

@@ -17,6 +17,7 @@ import anyio.abc
 
 from mnemesh.client.address import NodeAddress
 from mnemesh.client.exceptions import ClientError, NodeUnavailable, ProtocolError, Refused
+from mnemesh.client.repeatable import TRANSIENT
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import FrameBuffer, encode, read_reply
 
@@ -164,8 +165,10 @@ def check_ready(reply: messages.Reply) -> None:
 
 
 def is_permanent(error: ClientError) -> bool:
-    """Whether another attempt to connect would fail in the same way."""
-    return not error.retryable or isinstance(error, NotPermitted)
+    """Whether another attempt would fail in the same way."""
+    if isinstance(error, NotPermitted):
+        return True
+    return not error.retryable and error.code not in TRANSIENT
 
 
 def unreachable(address: NodeAddress, error: Exception) -> NodeUnavailable:

@@ -83,12 +83,13 @@ class SocketPool:
 
     def _wait_for_turn(self, turn: threading.Lock) -> None:
         # With a semaphore, a thread that calls in a loop would keep overtaking the waiting ones.
-        turn.acquire()
         with self._changing:
-            self._turns.append(turn)
-            must_wait = len(self._turns) > MAX_SOCKETS
-        if must_wait:
+            if len(self._turns) < MAX_SOCKETS:
+                self._turns.append(turn)
+                return
             turn.acquire()
+            self._turns.append(turn)
+        turn.acquire()  # blocks until `_end_turn` of another call releases the lock
 
     def _end_turn(self, turn: threading.Lock) -> None:
         with self._changing:

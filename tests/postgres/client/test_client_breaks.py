@@ -369,7 +369,7 @@ async def test_more_connections_than_the_node_has_room_for_wait_their_turn(port:
     assert order == ["first leaves", "second is answered"]
 
 
-@pytest.mark.parametrize("fault", ["closes", "is silent", "is starting"])
+@pytest.mark.parametrize("fault", ["closes", "is silent", "is starting", "loses a commit"])
 @pytest.mark.parametrize("is_repeatable", [True, False])
 async def test_a_blocking_call_is_sent_again_only_if_that_is_safe(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, is_repeatable: bool
@@ -391,6 +391,8 @@ async def test_a_blocking_call_is_sent_again_only_if_that_is_safe(
                 return
             elif fault == "is starting":
                 await stream.send_all(encode(messages.Failed(number, "unavailable", "wait", True)))
+            elif fault == "loses a commit":
+                await stream.send_all(encode(messages.Failed(number, "commit_unknown", "wait")))
             await trio.sleep_forever()
 
     async with a_socket_where(tmp_path, answer) as place:

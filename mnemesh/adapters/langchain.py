@@ -30,7 +30,7 @@ class MnemeshRetriever(BaseRetriever):
     client: BlockingClient
     k: int = 10
     """Number of documents, 1 to 50; can be overridden in `invoke`."""
-    filters: RecallFilters | None = None
+    filters: RecallFilters | dict[str, Any] | None = None
     user_id: str | None = None
     """The end user to search for. Without one here, `invoke` can name one."""
 

@@ -3,6 +3,7 @@
 from mnemesh.client.async_client import AsyncClient
 from mnemesh.client.blocking import BlockingClient, Deliveries
 from mnemesh.client.client import Client, Subscription, open_client
+from mnemesh.client.drafts import item_draft
 from mnemesh.client.exceptions import (
     ClientError,
     Closed,
@@ -11,7 +12,6 @@ from mnemesh.client.exceptions import (
     ProtocolError,
     Refused,
 )
-from mnemesh.client.item_calls import item_draft
 from mnemesh.client.recall_filters import filters
 from mnemesh.client.results import (
     Answer,
@@ -28,6 +28,7 @@ from mnemesh.client.wire.values import (
     Hit,
     ItemDraft,
     ItemRecord,
+    MemoryChanges,
     MemoryDraft,
     MemoryRecord,
     Outcome,
@@ -52,6 +53,7 @@ __all__ = [
     "ItemDraft",
     "ItemRecord",
     "ListedPage",
+    "MemoryChanges",
     "MemoryDraft",
     "MemoryRecord",
     "NodeUnavailable",

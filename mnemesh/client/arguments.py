@@ -5,31 +5,67 @@ from __future__ import annotations
 import json
 import math
 import uuid
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set, ValuesView
 from datetime import UTC, date, datetime, time, timedelta
-from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
+from numbers import Real
+from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast, runtime_checkable
 
 import numpy as np
 
 from mnemesh.client.chat import plain_messages, prompt_text
-from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.exceptions import InvalidArgument, UnusableValue
+from mnemesh.client.records import Record
 from mnemesh.client.wire.messages import MAX_CREDIT
 from mnemesh.client.wire.values import ChatMessage
 
 Moment: TypeAlias = datetime | date | str
 """An aware datetime, a date (in UTC), or either as ISO 8601 text."""
+Lifetime: TypeAlias = float | timedelta
+"""A number of seconds, or a timedelta."""
+T = TypeVar("T")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def as_tuple(given: str | Iterable[str]) -> tuple[str, ...]:
+def wrong_type(name: str, expected: str, given: object) -> UnusableValue:
+    """The error for an argument. It names only the value's type, since errors may be logged."""
+    found = "a string" if isinstance(given, str) else type(given).__name__
+    return UnusableValue(f"{name}: expected {expected}, not {found}")
+
+
+def as_tuple(given: str | Iterable[str], name: str) -> tuple[str, ...]:
     """One string or several, as a tuple."""
-    return (given,) if isinstance(given, str) else tuple(given)
+    if isinstance(given, str):
+        return (given,)
+    return tuple(_iterate(given, name, "a string or a list of strings"))
+
+
+def as_iterator(given: Iterable[T], name: str) -> Iterator[T]:
+    """The entries of a list or of another iterable; a single string or dict is refused."""
+    if isinstance(given, str | bytes | Mapping):
+        raise wrong_type(name, "a list", given)
+    return _iterate(given, name, "a list")
+
+
+def _iterate(given: Iterable[T], name: str, expected: str) -> Iterator[T]:
+    try:
+        return iter(given)
+    except TypeError:
+        raise wrong_type(name, expected, given) from None
+
+
+def convert_each(given: Iterable[Any], name: str, convert: Callable[[Any], T]) -> Iterator[T]:
+    """Convert the entries of a list; an error says which entry is wrong."""
+    for at, entry in enumerate(as_iterator(given, name)):
+        try:
+            yield convert(entry)
+        except InvalidArgument as error:
+            raise UnusableValue(f"{name}[{at}]: {error}") from None
 
 
 def chat_messages(messages: Iterable[Any]) -> tuple[ChatMessage, ...]:
     """The messages of a conversation, in any form that `plain_messages` reads."""
     read = []
-    for at, given in enumerate(messages):
+    for at, given in enumerate(as_iterator(messages, "messages")):
         try:
             of_each_speaker = plain_messages(given)
         except ValueError as error:
@@ -73,6 +109,14 @@ def milliseconds(
     return (given - _EPOCH) // timedelta(milliseconds=1)
 
 
+def time_text(since_1970_ms: int) -> str:
+    """Unix milliseconds as ISO 8601 text."""
+    try:
+        return (_EPOCH + timedelta(milliseconds=since_1970_ms)).isoformat()
+    except (TypeError, ValueError, OverflowError):
+        raise UnusableValue("a time must be a number of milliseconds within 1970 to 9999") from None
+
+
 def local_time(given: datetime | str | None) -> str | None:
     """The `now` of a recall as text, with the name of its time zone if it has one."""
     if given is None or isinstance(given, str):
@@ -91,34 +135,79 @@ class HasId(Protocol):
     def id(self) -> str: ...
 
 
-MemoryRef: TypeAlias = str | bytes | HasId
+MemoryRef: TypeAlias = str | bytes | uuid.UUID | HasId
+"""The id of a memory, or a result that has one."""
 
 
-def id_texts(given: MemoryRef | Iterable[MemoryRef]) -> tuple[str, ...]:
+def raw_ids(given: MemoryRef | Iterable[MemoryRef], name: str) -> tuple[bytes, ...]:
+    """One memory or several, as the bytes of their ids."""
+    if isinstance(given, str | bytes | uuid.UUID) or hasattr(given, "id"):
+        return (raw_id(cast("MemoryRef", given)),)
+    return tuple(map(raw_id, _iterate(given, name, "a memory id or a list of them")))
+
+
+def id_texts(given: MemoryRef | Iterable[MemoryRef], name: str) -> tuple[str, ...]:
     """One memory or several, as the UUID text of their ids."""
-    ids = [given] if isinstance(given, str | bytes | HasId) else given
-    return tuple(raw_id(each).hex() for each in ids)
+    return tuple(each.hex() for each in raw_ids(given, name))
 
 
-def lifetime_ms(given: float | None) -> int | None:
-    """Convert a TTL in seconds to milliseconds, at least 1."""
+def lifetime_ms(given: Lifetime | None) -> int | None:
+    """Convert a TTL to milliseconds, at least 1."""
     if given is None:
         return None
-    if isinstance(given, int | float) and 0 < given < math.inf:
-        return max(int(given * 1000), 1)
-    raise InvalidArgument("ttl_s: expected a positive number of seconds")
+    seconds = given.total_seconds() if isinstance(given, timedelta) else given
+    if isinstance(seconds, int | float) and 0 < seconds * 1000 < math.inf:
+        return max(int(seconds * 1000), 1)
+    raise UnusableValue("ttl_s: expected a positive number of seconds")
 
 
-def json_text(given: Mapping[str, Any] | None, name: str = "metadata") -> str | None:
-    """A mapping as compact JSON; `name` is the field named in the error."""
+def json_value(value: Any) -> Any:
+    """The `default` of `json.dumps` for common Python values. Raises TypeError and ValueError."""
+    if isinstance(value, datetime) and value.utcoffset() is None:
+        raise ValueError("a time must include a time zone")
+    if isinstance(value, date):
+        return value.isoformat()
+    if isinstance(value, uuid.UUID):
+        return str(value)
+    if isinstance(value, Record):
+        return value.to_dict()
+    if isinstance(value, Mapping):
+        return dict(value)
+    if hasattr(value, "tolist"):  # numpy's arrays and numbers
+        return value.tolist()
+    is_list = isinstance(value, Sequence | Set | ValuesView | Iterator)
+    if is_list and not isinstance(value, bytes | bytearray):
+        return list(value)
+    raise TypeError(f"{type(value).__name__} cannot be sent as JSON")
+
+
+def json_text(
+    given: Mapping[str, Any] | None, name: str = "metadata", *, is_exact: bool = False
+) -> str | None:
+    """A mapping as compact JSON; `name` is the field named in the error.
+
+    Times and UUIDs in it become text. With `is_exact` they are refused, for a value that must be
+    read back as it was given.
+    """
     if given is None:
         return None
     try:
-        return json.dumps(given, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        return json.dumps(
+            given,
+            ensure_ascii=False,
+            allow_nan=False,
+            separators=(",", ":"),
+            default=None if is_exact else json_value,
+        )
     except RecursionError as error:
         raise InvalidArgument(f"{name}: is nested too deeply") from error
     except (TypeError, ValueError) as error:
-        raise InvalidArgument(f"{name}: expected an object of JSON values") from error
+        raise InvalidArgument(f"{name}: expected an object of JSON values ({error})") from error
+
+
+def as_json_text(given: Mapping[str, Any] | str | None) -> str | None:
+    """The `metadata` of a draft or of filters, which may be JSON text already."""
+    return given if isinstance(given, str) else json_text(given)
 
 
 def user_text(given: object) -> str:
@@ -134,14 +223,16 @@ def vector_bytes(given: Any) -> bytes | None:
         return given
     try:
         return np.ascontiguousarray(given, dtype="<f4").tobytes()
-    except (ValueError, TypeError) as error:
-        raise InvalidArgument("vector: expected a sequence of numbers") from error
+    except (ValueError, TypeError, OverflowError) as error:
+        raise UnusableValue("vector: expected a sequence of numbers") from error
 
 
 def raw_id(given: MemoryRef) -> bytes:
     """The 16 bytes of a memory's id, which may be UUID text or in a result."""
     if isinstance(given, bytes):
         return given
+    if isinstance(given, uuid.UUID):
+        return given.bytes
     try:
         return uuid.UUID(given if isinstance(given, str) else given.id).bytes
     except (ValueError, AttributeError, TypeError) as error:
@@ -150,5 +241,14 @@ def raw_id(given: MemoryRef) -> bytes:
 
 def check_credit(credit: int) -> None:
     """Check the `credit` of a subscription."""
+    check_number(credit, "credit")
     if not 0 < credit <= MAX_CREDIT:
         raise InvalidArgument(f"credit: expected 1 to {MAX_CREDIT}")
+
+
+def check_number(given: object, name: str) -> None:
+    """Check a number that the client calculates with; the protocol checks all others."""
+    if not isinstance(given, Real):
+        raise wrong_type(name, "a number", given)
+    if isinstance(given, float) and math.isnan(given):
+        raise UnusableValue(f"{name}: expected a number, not NaN")

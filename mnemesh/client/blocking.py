@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import Any, Never, Self, TypeVar, cast
 
 from mnemesh.client.address import Addresses
-from mnemesh.client.arguments import check_credit
+from mnemesh.client.arguments import check_credit, check_number
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.client import (
     CONNECT_TIMEOUT_S,
@@ -111,6 +111,7 @@ class BlockingClient(BlockingCalls):
         """
         check_credit(credit)
         wait_s = math.inf if idle_s is None else idle_s
+        check_number(wait_s, "idle_s")
         return Deliveries(self._route(), self._users, after, credit, wait_s)
 
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:

@@ -35,26 +35,31 @@ from datetime import datetime, time
 from functools import partial
 from pathlib import Path
 from time import perf_counter
-from typing import Any, Final, Literal, Self
+from typing import TYPE_CHECKING, Any, Final, Literal, Self, cast
 
 import anyio
 import msgspec
 
 from mnemesh.client.address import Addresses, resolve_addresses
 from mnemesh.client.arguments import (
+    Lifetime,
     MemoryRef,
     Moment,
     as_tuple,
     chat_messages,
     check_credit,
+    check_number,
+    convert_each,
     id_texts,
     json_text,
     lifetime_ms,
     local_time,
     milliseconds,
     raw_id,
+    raw_ids,
     user_text,
     vector_bytes,
+    wrong_type,
 )
 from mnemesh.client.connection import (
     Connection,
@@ -62,10 +67,13 @@ from mnemesh.client.connection import (
     Route,
     SubscriptionState,
     UserConnection,
+    checked_frame,
 )
+from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.invocation import invoke
 from mnemesh.client.item_calls import ItemCalls
+from mnemesh.client.recall_filters import FiltersLike, as_filters
 from mnemesh.client.results import (
     Answer,
     Deleted,
@@ -89,6 +97,9 @@ from mnemesh.client.wire.values import (
     RecallFilters,
 )
 from mnemesh.generated.operations import Api
+
+if TYPE_CHECKING:
+    from mnemesh import types
 
 CONNECT_TIMEOUT_S: Final = 30.0
 
@@ -141,7 +152,7 @@ def destination_of(
     agent: str | None,
     token: str | None,
     fingerprint: str | None,
-    connect_timeout_s: float,
+    connect_timeout_s: float | None,
     place: str | Path | None = None,
     patience_s: float | None = None,
 ) -> Destination:
@@ -150,11 +161,17 @@ def destination_of(
         if address is not None:
             raise InvalidArgument("address and place cannot be combined")
         address = place
+    if connect_timeout_s is None:
+        connect_timeout_s = CONNECT_TIMEOUT_S
     if patience_s is not None:
         if connect_timeout_s != CONNECT_TIMEOUT_S:
             raise InvalidArgument("connect_timeout_s and patience_s cannot be combined")
         connect_timeout_s = patience_s
+    check_number(connect_timeout_s, "connect_timeout_s")
+    if not isinstance(fingerprint, str | None):
+        raise wrong_type("fingerprint", "a string", fingerprint)
     hello = messages.Hello(messages.VERSION, agent, token or os.environ.get("MNEMESH_TOKEN"))
+    checked_frame(hello)
     return Destination(resolve_addresses(address, fingerprint), hello, connect_timeout_s)
 
 
@@ -209,7 +226,7 @@ class Client(ItemCalls, SessionCalls):
         who: str | None = None,
         importance: float = 0.5,
         pinned: bool = False,
-        visibility: str = DEFAULT_VISIBILITY,
+        visibility: str | None = DEFAULT_VISIBILITY,
         scope: str | None = None,
         source_type: str | None = None,
         source_id: str | None = None,
@@ -217,7 +234,7 @@ class Client(ItemCalls, SessionCalls):
         sequence: str | None = None,
         position: int | None = None,
         idempotency_key: str | None = None,
-        ttl_s: float | None = None,
+        ttl_s: Lifetime | None = None,
         created_at: Moment | None = None,
         replaces: MemoryRef | Iterable[MemoryRef] = (),
         vector: Any = None,
@@ -232,8 +249,10 @@ class Client(ItemCalls, SessionCalls):
         `metadata` an object of JSON values, `scope` a label within which duplicates are detected,
         `who` the speaker, `sequence` the name of an ordered series such as a conversation.
 
-        `user_id`: the end user that it belongs to; see `for_user`. Its `visibility` is then
-        `private` by default, else `global`.
+        `user_id`: the end user that it belongs to; see `for_user`.
+
+        `visibility`: if you leave it out, the memory of an end user is `private`, and any other is
+        `global`. To share a user's memory with other agents and nodes, pass `"global"` yourself.
 
         `created_at`: when it became true. `replaces`: ids of the agent's memories that stop being
         true then; a recall finds them only with `as_of` or `superseded`.
@@ -244,13 +263,15 @@ class Client(ItemCalls, SessionCalls):
 
         `hints`: up to 8 questions that the memory answers; a recall with their words finds it.
         """
-        if questions := [hints] if isinstance(hints, str) else list(hints):
+        if facts is not None and not isinstance(facts, Mapping):
+            raise wrong_type("facts", "a dict", facts)
+        if questions := as_tuple(hints, "hints"):
             facts = {**(facts or {}), "hints": questions}
         draft = MemoryDraft(
             content=content,
             project=project,
             type=type,
-            tags=as_tuple(tags),
+            tags=as_tuple(tags, "tags"),
             who=who,
             importance=importance,
             pinned=pinned,
@@ -265,21 +286,24 @@ class Client(ItemCalls, SessionCalls):
             metadata=json_text(metadata),
             sequence=sequence,
             position=position,
-            replaces=id_texts(replaces),
+            replaces=id_texts(replaces, "replaces"),
         )
+        facts_text = json_text(facts, "facts")
         reply = await self._for(user_id).request(
-            lambda number: messages.Remember(number, draft, json_text(facts, "facts")),
+            lambda number: messages.Remember(number, draft, facts_text),
             messages.Remembered,
         )
         return Remembered(reply.memory, reply.deduped, reply.merged, reply.operations)
 
     async def remember_batch(
-        self, drafts: Iterable[MemoryDraft | str], *, user_id: str | None = None
+        self, drafts: Iterable[DraftLike], *, user_id: str | None = None
     ) -> Sequence[Outcome]:
-        """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome."""
-        if isinstance(drafts, str):
-            raise InvalidArgument("drafts: expected a list, not a string")
-        given = tuple(MemoryDraft(each) if isinstance(each, str) else each for each in drafts)
+        """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome.
+
+        Each is a text, a MemoryDraft, or a dict with the arguments of `remember` other than `facts`
+        and `hints`. A value of the wrong type raises InvalidArgument, and nothing is stored.
+        """
+        given = tuple(convert_each(drafts, "drafts", as_memory_draft))
         reply = await self._for(user_id).request(
             lambda number: messages.RememberBatch(number, given), messages.BatchRemembered
         )
@@ -293,9 +317,9 @@ class Client(ItemCalls, SessionCalls):
         position: int | None = None,
         project: str | None = None,
         tags: str | Iterable[str] = (),
-        visibility: str = DEFAULT_VISIBILITY,
+        visibility: str | None = DEFAULT_VISIBILITY,
         metadata: Mapping[str, Any] | None = None,
-        ttl_s: float | None = None,
+        ttl_s: Lifetime | None = None,
         user_id: str | None = None,
     ) -> StoredConversation:
         """Store a conversation: each message is a memory with its speaker, time and position.
@@ -305,6 +329,7 @@ class Client(ItemCalls, SessionCalls):
         `sequence`, `position`: the conversation's name and the index of the first message. To
         append, pass `sequence` and `next_position` of the last result. A message at an occupied
         position replaces the stored one.
+        `visibility`: if you leave it out, `private` for an end user and `global` otherwise.
         """
         given = chat_messages(messages)
         draft = MemoryDraft(
@@ -312,7 +337,7 @@ class Client(ItemCalls, SessionCalls):
             sequence=sequence,
             position=position,
             project=project,
-            tags=as_tuple(tags),
+            tags=as_tuple(tags, "tags"),
             visibility=visibility,
             metadata=json_text(metadata),
             ttl_ms=lifetime_ms(ttl_s),
@@ -333,7 +358,7 @@ class Client(ItemCalls, SessionCalls):
         limit: int = 10,
         fast: bool = False,
         superseded: bool = False,
-        filters: RecallFilters | None = None,
+        filters: FiltersLike | None = None,
         deadline_ms: int | None = None,
         reach: Literal["local", "auto", "mesh"] | None = None,
         around: int = 0,
@@ -347,7 +372,8 @@ class Client(ItemCalls, SessionCalls):
         """Search memories by text or vector, best match first.
 
         `limit`: 1 to 50 hits. `fast`: search by vector alone. `superseded`:
-        include memories that newer ones replace. `filters`: from `mnemesh.client.filters`.
+        include memories that newer ones replace.
+        `filters`: a dict such as `{"tags": "ops"}`, with the arguments of `mnemesh.filters`.
         `deadline_ms`: 1 to 60000; returns the hits found by then, and `Answer.degraded` names the
         missing searches. `reach`: `local`; `mesh` also asks the project's other nodes, which
         `Answer.mesh` names; `auto` does so when local hits score low; None uses the node's setting.
@@ -357,10 +383,11 @@ class Client(ItemCalls, SessionCalls):
         `user_id`, `include_general`: see `for_user`. `all_users`: search the memories of every
         user, which needs that permission.
         """
+        conditions = as_filters(filters)
         if as_of is not None:
             at = milliseconds(as_of, "as_of", day_at=time.max)
-            filters = msgspec.structs.replace(filters or RecallFilters(), as_of_ms=at)
-        options = limit, fast, superseded, filters, deadline_ms, reach, around, local_time(now)
+            conditions = msgspec.structs.replace(conditions or RecallFilters(), as_of_ms=at)
+        options = limit, fast, superseded, conditions, deadline_ms, reach, around, local_time(now)
         raw = vector_bytes(vector)
         reply = await self._for(user_id, include_general, all_users).request(
             lambda number: messages.Recall(number, query, raw, *options, explain),
@@ -373,7 +400,7 @@ class Client(ItemCalls, SessionCalls):
             return Answer(*found, reply.mesh, reply.constraints, reply.claims, neighbours, signals)
         return Answer(*found, reply.mesh if isinstance(reply, messages.MeshAnswer) else None)
 
-    async def get(self, memory_id: str | bytes, *, user_id: str | None = None) -> MemoryRecord:
+    async def get(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
         """One memory. Raises Refused with code `not_found`."""
         raw = raw_id(memory_id)
         found = await self._for(user_id).request(
@@ -382,10 +409,10 @@ class Client(ItemCalls, SessionCalls):
         return found.memory
 
     async def get_many(
-        self, memory_ids: Iterable[str | bytes], *, user_id: str | None = None
+        self, memory_ids: Iterable[MemoryRef], *, user_id: str | None = None
     ) -> FoundMany:
-        """Up to 200 memories by id; those that the agent cannot read are in `missing`."""
-        raw = tuple(map(raw_id, memory_ids))
+        """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`."""
+        raw = raw_ids(memory_ids, "memory_ids")
         reply = await self._for(user_id).request(
             lambda number: messages.GetMany(number, raw), messages.FoundMany
         )
@@ -393,7 +420,7 @@ class Client(ItemCalls, SessionCalls):
 
     async def list(
         self,
-        filters: RecallFilters | None = None,
+        filters: FiltersLike | None = None,
         *,
         limit: int = 50,
         cursor: str | None = None,
@@ -403,17 +430,17 @@ class Client(ItemCalls, SessionCalls):
     ) -> ListedPage:
         """Memories that the agent may read, newest first; those of a `sequence` in its order.
 
-        `filters`: from `mnemesh.client.filters`. `limit`: 1 to 200. `cursor`: from the
-        previous page.
+        `filters`: as for `recall`. `limit`: 1 to 200. `cursor`: from the previous page.
         """
+        conditions = as_filters(filters)
         reply = await self._for(user_id, include_general, all_users).request(
-            lambda number: messages.List(number, filters, limit, cursor), messages.Listed
+            lambda number: messages.List(number, conditions, limit, cursor), messages.Listed
         )
         return ListedPage(reply.memories, reply.cursor)
 
     async def modify(
         self,
-        memory_id: str | bytes,
+        memory_id: MemoryRef,
         *,
         content: str | None = None,
         type: str | None = None,
@@ -436,9 +463,9 @@ class Client(ItemCalls, SessionCalls):
         changes = values.MemoryChanges(
             content=content,
             type=type,
-            tags=None if tags is None else as_tuple(tags),
-            add_tags=as_tuple(add_tags),
-            remove_tags=as_tuple(remove_tags),
+            tags=None if tags is None else as_tuple(tags, "tags"),
+            add_tags=as_tuple(add_tags, "add_tags"),
+            remove_tags=as_tuple(remove_tags, "remove_tags"),
             importance=importance,
             pinned=pinned,
             visibility=visibility,
@@ -452,19 +479,22 @@ class Client(ItemCalls, SessionCalls):
         return found.memory
 
     async def delete(
-        self, *memory_ids: str | bytes, reason: str | None = None, user_id: str | None = None
+        self,
+        *memory_ids: MemoryRef | Iterable[MemoryRef],
+        reason: str | None = None,
+        user_id: str | None = None,
     ) -> Deleted:
         """Soft-delete memories; `recover` can restore them within `retention.soft_deleted_ttl`.
 
         Peers delete their copies at once.
         """
-        raw = tuple(map(raw_id, memory_ids))
+        raw = tuple(each for given in memory_ids for each in raw_ids(given, "memory_ids"))
         reply = await self._for(user_id).request(
             lambda number: messages.Delete(number, raw, reason), messages.Deleted
         )
         return Deleted(RawIds(reply.deleted), RawIds(reply.already))
 
-    async def recover(self, memory_id: str | bytes, *, user_id: str | None = None) -> MemoryRecord:
+    async def recover(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
         """Restore a deleted memory and return it."""
         raw = raw_id(memory_id)
         found = await self._for(user_id).request(
@@ -473,17 +503,56 @@ class Client(ItemCalls, SessionCalls):
         return found.memory
 
     async def forget(
-        self, *memory_ids: str | bytes, reason: str | None = None, user_id: str | None = None
+        self,
+        *memory_ids: MemoryRef | Iterable[MemoryRef],
+        reason: str | None = None,
+        user_id: str | None = None,
     ) -> Forgotten:
         """Delete memories permanently, on this node and on every peer."""
-        raw = tuple(map(raw_id, memory_ids))
+        raw = tuple(each for given in memory_ids for each in raw_ids(given, "memory_ids"))
         reply = await self._for(user_id).request(
             lambda number: messages.Forget(number, raw, reason), messages.Forgotten
         )
         return Forgotten(RawIds(reply.forgotten), RawIds(reply.already))
 
+    async def erase_user(
+        self,
+        user_id: str | None = None,
+        *,
+        basis: str | None = None,
+        by: str | None = None,
+        request_date: Moment | None = None,
+        request_id: str | None = None,
+        project: str | None = None,
+        all_agents: bool = False,
+        dry_run: bool = False,
+        wait: bool = True,
+    ) -> types.ErasureInfo:
+        """Erase everything that this agent stores for a user, on all nodes.
+
+        The result's `state` is `closed` once every node has confirmed the erasure.
+
+        `user_id`: a client from `for_user` needs none.
+        `basis`, `by`, `request_date`, `request_id`: the legal basis, such as `gdpr-17-1-a`, and the
+        request that the erasure answers.
+        `project`, `all_agents`: erase the user for all agents of that project, or of this node.
+        `dry_run`: only count what would be erased. `wait=False` returns once the erasure has begun.
+        `api.erase_user` has further options.
+        """
+        return await self.api.erase_user(
+            user_text(self._chosen(user_id, general=True, all_users=False).user_id),
+            basis=cast("Any", basis),
+            by=by,
+            request_date=request_date,
+            request_id=request_id,
+            project=project,
+            all_agents=all_agents,
+            dry_run=dry_run,
+            wait=wait,
+        )
+
     async def history(
-        self, memory_id: str | bytes, *, user_id: str | None = None
+        self, memory_id: MemoryRef, *, user_id: str | None = None
     ) -> Sequence[HistoryEntry]:
         """The events of a memory, oldest first, also of a forgotten one."""
         raw = raw_id(memory_id)

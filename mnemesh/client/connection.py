@@ -38,6 +38,7 @@ from mnemesh.client.exceptions import (
     NodeUnavailable,
     ProtocolError,
     Refused,
+    UnusableValue,
 )
 from mnemesh.client.pending_request import PendingRequest, pending_request
 from mnemesh.client.repeatable import NOT_ACTIVE, TRANSIENT
@@ -567,11 +568,11 @@ def interrupted(address: NodeAddress) -> NodeUnavailable:
 
 def request_frame(request: messages.NumberedRequest, users: Users | None) -> bytes:
     """The frame of a request for these users. Raises InvalidArgument."""
-    frame = _checked(request)
-    return frame if users is None else _checked(messages.ForUsers(users, frame[HEADER:]))
+    frame = checked_frame(request)
+    return frame if users is None else checked_frame(messages.ForUsers(users, frame[HEADER:]))
 
 
-def _checked(request: messages.NumberedRequest | messages.ForUsers) -> bytes:
+def checked_frame(request: messages.Request) -> bytes:
     """The frame of a request. Raises InvalidArgument for a field outside its limits."""
     try:
         frame = encode(request)
@@ -580,7 +581,9 @@ def _checked(request: messages.NumberedRequest | messages.ForUsers) -> bytes:
             raise FrameTooLarge
     except msgspec.ValidationError as error:
         raise InvalidArgument(request_faults.fault_text(request, error)) from error
-    except (ProtocolError, msgspec.MsgspecError, TypeError, OverflowError) as error:
+    except (TypeError, OverflowError) as error:
+        raise UnusableValue(f"{request_faults.unencodable_field(request)}: {error}") from error
+    except (ProtocolError, msgspec.MsgspecError) as error:
         raise InvalidArgument(f"the request cannot be sent: {error}") from error
     except UnicodeEncodeError as error:
         raise InvalidArgument("a text contains a character that cannot be stored") from error

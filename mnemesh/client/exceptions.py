@@ -22,6 +22,13 @@ class InvalidArgument(ClientError):
     code = "invalid"
 
 
+class UnusableValue(InvalidArgument, TypeError, ValueError, AttributeError, OverflowError):
+    """An argument has the wrong type or form; nothing was sent.
+
+    Earlier releases raised one of the built-in errors for such a value, which programs may catch.
+    """
+
+
 class NodeUnavailable(ClientError):
     """No node answered in time."""
 

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence, Set
-from datetime import datetime
+from collections.abc import Mapping
 from itertools import chain
 from typing import Any, Final
-from uuid import UUID
 
 import msgspec
 
+from mnemesh.client.api_fields import api_field
+from mnemesh.client.arguments import json_value
 from mnemesh.client.connection import Route, UserConnection
-from mnemesh.client.exceptions import InvalidArgument, ProtocolError
-from mnemesh.client.records import Record, convert
+from mnemesh.client.exceptions import InvalidArgument, ProtocolError, UnusableValue
+from mnemesh.client.records import convert
 from mnemesh.client.repeatable import is_repeatable
 from mnemesh.client.wire import messages
 
@@ -32,7 +32,7 @@ async def invoke(
 
     After a broken connection it is sent again only if it `is_read` or `is_repeatable`.
     """
-    given = _encode(fields)
+    given = _encode(operation, fields)
     result = await connection.request(
         lambda number: messages.Invoke(number, operation, given),
         messages.Result,
@@ -55,15 +55,15 @@ def read_result(body: bytes, media_type: str, kind: Any) -> Any:
     return convert(msgspec.json.decode(body), kind)
 
 
-def _encode(fields: Mapping[str, Any]) -> bytes:
+def _encode(operation: str, fields: Mapping[str, Any]) -> bytes:
     parts = []
     for name, value in fields.items():
         if value is None:
             continue
         try:
-            parts.append(f'"{name}":'.encode() + _json(value))
-        except (TypeError, ValueError, RecursionError) as error:
-            raise InvalidArgument(f"{name}: {error}") from error
+            parts.append(f'"{name}":'.encode() + _json(api_field(operation, name, value)))
+        except (InvalidArgument, TypeError, ValueError, RecursionError) as error:
+            raise UnusableValue(f"{name}: {error}") from error
     return b"{" + b",".join(parts) + b"}"
 
 
@@ -72,7 +72,7 @@ def _json(value: Any) -> bytes:
     if type(value) in (str, int, bool) or _are_text_objects(value):
         return msgspec.json.encode(value)
     return json.dumps(
-        value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain
+        value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=json_value
     ).encode()
 
 
@@ -82,21 +82,3 @@ def _are_text_objects(value: Any) -> bool:
         return False
     keys_and_values = chain(*value, *map(dict.values, value))
     return set(map(type, keys_and_values)) <= {str}
-
-
-def _plain(value: Any) -> Any:
-    if isinstance(value, datetime):
-        if value.utcoffset() is None:
-            raise ValueError("a time must include a time zone")
-        return value.isoformat()
-    if isinstance(value, UUID):
-        return str(value)
-    if isinstance(value, Record):
-        return value.to_dict()
-    if isinstance(value, Mapping):
-        return dict(value)
-    if isinstance(value, Sequence | Set) and not isinstance(value, bytes | bytearray):
-        return list(value)
-    if hasattr(value, "tolist"):  # numpy's arrays and numbers
-        return value.tolist()
-    raise TypeError(f"{type(value).__name__} cannot be sent as JSON")

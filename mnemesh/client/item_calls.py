@@ -11,40 +11,24 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-from mnemesh.client.arguments import as_tuple, json_text, lifetime_ms
+from mnemesh.client.arguments import (
+    Lifetime,
+    as_tuple,
+    check_number,
+    convert_each,
+    json_text,
+)
 from mnemesh.client.connection import Route, UserConnection
-from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.drafts import ItemLike, KeyLike, Labels, as_item_draft, as_item_key, item_draft
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import ItemDraft, ItemKey, ItemRecord
 
-Labels: TypeAlias = str | Iterable[str]
 MAX_FOUND: Final = 1_000
 """Maximum items or namespaces per reply."""
 PART_BYTES: Final = messages.MAX_FRAME * 3 // 4
 """Maximum bytes of values per request; a larger value is sent alone."""
-
-
-def item_draft(
-    namespace: Labels,
-    key: str,
-    value: Mapping[str, Any],
-    *,
-    index: Iterable[str] | None = None,
-    ttl_s: float | None = None,
-) -> ItemDraft:
-    """An item for `put_items`; see `put_item`. Raises InvalidArgument."""
-    text = json_text(value, "value")
-    if text is None:
-        raise InvalidArgument("value: expected an object of JSON values")
-    return ItemDraft(
-        as_tuple(namespace),
-        key,
-        text,
-        None if index is None else as_tuple(index),
-        lifetime_ms(ttl_s),
-    )
 
 
 class ItemCalls:
@@ -59,7 +43,7 @@ class ItemCalls:
         value: Mapping[str, Any],
         *,
         index: Iterable[str] | None = None,
-        ttl_s: float | None = None,
+        ttl_s: Lifetime | None = None,
         visibility: str = "private",
     ) -> None:
         """Store a JSON object under a key, replacing any existing item.
@@ -72,12 +56,13 @@ class ItemCalls:
             [item_draft(namespace, key, value, index=index, ttl_s=ttl_s)], visibility=visibility
         )
 
-    async def put_items(self, items: Iterable[ItemDraft], *, visibility: str = "private") -> None:
-        """`put_item` for several items, each built with `item_draft`.
+    async def put_items(self, items: Iterable[ItemLike], *, visibility: str = "private") -> None:
+        """`put_item` for several items, each a dict such as `{"namespace", "key", "value"}`.
 
-        Up to 500 are sent at once. After an error some may be stored.
+        An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
+        once. After an error some may be stored.
         """
-        for part in _parts(items):
+        for part in _parts(convert_each(items, "items", as_item_draft)):
             await self._connection.request(
                 partial(messages.PutItems, items=part, visibility=visibility),
                 messages.ItemsDone,
@@ -91,7 +76,7 @@ class ItemCalls:
         return found[0] if found else None
 
     async def get_items(
-        self, keys: Iterable[tuple[Labels, str]], *, refresh_ttl: bool = True
+        self, keys: Iterable[KeyLike], *, refresh_ttl: bool = True
     ) -> Sequence[ItemRecord]:
         """`get_item` for several, in the order of their keys; missing ones are left out."""
         found: list[ItemRecord] = []
@@ -110,12 +95,13 @@ class ItemCalls:
             wanted = wanted[done:]
         return found
 
-    async def delete_items(self, keys: Iterable[tuple[Labels, str]]) -> int:
+    async def delete_items(self, keys: Iterable[KeyLike]) -> int:
         """Delete items by namespace and key; returns how many existed.
 
         They are deleted as memories are, see `delete`.
         """
-        wanted, count = _unique_keys(keys), 0
+        wanted = _unique_keys(keys)
+        count = 0
         for first in range(0, len(wanted), messages.MAX_BATCH):
             part = tuple(wanted[first : first + messages.MAX_BATCH])
             reply = await self._connection.request(
@@ -142,6 +128,9 @@ class ItemCalls:
         given fields. All matching items are ranked.
         `limit`: None returns all.
         """
+        if limit is not None:
+            check_number(limit, "limit")
+        check_number(offset, "offset")
         conditions = json_text(filter, "filter")
         found: list[ItemRecord] = []
         while limit is None or len(found) < limit or not found:
@@ -149,7 +138,7 @@ class ItemCalls:
             reply = await self._connection.request(
                 partial(
                     messages.SearchItems,
-                    namespace=as_tuple(namespace),
+                    namespace=as_tuple(namespace, "namespace"),
                     query=query,
                     filter=conditions,
                     limit=asked,
@@ -176,14 +165,16 @@ class ItemCalls:
 
         `max_depth` truncates them to that many labels and removes duplicates.
         """
+        check_number(limit, "limit")
+        check_number(offset, "offset")
         found: list[tuple[str, ...]] = []
         while len(found) < limit or not found:
             asked = min(limit - len(found), MAX_FOUND)
             reply = await self._connection.request(
                 partial(
                     messages.ListNamespaces,
-                    prefix=as_tuple(prefix),
-                    suffix=as_tuple(suffix),
+                    prefix=as_tuple(prefix, "prefix"),
+                    suffix=as_tuple(suffix, "suffix"),
                     max_depth=max_depth,
                     limit=asked,
                     offset=offset + len(found),
@@ -196,8 +187,10 @@ class ItemCalls:
         return found
 
 
-def _unique_keys(keys: Iterable[tuple[Labels, str]]) -> list[ItemKey]:
-    return list(dict.fromkeys(ItemKey(as_tuple(namespace), key) for namespace, key in keys))
+def _unique_keys(keys: Iterable[KeyLike]) -> list[ItemKey]:
+    if isinstance(keys, Mapping):  # whose keys are the pairs
+        keys = keys.keys()
+    return list(dict.fromkeys(convert_each(keys, "keys", as_item_key)))
 
 
 def _parts(items: Iterable[ItemDraft]) -> Iterator[tuple[ItemDraft, ...]]:

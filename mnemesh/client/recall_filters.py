@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sized
 from datetime import time
-from typing import Any
+from typing import Any, TypeAlias
 
-from mnemesh.client.arguments import Moment, as_tuple, json_text, milliseconds
-from mnemesh.client.exceptions import InvalidArgument
+import msgspec
+
+from mnemesh.client.arguments import Moment, as_tuple, json_text, milliseconds, wrong_type
+from mnemesh.client.exceptions import InvalidArgument, UnusableValue
 from mnemesh.client.wire.values import RecallFilters
+
+FiltersLike: TypeAlias = RecallFilters | Mapping[str, Any]
+"""The result of `filters`, or a dict of its arguments."""
 
 
 def filters(
@@ -40,7 +45,7 @@ def filters(
         if name not in known:
             raise InvalidArgument(f"unknown filter: {name}")
     named: Mapping[str, tuple[str, ...]] = {
-        name: as_tuple(value) for name, value in lists.items() if value is not None
+        name: as_tuple(value, name) for name, value in lists.items() if value is not None
     }
     return RecallFilters(
         **named,
@@ -56,3 +61,21 @@ def filters(
         sequence=sequence,
         metadata=json_text(metadata),
     )
+
+
+def as_filters(given: FiltersLike | None) -> RecallFilters | None:
+    """The `filters` argument of a call, as the protocol has it. Raises InvalidArgument."""
+    if given is None or (isinstance(given, Sized) and len(given) == 0):
+        return None
+    if isinstance(given, RecallFilters):
+        metadata: object = given.metadata
+        if isinstance(metadata, Mapping):
+            return msgspec.structs.replace(given, metadata=json_text(metadata))
+        return given
+    if not isinstance(given, Mapping):
+        raise wrong_type("filters", "a dict or `mnemesh.filters(...)`", given)
+    conditions = {str(name): value for name, value in given.items()}
+    try:
+        return filters(**conditions)
+    except InvalidArgument as error:
+        raise UnusableValue(f"filters: {error}") from None

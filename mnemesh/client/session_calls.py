@@ -9,13 +9,10 @@
 
 from __future__ import annotations
 
-import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime, time, timedelta
+from datetime import datetime, time
 from typing import TYPE_CHECKING, Any, Literal, cast
-
-import msgspec
 
 from mnemesh.client.arguments import (
     Moment,
@@ -24,9 +21,11 @@ from mnemesh.client.arguments import (
     local_time,
     milliseconds,
     query_text,
+    time_text,
 )
 from mnemesh.client.chat import shortened
-from mnemesh.client.wire.values import ChatMessage, RecallFilters
+from mnemesh.client.recall_filters import FiltersLike, as_filters
+from mnemesh.client.wire.values import ChatMessage
 from mnemesh.generated.operations import Api
 
 if TYPE_CHECKING:
@@ -52,7 +51,7 @@ class SessionCalls(ABC):
         now: datetime | str | None = None,
         sections: Iterable[Literal["constraints", "profile", "memories", "summary", "recent"]] = (),
         include_general: bool = True,
-        filters: RecallFilters | None = None,
+        filters: FiltersLike | None = None,
         as_of: Moment | None = None,
         exclude: Iterable[str] = (),
     ) -> types.PromptContext:
@@ -73,11 +72,11 @@ class SessionCalls(ABC):
             own_turns=own_turns,
             reach=reach,
             now=local_time(now),
-            sections=cast("Any", [*as_tuple(sections)]) or None,
+            sections=cast("Any", [*as_tuple(sections, "sections")]) or None,
             include_general=None if include_general else False,
-            filters=None if filters is None else _filter_fields(filters),
+            filters=as_filters(filters),
             as_of=_as_of(as_of),
-            exclude=[*as_tuple(exclude)] or None,
+            exclude=[*as_tuple(exclude, "exclude")] or None,
         )
 
     async def profile(
@@ -126,7 +125,7 @@ class SessionCalls(ABC):
             messages=[_message_fields(each) for each in chat_messages(messages)],
             user_id=user_id,
             position=position,
-            tags=as_tuple(tags),
+            tags=as_tuple(tags, "tags"),
             visibility=visibility,
             scrub=scrub or None,  # earlier nodes refuse the field
         )
@@ -144,27 +143,10 @@ def _message_fields(message: ChatMessage) -> Any:
     if message.name is not None:
         fields["name"] = message.name
     if message.created_ms is not None:
-        fields["created_at"] = _time_text(message.created_ms)
+        fields["created_at"] = time_text(message.created_ms)
     return fields
-
-
-def _time_text(since_1970_ms: int) -> str:
-    return (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=since_1970_ms)).isoformat()
 
 
 def _as_of(moment: Moment | None) -> str | None:
     at = milliseconds(moment, "as_of", day_at=time.max)
-    return None if at is None else _time_text(at)
-
-
-def _filter_fields(filters: RecallFilters) -> Any:
-    """Filters in the form of the HTTP API."""
-    fields: dict[str, Any] = {}
-    for name, value in msgspec.structs.asdict(filters).items():
-        if value is None or value == ():
-            continue
-        if name.endswith("_ms"):
-            fields[name.removesuffix("_ms")] = _time_text(value)
-        else:
-            fields[name] = json.loads(value) if name == "metadata" else value
-    return fields
+    return None if at is None else time_text(at)

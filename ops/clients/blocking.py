@@ -28,13 +28,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-def _drained(given: Iterable[T]) -> Iterable[T]:
-    """Read an iterable in the caller's thread, to which a generator or a cursor may be tied."""
-    if isinstance(given, Sequence):  # also a str, which the asynchronous method refuses
-        return given
-    return list(given)
-
-
 class BlockingCalls(ABC):
     """The methods of `BlockingClient` that run a method of `Client` and wait for its result.
 
@@ -51,7 +44,6 @@ class BlockingCalls(ABC):
 def blocking_calls() -> str:
     """The source of `mnemesh/generated/blocking_calls.py`."""
     imports = ["from mnemesh.client.client import Client"]
-    imports.append("from mnemesh.client.item_calls import Labels")
     methods: list[str] = []
     for module, name in SOURCES.items():
         text = (PACKAGE / "client" / f"{module}.py").read_text(encoding="utf-8")
@@ -88,11 +80,6 @@ def _method(method: ast.AsyncFunctionDef, source: str) -> str:
         signature += ", **unknown: Never"
         passed.append("**unknown")
     body = [str(ast.get_source_segment(source, method.body[0]))]
-    body += [
-        f"{each.arg} = _drained({each.arg})"
-        for each in positional
-        if each.annotation and ast.unparse(each.annotation).startswith("Iterable[")
-    ]
     body.append(f"return self._call(lambda client: client.{method.name}({', '.join(passed)}))")
     head = f"    def {method.name}({signature}) -> {ast.unparse(method.returns)}:\n"
     return head + "".join(f"        {line}\n" for line in body)

@@ -15,8 +15,12 @@ STREAMS: Final = ("watch",)
 """Endless responses, for which the clients have methods with flow control."""
 WIDER: Final = {
     ("import_memories", "lines"): "Sequence[types.ImportLine | types.ExportLine]",
+    ("remember_batch", "memories"): "Sequence[types.MemoryInput | MemoryDraft | str]",
+    ("put_items", "items"): "Sequence[types.ItemInput | ItemDraft]",
 }
-"""Arguments that also take a result of another operation."""
+"""Arguments that also take a result of another operation, or a value of the direct methods."""
+ALSO_TAKES: Final = {"filters": "RecallFilters", "ttl_seconds": "timedelta"}
+"""A further type for these arguments of any operation."""
 
 ABOUT: Final = """Every operation of the HTTP API as a method, named after its `operationId`.
 
@@ -33,11 +37,12 @@ HEAD: Final = '''\
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from datetime import datetime
+from datetime import date, datetime, timedelta
 from typing import Any, Literal
 
 import mnemesh.types
 from mnemesh import types
+from mnemesh.client.wire.values import ItemDraft, MemoryDraft, RecallFilters
 
 
 class {name}:
@@ -123,6 +128,8 @@ def _method(verb: str, path: str, operation: dict[str, Any], types: Types) -> Me
     def declared(parameter: Parameter) -> str:
         kind = types.annotation(parameter.schema, is_input=True, prefix="types.")
         kind = WIDER.get((name, parameter.key), kind)
+        if parameter.key in ALSO_TAKES:
+            kind = f"{ALSO_TAKES[parameter.key]} | {kind}"
         if parameter.key == "cursor":  # as the previous page returned it
             kind = "str | int" if kind == "int" else kind
         kind = kind if parameter.is_required else f"{optional(kind)} = None"

@@ -26,7 +26,7 @@ field that the node left out is None. Arguments are TypedDicts: pass plain dicts
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import date, datetime
 from typing import Any, Literal, Required, TypedDict
 
 from msgspec import field
@@ -81,7 +81,7 @@ class Types:
             return "Any" if not options or "Any" in options else " | ".join(options)
         if kind == "string":
             if schema.get("format") == "date-time":
-                return "datetime | str" if is_input else "datetime"
+                return "datetime | date | str" if is_input else "datetime"
             return "str"
         if kind == "array":
             if "prefixItems" in schema:

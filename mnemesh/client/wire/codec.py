@@ -98,7 +98,7 @@ is the same as today's, so only the lengths of these arrays identify it."""
 
 def _unset(value: object) -> None:
     if not isinstance(value, Default):
-        raise TypeError(f"Encoding objects of type {type(value).__name__} is unsupported")
+        raise TypeError(f"a value of type {type(value).__name__} cannot be sent")
 
 
 _encoder = msgspec.msgpack.Encoder(enc_hook=_unset)
@@ -112,6 +112,15 @@ def encode(message: Request | Reply) -> bytes:
     if len(body) > MAX_FRAME:
         raise FrameTooLarge(f"a frame of {len(body)} bytes exceeds the limit of {MAX_FRAME}")
     return len(body).to_bytes(HEADER, "big") + body
+
+
+def is_encodable(value: object) -> bool:
+    """Whether a field of a message can be encoded at all."""
+    try:
+        _encoder.encode(value)
+    except (TypeError, OverflowError):
+        return False
+    return True
 
 
 def read_request(body: bytes) -> Request:

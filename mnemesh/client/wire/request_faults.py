@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from mnemesh.client.wire import messages, values
+from mnemesh.client.wire.codec import is_encodable
 
 _PATH_AT_END: Final = re.compile(r"(?P<problem>.*?)(?: - at `\$(?P<path>.*)`)?", re.DOTALL)
 _STEP: Final = re.compile(r"\[(\d+|\.\.\.)\]")
@@ -33,3 +34,16 @@ def fault_text(request: messages.Request, error: msgspec.ValidationError) -> str
         else:
             break
     return f"{'.'.join(names)}: {problem}" if names else problem
+
+
+def unencodable_field(value: object, name: str = "request") -> str:
+    """The name of the innermost field that cannot be encoded, which msgspec's error lacks."""
+    parts: list[tuple[str, object]] = []
+    if isinstance(value, msgspec.Struct):
+        parts = list(msgspec.structs.asdict(value).items())
+    elif isinstance(value, tuple):
+        parts = [(name, entry) for entry in value]
+    for part_name, part in parts:
+        if not is_encodable(part):
+            return unencodable_field(part, part_name)
+    return name

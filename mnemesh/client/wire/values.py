@@ -117,15 +117,15 @@ class RecallFilters(Part, frozen=True):
 class MemoryChanges(Part, frozen=True):
     """The new values that `modify` takes as keywords; None keeps the old one."""
 
-    content: Text | None = None
-    type: Label | None = None
+    content: Text | None = None  # the new text
+    type: Label | None = None  # a label such as `fact`
     tags: Labels | None = None  # replaces all tags
-    add_tags: Labels = ()
-    remove_tags: Labels = ()
-    importance: float | None = None
-    pinned: bool | None = None
-    visibility: Label | None = None  # also `archived`: hidden from all agents
-    metadata: JsonText | None = None  # replaces the whole object
+    add_tags: Labels = ()  # tags to add
+    remove_tags: Labels = ()  # tags to remove
+    importance: float | None = None  # 0 to 1
+    pinned: bool | None = None  # a flag for filters
+    visibility: Label | None = None  # `global`, `private`, or `archived`: hidden from all agents
+    metadata: JsonText | None = None  # replaces the whole object; `modify` takes a dict
 
 
 class _MemoryAccessors(ReadableRepr):
@@ -175,33 +175,33 @@ class _MemoryAccessors(ReadableRepr):
 class GeneralRecord(_MemoryAccessors, Part, frozen=True):
     """What the node sends of a memory without a user, since older clients refuse further fields."""
 
-    raw_id: bytes
+    raw_id: bytes  # `id` as 16 bytes
     # `cell`: a memory as stored; `l1`: a summary of similar memories; `l2`: a summary of similar
     # `l1`; `beacon`: an `l2` that was unchanged for a day
     kind: str
     agent: str  # the agent that stored it
-    content: str
-    type: str
-    tags: tuple[str, ...]
+    content: str  # its text
+    type: str  # a label such as `fact`
+    tags: tuple[str, ...]  # labels for filters
     importance: float  # 0 to 1
-    pinned: bool
+    pinned: bool  # a flag for filters
     visibility: str  # `global`, `private` or `archived`
-    created_ms: int
-    updated_ms: int
-    project: str | None = None
-    scope: str | None = None
-    who: str | None = None
-    source_type: str | None = None
-    source_id: str | None = None
-    idempotency_key: str | None = None
-    expires_ms: int | None = None  # None: never
+    created_ms: int  # see `created_at`
+    updated_ms: int  # see `updated_at`
+    project: str | None = None  # the project that it is shared in
+    scope: str | None = None  # a label within which duplicates are detected
+    who: str | None = None  # the person or agent that said it
+    source_type: str | None = None  # the kind of its source, such as `file`
+    source_id: str | None = None  # its id at that source
+    idempotency_key: str | None = None  # the key that it was stored with
+    expires_ms: int | None = None  # see `expires_at`
     seen_count: int = 1  # how often it was remembered
-    superseded_by: bytes | None = None  # id of the memory that replaces it
+    superseded_by: bytes | None = None  # `superseded_by_id` as 16 bytes
     foreign: bool = False  # from another node
     version: str = ""  # of the last change, equal on every node; sorts by time
     metadata_json: str | None = None  # see `metadata`
-    sequence: str | None = None
-    position: int | None = None
+    sequence: str | None = None  # the conversation or file that it is a part of
+    position: int | None = None  # its index in that sequence, from 0
     agent_name: str | None = None  # display name, also for another node's agent
 
     _SHOWN = ("id", "content", "created_at")

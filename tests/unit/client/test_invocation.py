@@ -17,7 +17,7 @@ from mnemesh.client.invocation import _encode
 )
 def test_a_field_is_compact_json(value: object) -> None:
     expected = json.dumps({"field": value}, ensure_ascii=False, separators=(",", ":"))
-    assert _encode({"field": value, "absent": None}) == expected.encode()
+    assert _encode("any", {"field": value, "absent": None}) == expected.encode()
 
 
 @pytest.mark.parametrize(
@@ -25,4 +25,4 @@ def test_a_field_is_compact_json(value: object) -> None:
 )
 def test_a_value_without_json_is_refused(value: object) -> None:
     with pytest.raises(InvalidArgument, match=r"^field: "):
-        _encode({"field": value})
+        _encode("any", {"field": value})

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import trio
 
-from mnemesh.client import Client, InvalidArgument, MemoryDraft, filters
+from mnemesh.client import BlockingClient, Client, InvalidArgument, MemoryDraft, filters
 from mnemesh.client.client import destination_of
 from mnemesh.client.connection import Connection
 
@@ -62,7 +62,7 @@ async def refusal(method: str, *given: Any, **options: Any) -> str:
         ("remember_batch", ["text"], {}, "drafts: expected a list, not a string"),
         ("remember_batch", [[]], {}, "drafts: Expected `array` of length >= 1"),
         ("recall", ["x"], {"limit": 51}, "limit: Expected `int` <= 50"),
-        ("recall", ["x"], {"filters": {"tags": "a"}}, "filters: Expected `array | null`, got"),
+        ("recall", ["x"], {"filters": {"tag": "a"}}, "filters: unknown filter: tag"),
         ("get", ["abc"], {}, "the memory id is not a UUID"),
         ("get", [None], {}, "the memory id is not a UUID"),
         ("forget", [b"abc"], {}, "memories.0: Expected `bytes` of length >= 16"),
@@ -72,6 +72,33 @@ async def test_an_error_names_the_field_of_the_wrong_value(
     method: str, given: list[Any], options: dict[str, Any], text: str
 ) -> None:
     assert (await refusal(method, *given, **options)).startswith(text)
+
+
+@pytest.mark.parametrize(
+    ("call", "earlier", "text"),
+    [
+        (lambda client: client.remember("x", tags=5), TypeError, "tags: expected a string or"),
+        (lambda client: client.remember("x", ttl_s=1e308), OverflowError, "ttl_s: expected"),
+        (lambda client: client.remember("x", who=object()), InvalidArgument, "who: a value of"),
+        (lambda client: client.context("x", filters="a"), TypeError, "filters: expected a dict"),
+        (lambda client: client.context("x", filters={"since": 5}), TypeError, "filters: since: "),
+        (lambda client: client.append_turns("s", None), TypeError, "messages: expected a list"),
+        (lambda client: client.remember_batch(None), TypeError, "drafts: expected a list"),
+        (lambda client: client.remember_batch([{}]), InvalidArgument, "drafts[0]: content is"),
+        (lambda client: client.put_items([{"id": 1}]), AttributeError, "items[0]: unknown field"),
+        (lambda client: client.get_items([("a",)]), ValueError, "keys[0]: expected a pair"),
+        (lambda client: client.search_items(limit="5"), TypeError, "limit: expected a number"),
+        (lambda client: client.get_many(5), TypeError, "memory_ids: expected a memory id"),
+        (lambda client: client.watch(credit="5"), TypeError, "credit: expected a number"),
+    ],
+)
+def test_a_wrong_type_is_a_client_error_and_still_the_error_of_earlier_releases(
+    call: Any, earlier: type[Exception], text: str
+) -> None:
+    with BlockingClient("unix:/nowhere") as client, pytest.raises(InvalidArgument) as error:
+        call(client)
+    assert isinstance(error.value, earlier)
+    assert str(error.value).startswith(text)
 
 
 async def test_a_credit_out_of_bounds_is_refused() -> None:

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
+from datetime import date
 from pathlib import Path
 
 import pytest
@@ -57,6 +58,15 @@ if os.fork() == 0:  # as a daemon, it outlives its parent
     os.close(writing)
     os.read(reading, 1)
     print(len(ann.list().memories))
+"""
+
+DROPPING = """
+import mnemesh, psutil
+
+program = psutil.Process()
+for _ in range(20):
+    mnemesh.open("./memory").ping()
+    print(program.children()[0].pid, program.num_fds())
 """
 
 WITHOUT_LINUX = """
@@ -227,6 +237,31 @@ def test_a_client_works_on_both_sides_of_a_fork(folder: Path) -> None:
         command, cwd=folder, capture_output=True, text=True, timeout=300, check=False
     )
     assert done.stdout.split() == ["2", "2"], done.stderr
+
+
+def test_dropped_clients_leave_no_descriptors_and_keep_one_node_until_the_exit(
+    folder: Path,
+) -> None:
+    prepared_cluster.initialise(folder / "memory")
+    command = [sys.executable, "-c", DROPPING]
+    output = subprocess.check_output(command, cwd=folder, text=True, timeout=300)
+    assert len(set(output.splitlines())) == 1
+    assert processes_below(folder) == []
+
+
+def test_a_user_is_erased_by_name_or_through_the_bound_client(folder: Path) -> None:
+    prepared_cluster.initialise(folder / "memory")
+    with mnemesh.open(folder / "memory") as client:
+        for name in ("ann", "bob", "cat"):
+            client.remember(f"{name} sails", user_id=name)
+        with pytest.raises(mnemesh.InvalidArgument, match="user_id"):
+            client.erase_user()
+        with pytest.raises(mnemesh.InvalidArgument, match="bound to one user"):
+            client.for_user("ann").erase_user("cat")
+        client.erase_user("cat", dry_run=True)
+        assert client.erase_user("ann", request_date=date(2024, 5, 1)).state == "closed"
+        assert client.for_user("bob").erase_user().state == "closed"
+        assert [each.user_id for each in client.list(all_users=True).memories] == ["cat"]
 
 
 def test_an_import_fits_the_model_of_a_node_that_a_program_has_opened(folder: Path) -> None:

@@ -7,7 +7,7 @@ import math
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set, ValuesView
 from datetime import UTC, date, datetime, time, timedelta
-from numbers import Real
+from numbers import Integral, Real
 from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast, runtime_checkable
 
 import numpy as np
@@ -250,5 +250,5 @@ def check_number(given: object, name: str) -> None:
     """Check a number that the client calculates with; the protocol checks all others."""
     if not isinstance(given, Real):
         raise wrong_type(name, "a number", given)
-    if isinstance(given, float) and math.isnan(given):
+    if not isinstance(given, Integral) and math.isnan(given):
         raise UnusableValue(f"{name}: expected a number, not NaN")

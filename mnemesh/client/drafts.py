@@ -40,10 +40,11 @@ def as_memory_draft(given: DraftLike) -> MemoryDraft:
     """One memory of a batch. Raises InvalidArgument."""
     if isinstance(given, str):
         return MemoryDraft(given)
-    if isinstance(given, Mapping):
-        given = _draft_of_dict(given)
     if not isinstance(given, MemoryDraft):
-        raise InvalidArgument("expected a string, a dict or a MemoryDraft")
+        given = _draft_of_dict(given)
+    has_tuples = type(given.tags) is tuple and type(given.replaces) is tuple
+    if has_tuples and not given.replaces and given.vector is None and given.metadata is None:
+        return given  # the usual draft, with nothing to convert
     return msgspec.structs.replace(
         given,
         tags=as_tuple(given.tags, "tags"),
@@ -60,7 +61,9 @@ def _replaced_ids(given: Any) -> tuple[str, ...]:
     return id_texts(given, "replaces")
 
 
-def _draft_of_dict(given: Mapping[str, Any]) -> MemoryDraft:
+def _draft_of_dict(given: object) -> MemoryDraft:
+    if not isinstance(given, Mapping):
+        raise wrong_type("memory", "a string, a dict or a MemoryDraft", given)
     _check_keys(given, required=("content",), optional=_MEMORY_KEYS)
     fields = dict(given)
     ttl_ms = lifetime_ms(fields.pop("ttl_s", None))

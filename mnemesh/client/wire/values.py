@@ -390,7 +390,8 @@ class ItemRecord(ReadableRepr, Part, frozen=True):
 class HistoryEntry(ReadableRepr, Part, frozen=True):
     """One event of a memory's history. Texts are None after a permanent deletion."""
 
-    event: str  # such as `created`, `modified` or `deleted`; a forget is `deleted` too
+    # `created`, `updated`, `deleted` (also for a forget), `recovered`, or `none` for a duplicate
+    event: str
     at_ms: int
     changed_by: str  # agent, token or worker
     old_content: str | None = None

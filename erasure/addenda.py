@@ -76,7 +76,8 @@ async def extend_chains(
     skip: Collection[bytes] = (),  # digests of receipts
 ) -> int:
     """Sign an addendum to each certificate or receipt that exists; `row` must be locked."""
-    node, now = ctx.node, ctx.node.wall()
+    node = ctx.node
+    now = ctx.node.wall()
     documents = await erasures.documents(tx, row.erasure_id)
     origin = row.role == Role.ORIGIN
     found = chains(ctx, row, documents)
@@ -85,7 +86,8 @@ async def extend_chains(
     for chain in found:
         if chain[0].sha256 in skip:
             continue
-        about, before = chain[0], pending_after(chain)
+        about = chain[0]
+        before = pending_after(chain)
         pending = before
         if change.kind is AddendumKind.PHYSICAL:
             pending = _cleared(ctx, chain, now)
@@ -152,7 +154,8 @@ def chains(
 def pending_after(chain: list[ReceivedDocument]) -> Pending:
     """What is pending after a certificate or receipt and its addenda, which are in order."""
     stated = chain[-1].predicate["pending"]
-    until, due = stated["backups"]["clear_after"], stated.get("physical_due")
+    until = stated["backups"]["clear_after"]
+    due = stated.get("physical_due")
     return Pending(
         tuple(stated["physical"]),
         stated["backups"]["stance"],
@@ -168,7 +171,8 @@ def _cleared(ctx: ErasureContext, chain: list[ReceivedDocument], now: datetime) 
     `stance` is the backup policy; `beyond-use` means that backups exist, unused, until they expire.
     """
     before = pending_after(chain)
-    stance, until = before.stance, before.clear_after
+    stance = before.stance
+    until = before.clear_after
     window = ctx.settings.backup_window_ms
     if stance == "undeclared" and window is not None:
         until = (_removed_at(chain) + timedelta(milliseconds=window)).date() if window else None
@@ -178,7 +182,8 @@ def _cleared(ctx: ErasureContext, chain: list[ReceivedDocument], now: datetime) 
         if until := max(filter(None, dates), default=None):
             stance = "beyond-use"
     if stance == "beyond-use" and until is not None and until < now.date():
-        stance, until = "none", None
+        stance = "none"
+        until = None
     keys = before.destroyed_keys
     if stance == "ciphertext" and keys and keys.copies_until and keys.copies_until <= now:
         stance = "none"

@@ -207,7 +207,8 @@ async def _collect(
     documents = await erasures.documents(tx, erasure_id)
     evidence = evidence_among(documents, row, node_id)
     certificates = evidence["certificate"]
-    proof, head = None, None
+    proof = None
+    head = None
     if certificates and certificates[0].ledger_seq is not None:
         log = keyid(own[KeyRole.LEDGER])
         proof, head = await _read_proof(tx, certificates[0].ledger_seq, bytes.fromhex(log))
@@ -230,13 +231,15 @@ async def _read_proof(tx: Tx, seq: int, log: bytes) -> tuple[bytes | None, bytes
     if entry is None:
         return None, None
     if cosigned is not None and cosigned.size >= seq:
-        size, head = cosigned.size, cosigned.head
+        size = cosigned.size
+        head = cosigned.head
     else:
         end = await ledger.head(tx)
         last = await ledger.entry(tx, end.size) if end is not None else None
         if last is None:
             return None, None
-        size, head = last.seq, last.head
+        size = last.seq
+        head = last.head
     proof = log_entries.proof(entry.payload, await ledger.leaves(tx, size))
     return signed_json.encode(proof), head
 

@@ -68,7 +68,8 @@ class Certificate:
     def statement(self) -> dict[str, Json]:
         """The in-toto statement. Raises InvalidDocument."""
         ids = {node.hex() for node in self.recipients}
-        pending, clock = self.run.pending, {"source": self.clock_source}
+        pending = self.run.pending
+        clock = {"source": self.clock_source}
         predicate = self.run.as_json() | {
             "beyond_use": None  # backups that still have the data are unused until they expire
             if pending.stance != "beyond-use"

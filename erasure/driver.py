@@ -56,7 +56,8 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
         run = await _load_run(ctx, erasure_id)
         while not reached(run.row.state, State.CERTIFIED):
             ctx.checkpoint(run.row.state)  # a hook for tests
-            state, started = run.row.state, trio.current_time()
+            state = run.row.state
+            started = trio.current_time()
             with ctx.node.in_background():
                 await _step(ctx, run)
             ctx.count("phase_seconds", state, trio.current_time() - started)
@@ -151,10 +152,13 @@ async def run(
     retries: dict[str, tuple[float, float]] = {}
     task_status.started()
     while True:
-        due, pause, resting_s = ctx.run_due.event, POLL_SECONDS, POLL_SECONDS
+        due = ctx.run_due.event
+        pause = POLL_SECONDS
+        resting_s = POLL_SECONDS
         with ctx.node.health.attempt("erasures"):
             if not await _drive_due(ctx, retries):
-                pause, resting_s = IDLE_POLL_SECONDS, REST_S
+                pause = IDLE_POLL_SECONDS
+                resting_s = REST_S
         await ctx.db.activity.pause(pause, resting_s, due)
 
 

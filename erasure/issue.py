@@ -105,7 +105,8 @@ async def issue_certificate(
     row = await _lock_verified(tx, run)
     if row is None:
         return
-    node, now = ctx.node, ctx.node.wall()
+    node = ctx.node
+    now = ctx.node.wall()
     if await ledger.has_open_fork(tx, bytes.fromhex(log_id(node.keys.ledger_key()))):
         raise LedgerForked()
     recipients = [one.node_id for one in await erasures.recipients(tx, run.id)]
@@ -192,7 +193,8 @@ async def answer_notices(
 
     The run must be verified and `row` locked.
     """
-    node, now = ctx.node, ctx.node.wall()
+    node = ctx.node
+    now = ctx.node.wall()
     documents = await erasures.documents(tx, row.erasure_id)
     notices = [one for one in documents if one.doc == "notice" and one.node_id != node.node_id]
     notices.sort(key=lambda one: (one.sha256 != row.notice_sha256, one.n))
@@ -290,7 +292,8 @@ async def send_fence(tx: Tx, ctx: ErasureContext, row: ErasureRow, nodes: list[N
     fence = await tombstones.fence_at(tx, row.kind, row.handle, row.epoch)
     if fence is None:
         return
-    subject, now = row.erasure_id.encode("ascii"), ctx.node.wall()
+    subject = row.erasure_id.encode("ascii")
+    now = ctx.node.wall()
     if row.kind != ScopeKind.SELECTION:
         await _enqueue(tx, OutboxTopic.FENCE, nodes, subject, fence.wire, now)
         return
@@ -425,7 +428,8 @@ def _scope_ref(row: ErasureRow) -> ScopeRef:
 
 
 async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRef) -> RunSummary:
-    verified, counted = row.verification or {}, row.tiers or {}
+    verified = row.verification or {}
+    counted = row.tiers or {}
     tiers = {name: _tier(fields) for name, fields in counted["tiers"].items()}
     completed = row.completed_at or row.started_at
     # Even if the origin finds nothing, its files and backups may have what was deleted earlier.

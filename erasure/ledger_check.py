@@ -30,7 +30,9 @@ async def check(ctx: ErasureContext) -> LogState:
     """
     async with ctx.ledger_lock:
         await trio.to_thread.run_sync(journal.last_copied, ctx.ledger_dir)
-        path, state, newest = ctx.ledger_dir / FILE, LogState(), None
+        path = ctx.ledger_dir / FILE
+        state = LogState()
+        newest = None
         with path.open("rb") if path.exists() else io.BytesIO() as file:
             while rows := await ctx.db.read(ledger.page, state.size, PAGE):
                 state = await trio.to_thread.run_sync(_compare, rows, state, file)
@@ -86,7 +88,8 @@ async def _lock_end(tx: Tx) -> LogState:
 
 async def continues(db: Database, folder: Path) -> bool:
     """Whether the database's ledger is a prefix of a valid file in `folder`."""
-    rows, end = await trio.to_thread.run_sync(_read_file, folder), await db.read(ledger.head)
+    rows = await trio.to_thread.run_sync(_read_file, folder)
+    end = await db.read(ledger.head)
     if end is None:
         return bool(rows)
     return len(rows) >= end.size and rows[end.size - 1].leaf == end.last_leaf
@@ -141,6 +144,7 @@ async def _append_missing(tx: Tx, rows: list[EntryRow]) -> bool:
     if replay([row.payload for row in rows[: state.size]]) != state:
         return False
     for row in rows[state.size :]:
-        before, state = state, replay([row.payload], state)
+        before = state
+        state = replay([row.payload], state)
         await journal.insert(tx, row, before, state)
     return True

@@ -117,7 +117,8 @@ async def _last_if_outdated(tx: Tx, peer: NodeId) -> tuple[int, bytes] | None:
 
 async def _send(tx: Tx, ctx: ErasureContext, peer: NodeId, message: Want | Entries) -> None:
     subject = f"ledger {type(message).__name__} {message.back}".encode("ascii")
-    body, now = PREFIX + msgspec.msgpack.encode(message), ctx.node.wall()
+    body = PREFIX + msgspec.msgpack.encode(message)
+    now = ctx.node.wall()
     topic = OutboxTopic.DOCUMENT
     await outbox.enqueue(tx, topic, [peer], subject, body, project_id=None, now=now, replace=True)
 
@@ -192,7 +193,8 @@ async def _append(tx: Tx, ctx: ErasureContext, entries: list[CopiedEntry]) -> No
             ctx.node, each.sealed, tuple[EntryRow, list[Document]]
         )
         if row.seq > state.size:
-            before, state = state, replay([row.payload], state)
+            before = state
+            state = replay([row.payload], state)
             await journal.insert(tx, row, before, state)
         for erasure_id, document in documents:
             await repeated.restore_document(tx, ctx.node, erasure_id, document)

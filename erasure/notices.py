@@ -155,7 +155,9 @@ async def _repeat_signed(tx: Tx, ctx: ErasureContext) -> int:
         signed = await repeated.signed_for(tx, ctx.node, erasure_id)
         assert signed is not None
         scope = signed.document.predicate["scope"]
-        kind, handle, epoch = scope["kind"], bytes.fromhex(scope["handle"]), int(scope["epoch"])
+        kind = scope["kind"]
+        handle = bytes.fromhex(scope["handle"])
+        epoch = int(scope["epoch"])
         if kind == ScopeKind.SELECTION and not await tombstones.fence_at(tx, kind, handle, epoch):
             continue  # its memories are unknown and may be back, so its certificate would mislead
         row = await ctx.node.scopes.lock_by_handle(tx, kind, handle, None)
@@ -196,7 +198,9 @@ async def _store_user_fence(
     tx: Tx, ctx: ErasureContext, body: UserFence, signed: SignedRecord, fence: Fence
 ) -> tuple[bool, bool]:
     """Whether the fence is new, and whether an erasure has begun for it."""
-    node, handle, epoch = ctx.node, fence.scope_handle, fence.epoch_floor
+    node = ctx.node
+    handle = fence.scope_handle
+    epoch = fence.epoch_floor
     if await tombstones.fence_at(tx, fence.scope_kind, handle, epoch) is not None:
         return False, False
     user = await users.verify_fence(tx, node, ctx.access.current, body, signed)
@@ -320,7 +324,8 @@ async def _store_notice(
     if not notice.signed_by(await erasure_key_of(tx, notice.node_id)):
         raise DocumentRefused("bad_signature")
     scope = notice.predicate["scope"]
-    handle, epoch = bytes.fromhex(scope["handle"]), int(scope["epoch"])
+    handle = bytes.fromhex(scope["handle"])
+    epoch = int(scope["epoch"])
     fence = await tombstones.fence_at(tx, scope["kind"], handle, epoch)
     if fence is None:
         raise DocumentRefused("unknown_fence")
@@ -378,10 +383,16 @@ async def _insert_intent(
     notice_sha256: bytes | None,
 ) -> None:
     # The intent is the first record of an erasure; `basis` is its legal basis.
-    now, role, basis, config = ctx.node.wall(), Role.PEER, "other", ctx.run_settings()
+    now = ctx.node.wall()
+    role = Role.PEER
+    basis = "other"
+    config = ctx.run_settings()
     if (signed := await repeated.signed_for(tx, ctx.node, erasure_id)) is not None:
-        role, basis, issued = signed.role, signed.basis, signed.requested_at
-        notice_sha256, config = signed.notice_sha256, {**config, "repeated": True}
+        role = signed.role
+        basis = signed.basis
+        issued = signed.requested_at
+        notice_sha256 = signed.notice_sha256
+        config = {**config, "repeated": True}
     requested = min(max(issued, datetime.fromtimestamp(0, UTC)), now)  # year 1 is -infinity in SQL
     seq = await journal.append(
         tx,

@@ -85,7 +85,8 @@ class PhysicalSchedule:
             return
         if waiting := await self._waiting():
             await self._rewrite(waiting, is_quiet=await self._is_quiet())
-        today, has_window = ctx.node.wall().date(), ctx.settings.backup_window_ms is not None
+        today = ctx.node.wall().date()
+        has_window = ctx.settings.backup_window_ms is not None
         if expired := [
             each.erasure_id
             for each in self._pending.values()
@@ -101,7 +102,8 @@ class PhysicalSchedule:
 
     async def _rewrite(self, waiting: list[LeftBytes], *, is_quiet: bool) -> None:
         ctx = self._ctx
-        now, window = ctx.node.wall(), ctx.settings.window
+        now = ctx.node.wall()
+        window = ctx.settings.window
         if self._resting_until is not None and now < self._resting_until:
             return
         if window is not None and not window.includes(now):
@@ -156,7 +158,8 @@ class PhysicalSchedule:
         return [each for each in self._pending.values() if each.has_bytes]
 
     async def _is_quiet(self) -> bool:
-        node, seen = self._ctx.node, self._activity
+        node = self._ctx.node
+        seen = self._activity
         marks = node.foreground.until, await self._ctx.db.read(rewrite.last_write), self._read_to
         if marks != seen.marks or seen.at is None:
             seen.marks, seen.at = marks, node.wall()

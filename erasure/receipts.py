@@ -127,7 +127,8 @@ async def _record(
         raise DocumentRefused("too_many_addenda")
     if n and row.role == Role.ORIGIN and not _fits(ctx.node.node_id, stored, document):
         raise DocumentRefused("contradicts_others")
-    seq, origins = None, {one.node_id for one in stored if one.doc == "certificate"}
+    seq = None
+    origins = {one.node_id for one in stored if one.doc == "certificate"}
     if n and row.role == Role.ORIGIN and document.node_id not in origins:
         seq = await journal.append(
             tx,

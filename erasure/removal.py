@@ -180,7 +180,8 @@ async def clear_memory(ctx: ErasureContext, run: ErasureRun) -> Graph:
     target = await target_of(ctx, run)
     mode = Graph.UNTOUCHED
     if ctx.tiers.graph is not None:
-        rebuild, check = run.row.config["graph"] == "rebuild", trio.from_thread.check_cancelled
+        rebuild = run.row.config["graph"] == "rebuild"
+        check = trio.from_thread.check_cancelled
         purge = partial(ctx.tiers.graph.purge, rebuild=rebuild, check=check)
         report = await trio.to_thread.run_sync(purge, target.ids)
         ctx.checkpoint(f"batch:{SLOTS}")

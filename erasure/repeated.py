@@ -107,7 +107,8 @@ async def _count_recipients(
     tx: Tx, ctx: ErasureContext, row: ErasureRow, certificate: ReceivedDocument
 ) -> None:
     """Find the nodes that the certificate counts; it has only the Merkle root of their ids."""
-    access, root = ctx.access.current, certificate.predicate["recipients"]["set_root"]
+    access = ctx.access.current
+    root = certificate.predicate["recipients"]["set_root"]
     present = {one.node_id for one in await erasures.recipients(tx, row.erasure_id)}
     members = [{*each.nodes} for each in access.projects.values()]
     guesses = [each - {ctx.node.node_id} for each in (present, set(), *members, {*access.nodes()})]

@@ -354,7 +354,9 @@ async def _insert_intent(
     leaf_key: bytes,  # HMAC key of the record hashes (Merkle leaves) in the certificate
 ) -> bool:
     """Store fence, audit log entry, erasure and recipients; False when the epoch changed."""
-    node, scope, now = ctx.node, request.scope, ctx.node.wall()
+    node = ctx.node
+    scope = request.scope
+    now = ctx.node.wall()
     locked = await node.scopes.lock(tx, scope)
     if epoch != (await _epoch_to_erase(tx, ctx, scope))[0]:
         return False

@@ -152,7 +152,9 @@ async def insert_fence(
     Logged queries among `ids` get no tombstone, since no other node has them. Raises
     NoSigningKey for a shared memory whose tombstone this node may not sign.
     """
-    node, stamp, now = ctx.node, ctx.node.clock.now(), ctx.node.wall()
+    node = ctx.node
+    stamp = ctx.node.clock.now()
+    now = ctx.node.wall()
     theirs = [stone for each in consents for stone in each.tombstones]
     _, signed, mismatched = await tombstone.check_rows(tx, node, theirs)
     if mismatched:
@@ -236,7 +238,8 @@ async def partition_by_fence(
     """
     bodies = [records.decode(records.parse_signed(wire).b, TombstoneBody) for wire in wires]
     rows = await memories.by_ids(tx, [body.target for body in bodies])
-    here, erased = {row.id for row in rows}, await _fenced_rows(tx, ctx, rows)
+    here = {row.id for row in rows}
+    erased = await _fenced_rows(tx, ctx, rows)
     left = [
         wire
         for wire, body in zip(wires, bodies, strict=True)
@@ -298,7 +301,8 @@ async def store_fence(
     a memory that belongs to another agent or project here, and ConsentEnded. `erased` are the ids
     from `partition_by_fence`, which this node's receipt (its signed confirmation) also counts.
     """
-    node, now = ctx.node, ctx.node.wall()
+    node = ctx.node
+    now = ctx.node.wall()
     scope = Scope(ScopeKind.SELECTION, fence.selection)
     locked = await node.scopes.lock(tx, scope)
     agreed = await tombstones.selected_memories(tx, erasure_of(ctx, scope))
@@ -326,7 +330,8 @@ async def tombstone_unnamed(
 
     Peers with a copy get an ordinary tombstone.
     """
-    node, now = ctx.node, ctx.node.wall()
+    node = ctx.node
+    now = ctx.node.wall()
     stamp_of = await _stamp_for(tx, ctx, node.clock.now())
     signed = {
         row.id: tombstone.sign_tombstone(node, ctx.access.current, row, project_id, stamp_of(row))
@@ -356,7 +361,8 @@ def erasure_of(ctx: ErasureContext, scope: Scope) -> str:
 
 def _row(ctx: ErasureContext, scope: Scope, fence: SelectionFence, wire: bytes) -> Fence:
     """The fence's row. It lists no projects, or members would pull it without its tombstones."""
-    handle, stamp = ctx.node.handle(scope), clock.from_bytes(fence.hlc)
+    handle = ctx.node.handle(scope)
+    stamp = clock.from_bytes(fence.hlc)
     stamp = clock.bounded(stamp, clock.wall_ms(ctx.node.wall))
     return Fence(
         scope.kind, handle, EPOCH, stamp, erasure_of(ctx, scope), wire, stamp, (), fence.origin
@@ -381,7 +387,8 @@ async def _shared(
     That includes all memories of a moving agent, which its new home reads from a file. Omits those
     of an erased agent or project: its fence deletes the copies, and its key is gone.
     """
-    erased, moves = await _fenced_rows(tx, ctx, rows), await _moving(tx, ctx)
+    erased = await _fenced_rows(tx, ctx, rows)
+    moves = await _moving(tx, ctx)
     found = []
     for row in rows:
         project_id = row.project_id if row.announced_at is not None else None

@@ -127,7 +127,8 @@ async def _remove_released(
     removed = {}
     for name in dict.fromkeys(item.tier for item in items):
         part = [item for item in items if item.tier == name]
-        rids, leaves = [item.rid for item in part], [item.leaf for item in part]
+        rids = [item.rid for item in part]
+        leaves = [item.leaf for item in part]
         await scopes.delete_records(tx, tier_named(name).remove, rids)
         await erasure_items.drop_held(tx, erasure_id, name, leaves)
         await erasure_items.keep_leaves(tx, erasure_id, {name: b"".join(leaves)})

@@ -98,7 +98,8 @@ async def _sign_absence(
 ) -> bytes:
     if await has_rows(tx, ctx.node, scope):
         raise ScopePresent("the scope has rows now")
-    node, now = ctx.node, ctx.node.wall()
+    node = ctx.node
+    now = ctx.node.wall()
     handle = node.handle(scope)  # keyed hash of its id
     # EXEMPT tables have no content and keep their rows in an erasure.
     tables = [one for one in await check_catalog(tx) if one.name not in EXEMPT]

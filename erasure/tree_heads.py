@@ -278,21 +278,25 @@ async def _record_peers(
     signature = head.signature_by(await _key_of(tx, peer))
     if signature is None or signature.keyid != head.log:
         raise DocumentRefused("bad_signature")
-    subject, now = bytes.fromhex(head.log), ctx.node.wall()
+    subject = bytes.fromhex(head.log)
+    now = ctx.node.wall()
     if head.at > stamp(now + MAX_AHEAD):
         raise DocumentRefused("from_the_future")
     if await ledger.has_open_fork(tx, subject):
         return FORKED
     plain = replace(head.signed, signatures=(signature,))
     kept = await ledger.witnessed(tx, subject, lock=True)
-    verdict, answer = journal.ACCEPTED, plain
+    verdict = journal.ACCEPTED
+    answer = plain
     if kept is not None and (kept.size, kept.root) == (head.size, head.root):
         verdict = journal.DUPLICATE
     elif kept is not None and kept.size not in (head.size, head.proven_from):
-        verdict, answer = journal.DUPLICATE, Envelope.from_bytes(kept.head)
+        verdict = journal.DUPLICATE
+        answer = Envelope.from_bytes(kept.head)
     elif kept is not None and not head.continues(kept):
         await ledger.add_fork(tx, subject, kept, plain.to_bytes(), now)
-        verdict, answer = FORKED, Envelope.from_bytes(kept.head)
+        verdict = FORKED
+        answer = Envelope.from_bytes(kept.head)
     else:
         await ledger.put_witnessed(tx, subject, head.size, head.root, plain.to_bytes())
     own = Signature(log_id(key), cosign(answer, key))

@@ -71,7 +71,8 @@ def _select(remove: Query) -> Query:
     match = _DELETE.search(remove.text)
     if match is None:
         raise ValueError(f"{remove.name} is no DELETE with a condition")
-    table, alias = match["table"], match["alias"] or match["table"]
+    table = match["table"]
+    alias = match["alias"] or match["table"]
     using = f", {match['using']}" if match["using"] else ""
     binary = (
         "ARRAY(SELECT attname::text FROM pg_attribute JOIN pg_type t ON t.oid = atttypid "  # noqa: S608

@@ -183,7 +183,8 @@ async def tombstone(tx: Tx, ctx: ErasureContext, run: ErasureRun, ids: Sequence[
     The fence does not refuse copies of versions that this node shared, or wrote to the file of a
     moving agent, after its timestamp, so their holders get signed tombstones.
     """
-    node, row = ctx.node, run.row
+    node = ctx.node
+    row = run.row
     fence = await tombstones.fence_at(tx, row.kind, row.handle, row.epoch)
     if fence is not None and row.role == Role.PEER:
         rows = await memories.by_ids(tx, ids, lock=True)

@@ -163,7 +163,8 @@ async def _count_scope(
     memory_column = dict(memory_counts(tables))
     for table, name in scope_counts(tables, column):
         if table in kept.tables:
-            by, held = memory_column[table], sorted(kept.ids)
+            by = memory_column[table]
+            held = sorted(kept.ids)
             left = await scopes.count_others(tx, table, name, run.scope.id, by, held)
         else:
             left = await scopes.count_by_id(tx, table, name, run.scope.id)
@@ -184,7 +185,8 @@ async def _count_user(
     counts: _Counts,
 ) -> None:
     _, newer = await users.split_memories(tx, ctx.node, user)
-    memory_column, staying = dict(memory_counts(tables)), [*kept.ids, *newer]
+    memory_column = dict(memory_counts(tables))
+    staying = [*kept.ids, *newer]
     for table in user_tables(tables):
         by = memory_column.get(table.name)
         left = await user_scopes.count_rows(tx, table.name, user, by, staying)
@@ -416,11 +418,13 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
         what = "keyed hash of the name"
         kept.append(Retained(what, 1, "finds this erasure by name", _INTEREST, _FOREVER))
     if run.row.name_until is not None:
-        what, until = "encrypted name", run.row.name_until.date().isoformat()
+        what = "encrypted name"
+        until = run.row.name_until.date().isoformat()
         kept.append(Retained(what, 1, "names it in this node's list", _INTEREST, until))
     suppresses = run.row.config.get("content_suppression_ms")
     if suppresses and (texts := await suppressed_texts.of_erasure(tx, run.row)):
-        what, until = "keyed hashes of texts", texts[1].date().isoformat()
+        what = "keyed hashes of texts"
+        until = texts[1].date().isoformat()
         kept.append(Retained(what, texts[0], "refuse the same texts", _INTEREST, until))
     if marks := await removal_marks.of_erasure(tx, run.id):
         count, expiry = marks
@@ -432,7 +436,8 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
     if scope is None:
         return kept
     if scope.kind is not ScopeKind.SELECTION and (held := await user_scopes.count_held(tx, scope)):
-        what, why = "plain hashes of user ids", "find what a legal hold on the user covers"
+        what = "plain hashes of user ids"
+        why = "find what a legal hold on the user covers"
         kept.append(Retained(what, held, why, "legal", _RELEASE))
     tombs, copies = await tombstones.count_evidence(
         tx, run.id, scope.agent_id, scope.project_id, run.bounds.selected

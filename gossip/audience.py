@@ -49,7 +49,8 @@ class Audience:
 
     def surroundings(self, project: ProjectId) -> Surroundings:
         """What the walk of a tombstone chooses from."""
-        own, live = self.replica.node.node_id, self.live(project)
+        own = self.replica.node.node_id
+        live = self.live(project)
         linked = {
             each.peer_id
             for each in self.links.live()
@@ -63,7 +64,8 @@ class Audience:
 
     def view(self, project: ProjectId, *, of_user: bool = False) -> View:
         """What the walk of a memory chooses from, for a memory `of_user` or not."""
-        now, live = self.replica.now(), self.live(project)
+        now = self.replica.now()
+        live = self.live(project)
         barred = self.members.liveness.suspect_too_long(now) | self.replica.scores.barred(
             now.mono_ms
         )

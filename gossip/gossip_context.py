@@ -63,7 +63,9 @@ class GossipContext:
     ) -> None:
         self.replica = replica
         self.relay = relay
-        self.own_digests, self.digests, self.calls = own_digests, digests, calls
+        self.own_digests = own_digests
+        self.digests = digests
+        self.calls = calls
         self.outbox_due = outbox_due  # outbox rows were committed
         self.repair_due = Notifier()  # repair is due early
         self.rng = random.Random()
@@ -74,7 +76,9 @@ class GossipContext:
         self.configure(replica.settings, replica.diff_grace_h, replica.tombstones_kept_d)
 
     def _build_links(self) -> None:
-        replica, node, access = self.replica, self.replica.node, self.replica.access
+        replica = self.replica
+        node = self.replica.node
+        access = self.replica.access
         self.hellos = Hellos(
             node=node,
             access=access,
@@ -98,7 +102,9 @@ class GossipContext:
         self.audience = Audience(replica, self.links, self.members)
 
     def _build_delivery(self) -> None:
-        replica, db, node = self.replica, self.replica.db, self.replica.node
+        replica = self.replica
+        db = self.replica.db
+        node = self.replica.node
         self.walks = WalkDriver(replica, self.members, self.audience, self.relay, self.rng)
         self.walk_starts = WalkStarts(replica, self.walks, replica.settings.limits, replica.mono_ms)
         self.outbox = Outbox(
@@ -166,7 +172,9 @@ class GossipContext:
         )
 
     def _build_questions(self) -> None:
-        replica, members, calls = self.replica, self.members, self.calls
+        replica = self.replica
+        members = self.members
+        calls = self.calls
         self.asker = Asker(
             replica, members, self.audience, self.digests, calls, self.quarantine.peer_synced
         )
@@ -185,7 +193,8 @@ class GossipContext:
 
         A changed threshold is published with the next profiles, within 5 s.
         """
-        replica, before = self.replica, self.replica.settings
+        replica = self.replica
+        before = self.replica.settings
         if (settings.tau, settings.tau_floor) != (before.tau, before.tau_floor):
             self.profile_exchange.published.make_due()
         replica.settings = self.walks.core.settings = settings

@@ -69,13 +69,17 @@ class Members:
         count: Count,
         rng: random.Random,
     ) -> None:
-        self._own, self._access, self._links, self._count = node.node_id, access, links, count
+        self._own = node.node_id
+        self._access = access
+        self._links = links
+        self._count = count
         sign = partial(records.sign, node.identity.private_key, DOMAIN_PRESENCE)
         self.peers: defaultdict[NodeId, Peer] = defaultdict(Peer)
         self.liveness = Liveness(node.node_id, settings, sign)
         self.overlay = Overlay(node.node_id, settings.links, rng)
         self.configured: set[NodeId] = set()  # found at the addresses in `gossip.peers`
-        self.dials, self.relay_dials = Redials(rng), Redials(rng)
+        self.dials = Redials(rng)
+        self.relay_dials = Redials(rng)
         # why the last dial of an address failed; removed when a link to it opens
         self.dial_faults: dict[str, str] = {}
         self.dial_due = Notifier()  # members, addresses or the wanted links changed
@@ -190,7 +194,9 @@ class Members:
     def link_up(self, channel: PeerChannel, queue: SendQueue) -> None:
         """Send through the queue of a new session from now on."""
         known = self.peers[channel.peer_id]
-        known.queue, known.told, known.is_unreachable = queue, None, False
+        known.queue = queue
+        known.told = None
+        known.is_unreachable = False
         known.has_gossip = False
         known.has_records = (
             self.overlay.is_standing(channel.peer_id)
@@ -207,7 +213,8 @@ class Members:
     def link_down(self, channel: PeerChannel) -> bool:
         """End the use of a link; True if it was closed because it was no longer needed."""
         known = self.peers[channel.peer_id]
-        known.queue, known.quarantined = None, False
+        known.queue = None
+        known.quarantined = False
         return self.overlay.link_down(channel.peer_id, channel.end_reason, mono_ms())
 
     def route_failed(self, peer: NodeId, *, relayed: bool) -> bool:

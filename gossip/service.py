@@ -93,7 +93,8 @@ async def run(
             *network, mesh.relays, mesh.detector, mesh.presences, mesh.profile_exchange, nursery
         )
         await overlay.tick()  # chooses the links before the first one opens
-        mesh.links.first_contact, mesh.links.listen = strangers.serve, listen
+        mesh.links.first_contact = strangers.serve
+        mesh.links.listen = listen
         if mesh.replica.settings.listen is not None:
             await listen(mesh.replica.settings.listen)
         await mesh.roster_exchange.publish()
@@ -151,12 +152,14 @@ class Ticks:
 
     async def run(self) -> None:
         """Check clocks, quarantines and invalid digests, then run the timers of walks."""
-        mesh, now = self.mesh, self.mesh.replica.now()
+        mesh = self.mesh
+        now = self.mesh.replica.now()
         waited = now.mono_ms - self.last.mono_ms
         jump = now.wall_ms - self.last.wall_ms - waited
         self.last = now
         mesh.replica.quarantines.handle_all(ClockJump(jump), now)
-        was_due, self.had_projects = self.had_projects, bool(mesh.replica.access.current.projects)
+        was_due = self.had_projects
+        self.had_projects = bool(mesh.replica.access.current.projects)
         if was_due and waited > mesh.replica.settings.quarantine.down_s * 1000:
             log.warning("the process was suspended for %d s", waited // 1000)
             await mesh.quarantine.start(mesh.replica.access.current.projects, waited)

@@ -97,7 +97,8 @@ def profile_similarity(mesh: GossipContext, peer: NodeId) -> dict[str, float]:
 
 def status(mesh: GossipContext) -> Mapping[str, Any]:
     """Numbers for the status page; a copy is a message that carries a diff."""
-    found, queued = members(mesh), mesh.walks.backlog().total()
+    found = members(mesh)
+    queued = mesh.walks.backlog().total()
     return {
         "listening": list(mesh.links.bound),
         "members": len(found),
@@ -128,7 +129,9 @@ async def backlog(mesh: GossipContext) -> Counter[NodeId]:
 
 async def only_here(mesh: GossipContext) -> int:
     """The number of this node's shared memories of which no member has confirmed a copy."""
-    db, node, total = mesh.replica.db, mesh.replica.node, 0
+    db = mesh.replica.db
+    node = mesh.replica.node
+    total = 0
     for project in [*mesh.replica.access.current.projects]:
         members = mesh.members.of(project)
         total += await db.read_committed(

@@ -162,7 +162,8 @@ def without_credentials(text: str) -> str:
     """The text with each credential replaced by REDACTED."""
     lower = text.lower()
     spans = sorted([*_by_format(text), *_by_context(text, lower), *_by_name(text, lower)])
-    kept, done = [], 0
+    kept = []
+    done = 0
     for start, end in spans:
         if start >= done:
             kept += [text[done:start], REDACTED]
@@ -219,7 +220,8 @@ def _is_unlabelled_key(word: str, text: str, start: int) -> bool:
     body = max(word.split("."), key=len)
     if not 30 <= len(body) <= 200 or word.startswith(("sha", "Qm", "AAAA", "pk_", "0x")):
         return False
-    upper, lower = sum(map(str.isupper, body)), sum(map(str.islower, body))
+    upper = sum(map(str.isupper, body))
+    lower = sum(map(str.islower, body))
     if min(upper, lower) < len(body) / 5 or _word_length(body) > 2.6:
         return False
     if len(word) in (64, 76) and text[max(start - 1, 0) : start] == "\n":  # wrapped base64
@@ -287,7 +289,8 @@ def _name_around(text: str, start: int, end: int) -> Span:
             0 <= at < len(text) and text[at].isascii() and (text[at].isalnum() or text[at] in "_-.")
         )
 
-    first, last = start, end
+    first = start
+    last = end
     while start - first < 60 and is_part(first - 1):
         first -= 1
     while last - end < 60 and is_part(last):
@@ -301,7 +304,8 @@ def _kind_of(name: str, before: str) -> str | None:
     if words == ["key"]:
         words = [*before.split()[-1:], "key"]
     for at in reversed(range(len(words))):
-        word, previous = words[at], words[at - 1] if at else ""
+        word = words[at]
+        previous = words[at - 1] if at else ""
         if word in _ABOUT:  # unless it comes last, it may be part of a service's name
             return "weak" if at < len(words) - 1 and _kind_of("_".join(words[:at]), "") else None
         if name.lower() == "pass":  # mostly the verb
@@ -319,7 +323,8 @@ def _kind_of(name: str, before: str) -> str | None:
 
 def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
     """The secret that follows the name between `start` and `end`."""
-    name, mark = text[start:end], text[max(start - 1, 0) : start]
+    name = text[start:end]
+    mark = text[max(start - 1, 0) : start]
     found = re.compile(_AFTER_NAME + _VALUE).match(text, end)
     if found and not (found["element"] and mark not in '<:">'):
         value = found["value"]

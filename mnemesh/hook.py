@@ -70,7 +70,8 @@ def main(arguments: list[str]) -> None:
 
 def handle(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any]:
     """Record an event; returns the output for the harness."""
-    name, folder = event["hook_event_name"], event.get("cwd") or os.getcwd()
+    name = event["hook_event_name"]
+    folder = event.get("cwd") or os.getcwd()
     owner = {
         "session": event["session_id"],
         "agent_id": options.get("agent"),
@@ -112,7 +113,8 @@ def record_event(
     event: dict[str, Any], options: dict[str, str], owner: dict[str, Any], progress: Progress
 ) -> str | None:
     """Write an event to the spool; returns the query for its context, if it gets one."""
-    name, harness = event["hook_event_name"], options["harness"]
+    name = event["hook_event_name"]
+    harness = options["harness"]
     transcript = event.get("transcript_path")
 
     def record(kind: str, text: str = "", **more: object) -> None:
@@ -137,7 +139,8 @@ def record_event(
         record("summary" if progress.is_compacted else "start")
         return ""
     if name == "UserPromptSubmit":
-        progress.is_answering, progress.is_compacted = True, False
+        progress.is_answering = True
+        progress.is_compacted = False
         prompt = cleaned(typed(event["prompt"]))
         progress.begin_exchange(prompt)
         if prompt:
@@ -209,7 +212,8 @@ def inject(
         "deadline_ms": SEARCH_MS,
         "now": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
     }
-    texts, problem = [], None
+    texts = []
+    problem = None
     deadline = time.monotonic() + WAIT_S
     for each in wanted:
         body = asked | each | {"exclude": progress.shown or None}
@@ -301,7 +305,8 @@ def forward(state: str, url: str) -> str:
     One hook at a time sends them, in order and each with its time, so the node recognises a turn
     that is sent again after a lost answer.
     """
-    folder, deadline = os.path.join(state, SPOOL), time.monotonic() + FORWARD_S
+    folder = os.path.join(state, SPOOL)
+    deadline = time.monotonic() + FORWARD_S
     waiting: dict[str, str] = {}  # why, by session
     with open(os.path.join(state, "lock"), "wb") as lock:
         try:

@@ -26,14 +26,17 @@ def without_context(text: str) -> str:
 
 def without_private(text: str) -> str:
     """The text without its `<private>` elements; one that is never closed extends to the end."""
-    kept, depth, start = [], 0, 0
+    kept = []
+    depth = 0
+    start = 0
     for tag in re.finditer(_PRIVATE, text):
         if not tag[1]:
             if not depth:
                 kept.append(text[start : tag.start()])
             depth += 1
         elif depth:
-            depth, start = depth - 1, tag.end()
+            depth = depth - 1
+            start = tag.end()
     return "".join(kept if depth else [*kept, text[start:]])
 
 

@@ -80,7 +80,8 @@ def validation_message(error: ValidationError, noun: str = "field") -> str:
     first = error.errors(include_url=False)[0]
     place = first["loc"]
     if len(place) > 1 and place[0] == "filters":
-        place, noun = place[1:], "filter"
+        place = place[1:]
+        noun = "filter"
     field = _path(place) or "the body"
     if first["type"] == "unexpected_keyword_argument":
         return f"unknown {noun}: {field}"
@@ -88,7 +89,9 @@ def validation_message(error: ValidationError, noun: str = "field") -> str:
 
 
 def _problem(error: ErrorDetails) -> str:
-    kind, value, limits = error["type"], error["input"], error.get("ctx", {})
+    kind = error["type"]
+    value = error["input"]
+    limits = error.get("ctx", {})
     if kind == "missing" or (kind.endswith("_type") and value is None):
         return "is required"
     if (allowed := _SCALARS.get(kind) or _OTHERS.get(kind)) is not None:
@@ -96,7 +99,8 @@ def _problem(error: ErrorDetails) -> str:
         plain = {key: str(one).replace("'", "").removesuffix(".0") for key, one in limits.items()}
         return f"must be {allowed.format_map(plain)}, not {shown}"
     if kind in ("too_short", "string_too_short"):
-        least, unit = limits["min_length"], "items" if kind == "too_short" else "characters"
+        least = limits["min_length"]
+        unit = "items" if kind == "too_short" else "characters"
         return "must not be empty" if least == 1 else f"must have at least {least} {unit}"
     if kind == "too_long":
         return f"has more than {limits['max_length']} items"

@@ -163,7 +163,8 @@ def in_repository(memory: Resident, repository: str, *, unassigned: bool = False
     shared with a project.
     """
     details = memory.details or NO_DETAILS
-    own, is_said = repository_of(details.metadata), details.source_type in CONVERSATION
+    own = repository_of(details.metadata)
+    is_said = details.source_type in CONVERSATION
     if own is None:
         return unassigned or not is_said
     is_shared = memory.project_id is not None and memory.visibility is Visibility.GLOBAL

@@ -58,7 +58,8 @@ class Foreground:
         now = self._clock()
         while now < self.until and self._paid - now <= BURST_S:
             yield POLL_S
-            before, now = max(now, self._counted), self._clock()
+            before = max(now, self._counted)
+            now = self._clock()
             self._counted = now
             self._paid = max(self._paid, before) + (now - before) / PAUSED_SHARE
 

@@ -71,7 +71,8 @@ def have_conflict(one: str | None, other: str | None) -> bool:
     """Whether a key has different values in the two objects."""
     if one is None or other is None or one == other:
         return False
-    ours, theirs = _load(one), _load(other)
+    ours = _load(one)
+    theirs = _load(other)
     return not all(_are_equal(ours[key], theirs[key]) for key in ours.keys() & theirs.keys())
 
 

@@ -227,7 +227,8 @@ class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
     @classmethod
     def of(cls, memory: Memory) -> Details | None:
         """The details of a memory; None without any."""
-        kind, sequence = memory.source_type, memory.sequence
+        kind = memory.source_type
+        sequence = memory.sequence
         found = cls(
             kind and sys.intern(kind),
             memory.source_id,
@@ -276,7 +277,8 @@ class Resident(msgspec.Struct, frozen=True, gc=False, array_like=True):
     @classmethod
     def of(cls, memory: Memory, node_id: NodeId) -> Resident:
         """The record of a memory on this node; repeated short texts are interned."""
-        created_ms, updated_ms = to_ms(memory.created_at), to_ms(memory.updated_at)
+        created_ms = to_ms(memory.created_at)
+        updated_ms = to_ms(memory.updated_at)
         return cls(
             id=memory.id,
             kind=memory.kind,

@@ -98,7 +98,8 @@ def standing_weights(traits: NDArray[np.uint64]) -> NDArray[np.uint64]:
 
 
 def _row(memory: Resident) -> tuple[int, ...]:
-    details, text = memory.details or NO_DETAILS, memory.content
+    details = memory.details or NO_DETAILS
+    text = memory.content
     traits, wording = traits_of(text)
     if is_listed(memory):
         traits |= LISTED | OWN_WORDS * is_own_words(details) | PINNED * details.pinned
@@ -124,7 +125,8 @@ def small_part(
 
     `mean_words` is the length with which BM25 compares theirs.
     """
-    count, described = len(memories), describe(memories)
+    count = len(memories)
+    described = describe(memories)
     columns = {name: described[name].copy() for name in COLUMNS}  # contiguous and aligned
     columns["classes"] = np.zeros(count, np.int32)
     columns["cosines"] = np.array(cosines, np.float32)

@@ -191,7 +191,8 @@ class Crosscheck:
             self._add_error(notice, "refers to another certificate")
 
     def _check_closure(self, closure: SignedDocument) -> None:
-        stated, origin = closure.predicate, self.certificate.predicate
+        stated = closure.predicate
+        origin = self.certificate.predicate
         if stated["certificate_sha256"] != self.certificate.sha256:
             self._add_error(closure, "refers to another certificate")
         if closure.node_id != self.certificate.node_id:

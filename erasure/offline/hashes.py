@@ -55,9 +55,12 @@ class Frontier:
 
     def extend(self, hashes: Iterable[bytes]) -> Frontier:
         """The tree with more leaf hashes; they are read in pages, and hashed level by level."""
-        peaks, size, unread = list(self.peaks), self.size, iter(hashes)
+        peaks = list(self.peaks)
+        size = self.size
+        unread = iter(hashes)
         while level := list(islice(unread, _PAGE)):
-            before, size = size, size + len(level)
+            before = size
+            size = size + len(level)
             unpaired = []
             while level:
                 if before & 1:
@@ -95,7 +98,8 @@ def inclusion_path(hashes: Sequence[bytes], index: int) -> list[bytes]:
     if not 0 <= index < len(hashes):
         raise IndexError("no such leaf")
     path: list[bytes] = []
-    low, high = 0, len(hashes)
+    low = 0
+    high = len(hashes)
     while high - low > 1:
         middle = low + _split(high - low)
         if index < middle:
@@ -116,7 +120,9 @@ def consistency_path(hashes: Sequence[bytes], first: int) -> list[bytes]:
     if not 0 < first <= len(hashes):
         raise IndexError("no such size")
     path: list[bytes] = []
-    low, high, whole = 0, len(hashes), True
+    low = 0
+    high = len(hashes)
+    whole = True
     while high != first:
         middle = low + _split(high - low)
         if first <= middle:
@@ -141,7 +147,9 @@ def root_from_inclusion(
     """
     if not 0 <= index < size <= MAX_SIZE:
         return None
-    position, last, total = index, size - 1, hashed
+    position = index
+    last = size - 1
+    total = hashed
     for sibling in path:
         if last == 0:
             return None
@@ -181,7 +189,8 @@ def verify_consistency(
         hashes.insert(0, first_root)
     if not hashes:
         return False
-    position, last = first - 1, second - 1
+    position = first - 1
+    last = second - 1
     while position & 1:
         position >>= 1
         last >>= 1
@@ -238,7 +247,8 @@ def leaves(leaf_key: bytes, tier: str, rids: Iterable[str]) -> Iterator[bytes]:
     inner = sha256(padded.translate(_INNER_PAD))
     inner.update(length_prefixed(_LEAF_LABEL, tier.encode("utf-8")))
     for rid in rids:
-        inside, outside = inner.copy(), outer.copy()
+        inside = inner.copy()
+        outside = outer.copy()
         raw = rid.encode("utf-8")
         inside.update(len(raw).to_bytes(4, "big") + raw)
         outside.update(inside.digest())

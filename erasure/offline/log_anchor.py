@@ -226,7 +226,8 @@ class LogAnchor:
         return size
 
     def _check_consistency(self, step: dict[str, Any]) -> None:
-        first, second = self.heads.get(step["from"]), self.heads.get(step["to"])
+        first = self.heads.get(step["from"])
+        second = self.heads.get(step["to"])
         if first is None or second is None:
             sizes = f"{step['from']} to {step['to']}"
             self._pending(f"the consistency proof {sizes} refers to a head that was not provided")
@@ -247,7 +248,8 @@ class LogAnchor:
             self._error(Verdict.LEDGER, label, f"two heads of size {size} have different roots")
             return
         if known is not None:
-            at, witnessed = min(at, known.at), witnessed or known.witnessed
+            at = min(at, known.at)
+            witnessed = witnessed or known.witnessed
         self.heads[size] = Head(size, root, at, witnessed)
 
     def _compare_heads(self) -> None:

@@ -55,7 +55,8 @@ def read_range(lines: Iterable[bytes], erasure_id: str, sizes: Iterable[int]) ->
         tree = hashes.Frontier(start["first"] - 1, tuple(map(bytes.fromhex, start["peaks"])))
     except ValueError as error:
         raise Malformed(f"log: {error}") from error
-    wanted, prev = set(sizes), None if tree.size else hashes.NO_LEAF
+    wanted = set(sizes)
+    prev = None if tree.size else hashes.NO_LEAF
     part = LogRange(start["first"], tree.size)
     for payload in remaining:
         entry = read_entry(payload, tree.size + 1, prev)

@@ -182,7 +182,8 @@ def deleted_rows(tiers: dict[str, Any]) -> list[str]:
 
 def _certificate_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
     yield from _removal_rules(predicate, subject)
-    verification, request = predicate["verification"], predicate["request"]
+    verification = predicate["verification"]
+    request = predicate["request"]
     # `hits` are records that reads still return, `residue` those still found in storage.
     if verification["hits"] or verification["residue"]:
         yield "verification found hits or residue"
@@ -191,7 +192,8 @@ def _certificate_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]
     # `intent_seq` numbers the entry that began the erasure in the ledger (audit log).
     if predicate["intent_seq"] >= predicate["ledger"]["entry"]:
         yield "intent_seq is not before ledger.entry"
-    backups, beyond = predicate["pending"]["backups"], predicate["beyond_use"]
+    backups = predicate["pending"]["backups"]
+    beyond = predicate["beyond_use"]
     if backups["stance"] == "beyond-use":
         if beyond is None:
             yield "beyond_use is missing for the stance beyond-use"
@@ -207,7 +209,8 @@ def _certificate_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]
 
 def _receipt_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
     yield from _removal_rules(predicate, subject)
-    status, verification = predicate["status"], predicate["verification"]
+    status = predicate["status"]
+    verification = predicate["verification"]
     if (status == ReceiptStatus.PARTIAL) != bool(predicate["unsupported"]):
         yield "status partial and a list of unsupported tiers belong together"
     if status == ReceiptStatus.NEVER_HAD and any(

@@ -135,7 +135,8 @@ class Envelope:
     def from_json(cls, value: Json) -> Envelope:
         """As `from_bytes`, from parsed JSON."""
         fields = _exactly(value, {"payload", "payloadType", "signatures"}, "envelope")
-        payload_type, signatures = fields["payloadType"], fields["signatures"]
+        payload_type = fields["payloadType"]
+        signatures = fields["signatures"]
         if not isinstance(payload_type, str):
             raise Malformed("envelope: payloadType is not text")
         if not isinstance(signatures, list) or not 0 < len(signatures) <= MAX_SIGNATURES:
@@ -258,7 +259,8 @@ def _fraction(text: str) -> NoReturn:
 
 def _signature(value: Json) -> Signature:
     fields = _exactly(value, {"keyid", "sig"}, "signature")
-    key, sig = fields["keyid"], fields["sig"]
+    key = fields["keyid"]
+    sig = fields["sig"]
     if not isinstance(key, str) or not isinstance(sig, str):
         raise Malformed("envelope: a signature is not text")
     return Signature(key, signature_from_text(sig))

@@ -110,7 +110,9 @@ class Trust:
         trusted key is always an error. If there is a valid signature, those of unknown keys are
         only noted.
         """
-        good, wrong, objections = False, False, []
+        good = False
+        wrong = False
+        objections = []
         for signature in signed.signatures:
             key = self.keys.get(signature.keyid)
             if key is None:

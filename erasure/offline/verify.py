@@ -284,7 +284,8 @@ class _Verification:
     def _check_ledger(
         self, documents: Crosscheck, proof: Path | None, head: Path | None, log: Path | None
     ) -> None:
-        certificate, closure = documents.certificate, documents.closure
+        certificate = documents.certificate
+        closure = documents.closure
         stated = certificate.predicate
         anchor = LogAnchor(  # checks that the certificate is in the ledger
             log_id=stated["ledger"]["log_id"],
@@ -349,7 +350,9 @@ class _Verification:
             {place for one in documents.documents for place in _not_covered(one)}
         )
         self.report.held = documents.held
-        tiers, request, software = stated["tiers"].values(), stated["request"], stated["software"]
+        tiers = stated["tiers"].values()
+        request = stated["request"]
+        software = stated["software"]
         self.report.facts = {
             "erasure": stated["erasure_id"],
             "certificate sha256": certificate.sha256,

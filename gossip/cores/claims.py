@@ -36,7 +36,8 @@ class Claims:
         self, peer: NodeId, ids: Iterable[bytes], limit: int, mono_ms: int
     ) -> tuple[Claim, list[bytes]]:
         """Claim up to `limit` of the ids that nobody else is fetching; also returns the rest."""
-        claim, rest = Claim(peer, []), []
+        claim = Claim(peer, [])
+        rest = []
         for each in ids:
             other = self._claims.get(each)
             is_free = other is None or mono_ms < self._ignored_until.get(other.peer, mono_ms)

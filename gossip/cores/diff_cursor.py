@@ -42,7 +42,8 @@ class DiffCursor:
             self._pause_ms = FIRST_RETRY_MS
         self._is_retry = self.retry_at_ms is None or mono_ms >= self.retry_at_ms
         if self._is_retry:
-            self.retry_at_ms, self._position = None, mark
+            self.retry_at_ms = None
+            self._position = mark
         return self._position
 
     def advance(self, seq: int, mono_ms: int, *, is_complete: bool) -> bool:
@@ -58,4 +59,5 @@ class DiffCursor:
     def reset(self) -> None:
         """Start the next pull at the mark. The mark still cannot pass a gap of the running one."""
         if self.retry_at_ms is not None:
-            self.retry_at_ms, self._pause_ms = 0, FIRST_RETRY_MS
+            self.retry_at_ms = 0
+            self._pause_ms = FIRST_RETRY_MS

@@ -238,5 +238,6 @@ def _cluster(
         starts = np.flatnonzero(np.diff(labels[order], prepend=-1))
         centres = np.add.reduceat(vectors[order], starts, axis=0)
         lengths = np.linalg.norm(centres, axis=1, keepdims=True)
-        sums, centres = centres, centres / np.maximum(lengths, 1e-9)
+        sums = centres
+        centres = centres / np.maximum(lengths, 1e-9)
     return labels, sums

@@ -105,7 +105,8 @@ class DigestIndex:
         signs = _packed(np.packbits(vector > 0)[None])[:, 0]
         differing = self._codes ^ signs[:, None]  # components whose signs differ
         mismatch = np.zeros(self._total, np.uint16)  # their summed magnitudes, <= 7 * 4,096
-        both, counts = np.empty_like(differing[0]), np.empty(self._total, np.uint8)
+        both = np.empty_like(differing[0])
+        counts = np.empty(self._total, np.uint8)
         for bit in reversed(range(PLANES)):
             plane = _packed(np.packbits(steps >> bit & 1)[None])[:, 0]
             mismatch <<= 1

@@ -97,7 +97,9 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
                 explorer = unknown.pop(self.rng.randrange(len(unknown)))
                 explore = 0 if self.is_interested else self.header.explore + 1
                 carriers = [Pick(explorer, wants=False, explore=explore)]
-                picks, paid, explore_milli = picks + carriers, paid + price, explore_milli - price
+                picks = picks + carriers
+                paid = paid + price
+                explore_milli = explore_milli - price
         if not picks:
             return Fanout(stop=stop)
         rest = self.header.energy_milli - paid
@@ -109,7 +111,8 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
         return Fanout(tuple(picks), paid)
 
     def _stop(self) -> StopReason | None:
-        header, facts = self.header, self.facts
+        header = self.header
+        facts = self.facts
         if self.seen.outcome in FINAL_STOPS:  # the diff has expired, or its memory was deleted
             return StopReason(self.seen.outcome)
         if is_leaf(header):
@@ -132,7 +135,9 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
         Without a readable branch (at the origin, from an older node, or while access lists differ)
         this node is responsible for all members that are not known to have the diff.
         """
-        header, order, q = self.header, self.facts.order, self.diff.q
+        header = self.header
+        order = self.facts.order
+        q = self.diff.q
         served = {*self.seen.sent, *self.seen.senders, self.diff.origin, self.self_id}
         skipped = set(header.skip)
         candidates: Sequence[Candidate] = self.facts.view.candidates
@@ -144,7 +149,8 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
         wanted: list[Pick] = []
         unknown: list[NodeId] = []
         for each in candidates:
-            peer, profile = each.peer, each.profile
+            peer = each.peer
+            profile = each.profile
             if peer in served or peer[:PREFIX_BYTES] in skipped:
                 continue
             if profile is not None:
@@ -174,7 +180,8 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
 
     def _explore_milli(self) -> int:
         """What explorers may still cost on this branch."""
-        header, eps_ppm = self.header, self.settings.eps_ppm
+        header = self.header
+        eps_ppm = self.settings.eps_ppm
         if isinstance(header, Branch):
             return min(header.explore_milli, self.diff.e0_milli * eps_ppm // PPM)
         return header.energy_milli * eps_ppm // PPM

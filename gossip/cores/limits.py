@@ -101,7 +101,8 @@ class TokenBucket:
 
     def set_rates(self, rate: int, burst: int) -> None:
         """Change the rates; tokens above the new burst are discarded."""
-        self.rate, self.burst = rate, burst
+        self.rate = rate
+        self.burst = burst
         self._milli = min(self._milli, burst * MILLI)
 
     def take(self, tokens: int, mono_ms: int) -> bool:

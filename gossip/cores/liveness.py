@@ -142,7 +142,8 @@ class Liveness:
     def __init__(
         self, own: NodeId, settings: MembershipSettings, sign: Callable[[bytes], bytes]
     ) -> None:
-        self._own, self._sign = own, sign
+        self._own = own
+        self._sign = sign
         self._ping_ms = round(settings.ping_s * 1_000)
         self._suspect_ms = round(settings.suspect_s * 1_000)
         self._dead_ms = round(settings.dead_s * 1_000)
@@ -159,7 +160,8 @@ class Liveness:
     def add(self, peer: NodeId, now: Moment, state: PeerState = PeerState.SUSPECT) -> None:
         """Add a member; a known one keeps its state."""
         if peer not in self._states:
-            self._states[peer], self._live = state, None
+            self._states[peer] = state
+            self._live = None
             if state is PeerState.SUSPECT:
                 self._suspicions[peer] = _Suspicion(now.mono_ms)
 
@@ -201,7 +203,8 @@ class Liveness:
 
     def take_news(self) -> list[tuple[Presence, set[NodeId]]]:
         """The presences that changed since the last call, each with the peers that sent it."""
-        news, self._news = self._news, {}
+        news = self._news
+        self._news = {}
         return [(self._presences[node], senders) for node, senders in news.items()]
 
     def set_relays(self, relays: tuple[bytes, ...]) -> None:
@@ -216,7 +219,8 @@ class Liveness:
             return [*self._ping(now.mono_ms), *self._judge(now.mono_ms)]
         if isinstance(event, Heard):
             return self._hear(event.presence, event.sender, now.mono_ms)
-        peer, mono = event.peer, now.mono_ms
+        peer = event.peer
+        mono = now.mono_ms
         if peer not in self._states:
             return []
         match event:
@@ -224,7 +228,8 @@ class Liveness:
                 self._links[peer] = _Link(mono, event.polled)
             case FrameReceived():
                 if (link := self._links.get(peer)) is not None:
-                    link.heard_ms, link.awaited_ms = mono, None
+                    link.heard_ms = mono
+                    link.awaited_ms = None
             case LinkDown():
                 return self._lose_link(event, mono)
             case Unreachable():
@@ -285,7 +290,8 @@ class Liveness:
                 if link.awaited_ms is None and mono - link.heard_ms >= self._ping_ms
             ]
         for peer, suspicion in [*self._suspicions.items()]:
-            waited, is_linked = mono - suspicion.since_ms, peer in self._links
+            waited = mono - suspicion.since_ms
+            is_linked = peer in self._links
             if suspicion.confirmed:
                 if waited > self._dead_ms:
                     self._gossip_doubt(peer)  # again, if it has refuted the first one
@@ -315,7 +321,8 @@ class Liveness:
             self._presences[peer], self._news[peer] = structs.replace(known, suspect=True), set()
 
     def _lose_link(self, event: LinkDown, mono: int) -> list[LivenessEffect]:
-        peer, known = event.peer, self._presences.get(event.peer)
+        peer = event.peer
+        known = self._presences.get(event.peer)
         self._links.pop(peer, None)
         is_doubted = not event.agreed or (known is not None and known.suspect)
         if self._states[peer] is not PeerState.ALIVE or not is_doubted:
@@ -337,8 +344,10 @@ class Liveness:
             return []
         if peer not in self._states:
             return []
-        self._presences[peer], self._news[peer] = presence, {sender}
-        state, link = self._states[peer], self._links.get(peer)
+        self._presences[peer] = presence
+        self._news[peer] = {sender}
+        state = self._states[peer]
+        link = self._links.get(peer)
         if state is PeerState.DEAD:
             return [] if presence.suspect else [Probe(peer)]
         if presence.suspect:

@@ -254,7 +254,8 @@ def _cover(scores: Scores, has: Scores, most: int, keeper: int | None) -> list[i
     picks: list[int] = []
     left = scores.copy()
     if keeper is not None:
-        picks, left = [keeper], left * np.float32(1 - KEEPER_PROBABILITY)
+        picks = [keeper]
+        left = left * np.float32(1 - KEEPER_PROBABILITY)
     while len(picks) < most and left.max(initial=0.0) >= LEAST_SHARE * scores.max(initial=1e-9):
         gains = has @ left**SHARPNESS
         gains[picks] = 0

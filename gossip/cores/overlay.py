@@ -66,7 +66,9 @@ class Overlay:
     """The links that this node wants, and those that its peers want."""
 
     def __init__(self, own: NodeId, links: int, rng: random.Random) -> None:
-        self._own, self._links, self._rng = own, links, rng
+        self._own = own
+        self._links = links
+        self._rng = rng
         self._rings = max(1, links // 4)
         self._near = (links - 2 * self._rings) // 2
         self.sparse: frozenset[ProjectId] = frozenset()
@@ -86,7 +88,9 @@ class Overlay:
     ) -> None:
         """Choose the standing links. Members among `always_linked` get one whatever the bound."""
         self._declined = {peer: at for peer, at in self._declined.items() if at > mono_ms}
-        needed, near, relays = set(always_linked), set[NodeId](), list[NodeId]()
+        needed = set(always_linked)
+        near = set[NodeId]()
+        relays = list[NodeId]()
         self.sparse = frozenset(
             key for key, each in projects.items() if len(each.members) > self._links
         )
@@ -117,7 +121,8 @@ class Overlay:
 
     def _choose_relays(self, project: Project, ring: Collection[NodeId]) -> list[NodeId]:
         def rank(peer: NodeId) -> tuple[bool, bool, bool, int]:
-            is_public, is_current = project.dialable[peer], peer in self.relays
+            is_public = project.dialable[peer]
+            is_current = peer in self.relays
             return not is_public, peer not in ring, not is_current, _position(0, self._own + peer)
 
         return sorted(project.live & project.dialable.keys(), key=rank)[:RELAYS]
@@ -207,7 +212,8 @@ class Overlay:
 
     def surplus(self, mono_ms: int) -> list[tuple[NodeId, str]]:
         """The links to close, each with the reason."""
-        found, accepted = [], 0
+        found = []
+        accepted = 0
         for peer, theirs in self._theirs.items():
             if peer in self._standing:
                 continue

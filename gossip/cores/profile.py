@@ -185,9 +185,11 @@ def fitting(
 
 def encode(profile: Profile) -> bytes:
     """The canonical bytes of a profile, which are signed and sent."""
-    entries, tau_ppm = profile.entries, profile.tau_ppm
+    entries = profile.entries
+    tau_ppm = profile.tau_ppm
     if profile.keeps_all:
-        entries, tau_ppm = (*entries, _keep_all_entry(tau_ppm, profile.keep_all_dim)), -PPM
+        entries = (*entries, _keep_all_entry(tau_ppm, profile.keep_all_dim))
+        tau_ppm = -PPM
     return records.encode(
         ProfileBody(
             node=profile.node_id,
@@ -233,12 +235,15 @@ def decode(body: bytes) -> Profile:
     """
     parsed = records.decode(body, ProfileBody, max_bytes=MAX_PROFILE)
     entries = tuple(ProfileEntry(e.memory, e.q, e.bias_ppm) for e in parsed.entries)
-    tau_ppm, keep_all_dim = parsed.tau_ppm, 0
+    tau_ppm = parsed.tau_ppm
+    keep_all_dim = 0
     if entries and tau_ppm == -PPM:
         last = entries[-1]
         named_ppm = int.from_bytes(last.memory_id[len(KEEP_ALL_ID) :], "big", signed=True)
         if abs(named_ppm) <= PPM and last == _keep_all_entry(named_ppm, len(last.q)):
-            entries, tau_ppm, keep_all_dim = entries[:-1], named_ppm, len(last.q)
+            entries = entries[:-1]
+            tau_ppm = named_ppm
+            keep_all_dim = len(last.q)
     try:
         return Profile(
             parsed.node,
@@ -268,7 +273,8 @@ def moved(old: Profile, entries: tuple[ProfileEntry, ...]) -> bool:
     if before.keys() != {entry.memory_id for entry in entries}:
         return True
     for entry in entries:
-        then, now = from_q8(before[entry.memory_id]), from_q8(entry.q)
+        then = from_q8(before[entry.memory_id])
+        now = from_q8(entry.q)
         if then.values.size != now.values.size or cos_ppm(then, now) < PPM - MOVED_PPM:
             return True
     return False

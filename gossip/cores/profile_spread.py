@@ -59,7 +59,8 @@ class ProfileSpread:
     ) -> list[tuple[NodeId, ProfileVersions]]:
         """The versions to send now; those of projects that may not be sent wait."""
         found: defaultdict[tuple[NodeId, ProjectId], list[tuple[NodeId, Hlc]]] = defaultdict(list)
-        untold, self._untold = self._untold, {}
+        untold = self._untold
+        self._untold = {}
         for peer, keys in untold.items():
             for node, project in sorted(keys):
                 if not may_send(project):

@@ -122,7 +122,8 @@ class Walk:
                 return self._undo_persist(event)
 
     def _local(self, event: StartWalk) -> list[OutEvent]:
-        diff, facts = event.diff, event.facts
+        diff = event.diff
+        facts = event.facts
         if facts.seen is not None:
             return []
         if facts.refusal is not None:
@@ -134,7 +135,8 @@ class Walk:
         return [persist, *after]
 
     def _copy(self, event: RecvCopy, now: Moment) -> list[OutEvent]:
-        facts, diff = event.facts, event.diff
+        facts = event.facts
+        diff = event.diff
         refusal = self._refusal(event, now)
         if refusal is not None or diff is None:
             return self._refuse(event, refusal or Refusal.MALFORMED)
@@ -147,11 +149,14 @@ class Walk:
         # `own`: this node's interests; `q`: the memory's quantised embedding.
         wanted = facts.own is not None and facts.own.wants(diff.q, of_user=diff.of_user)
         if facts.seen is not None:
-            storage, status = CopyStorage.NOTHING, AckStatus.DUP
+            storage = CopyStorage.NOTHING
+            status = AckStatus.DUP
         elif wanted:
-            storage, status = CopyStorage.STORE, AckStatus.STORED
+            storage = CopyStorage.STORE
+            status = AckStatus.STORED
         else:
-            storage, status = CopyStorage.RELAY, AckStatus.RELAYED
+            storage = CopyStorage.RELAY
+            status = AckStatus.RELAYED
         persist, after = self._forward(
             diff,
             header,
@@ -186,7 +191,8 @@ class Walk:
         ]
 
     def _refusal(self, event: RecvCopy, now: Moment) -> Refusal | None:
-        facts, diff = event.facts, event.diff
+        facts = event.facts
+        diff = event.diff
         if facts.refusal is not None and facts.refusal not in CHECKED_LAST:
             return facts.refusal
         if diff is None:
@@ -336,13 +342,15 @@ class Walk:
 
         The branch of one that left is lost, since its energy may have been spent.
         """
-        diff, facts = event.diff, event.facts
+        diff = event.diff
+        facts = event.facts
         can_reroute = self.can_reroute(event.peer, event.diff_id)
         pending = self._pending.pop((event.diff_id, event.peer), None)
         timeout = RecordDelivery(event.diff_id, event.peer, "timeout")
         if not (can_reroute and pending and diff and facts and facts.seen):
             return [timeout]
-        branch, seen = pending.hop, facts.seen
+        branch = pending.hop
+        seen = facts.seen
         seen = replace(
             seen,
             energy_in=seen.energy_in - branch.energy_milli,
@@ -379,7 +387,8 @@ class Walk:
         return [RecordDelivery(event.diff_id, event.peer, "timeout")]
 
     def _undo_persist(self, event: PersistRefused) -> list[OutEvent]:
-        persist, refusal = event.persist, event.refusal
+        persist = event.persist
+        refusal = event.refusal
         for intent in persist.intents:
             self._pending.pop((persist.diff_id, intent.peer), None)
         effects: list[OutEvent] = []

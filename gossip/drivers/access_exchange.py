@@ -119,7 +119,8 @@ class AccessExchange:
             return None
         if own.digest != request.digest:
             return membership.announcement(own)
-        acl, known = own.acl, set(request.known)
+        acl = own.acl
+        known = set(request.known)
         order = tuple(_short_id(own.digest, node) for node in acl.nodes)
         room = MAX_FRAME - 2_048 - 34 * len(acl.operators) - 18 * len(acl.retired) - 10 * len(order)
         members: list[AclMember] = []
@@ -149,7 +150,8 @@ class AccessExchange:
         fetch = self._fetches.get(page.project)
         if own is None or fetch is None or fetch.digest != page.digest:
             return None
-        fault, project = None, None
+        fault = None
+        project = None
         if not keyring.verify(own.public_key, page.sig, records.DOMAIN_ACL + page.digest):
             fault = "acl", "a list that the project did not sign"
         elif page.version != fetch.version:
@@ -189,7 +191,8 @@ class AccessExchange:
             # Not marked as compared: the peer may be of an earlier version, without endorsements.
             self._refuse(own, "acl", "a list that the newest project key did not endorse")
             return None
-        key, union = own.list_key(replica.node.keys), merged(own.acl, acl)
+        key = own.list_key(replica.node.keys)
+        union = merged(own.acl, acl)
         # The first endorsed list replaces whatever was signed with the old key alone.
         is_binding = not own.chain.wires or own.digest in own.endorsements
         stored: access_list.Project | None = theirs

@@ -145,7 +145,9 @@ class CardExchange:
 
     async def _take(self, channel: PeerChannel, message: Cards) -> None:
         replica = self.replica
-        keys, taken, is_behind = replica.node.keys, False, False
+        keys = replica.node.keys
+        taken = False
+        is_behind = False
         held = {card.wire for card in _cards(replica, channel.shared_projects)}
         news: list[Card] = []
         for wire in (each for each in message.cards if each not in held):
@@ -275,7 +277,8 @@ async def _purge_page(tx: Tx, replica: Replica, project_id: ProjectId) -> list[M
     Memories of an agent that was moving from here to the removed node are kept, so that it can move
     again. Memories under a legal hold are hidden.
     """
-    keys, project = replica.node.keys, replica.access.current.projects[project_id]
+    keys = replica.node.keys
+    project = replica.access.current.projects[project_id]
     agents = [
         agent_id
         for agent_id in _agents_without_home(project)

@@ -80,10 +80,13 @@ class CopySender:
             self._walks.link_ended(self._peer, [send for send, _ in self._unanswered.values()])
 
     def _take(self) -> list[QueuedCopy]:
-        queue, mono = self._queue, self._replica.now().mono_ms
-        window, limit = WINDOW, COPIES_PER_FRAME
+        queue = self._queue
+        mono = self._replica.now().mono_ms
+        window = WINDOW
+        limit = COPIES_PER_FRAME
         if not self._takes_batches:
-            window, limit = UNBATCHED_WINDOW, queue.pace.available(mono)
+            window = UNBATCHED_WINDOW
+            limit = queue.pace.available(mono)
         if len(self._unanswered) >= window:
             late = mono - ANSWER_MS
             self._unanswered = {
@@ -97,7 +100,9 @@ class CopySender:
         return batch
 
     async def _send(self, batch: Sequence[QueuedCopy]) -> None:
-        replica, walks, peer = self._replica, self._walks, self._peer
+        replica = self._replica
+        walks = self._walks
+        peer = self._peer
         batch = [each for each in batch if walks.core.awaits(peer, each.send.diff_id)]
         mono = replica.now().mono_ms
         self._unanswered |= {each.send.diff_id: (each.send, mono) for each in batch}
@@ -121,7 +126,8 @@ class CopySender:
 
     async def _send_cards(self, batch: Sequence[QueuedCopy]) -> None:
         """Send the authors' cards once; a forwarded copy can overtake the one from their home."""
-        projects, shared = self._replica.access.current.projects, self._channel.shared_projects
+        projects = self._replica.access.current.projects
+        shared = self._channel.shared_projects
         authors = {(diff.project_id, diff.agent_id) for _, diff in self._cached(batch)}
         cards = [projects[each].cards.get(agent) for each, agent in authors if each in shared]
         wires = [card.wire for card in cards if card and hash(card.wire) not in self._sent_cards]
@@ -134,7 +140,8 @@ class CopySender:
         replica = self._replica
         cached = self._cached(batch)
         deleted = await replica.db.read_committed(_deleted, [diff for _, diff in cached])
-        mono, channel = replica.now().mono_ms, self._channel
+        mono = replica.now().mono_ms
+        channel = self._channel
         projects = {
             project
             for project in channel.shared_projects
@@ -154,7 +161,8 @@ class CopySender:
         return {diff.diff_id: copies[diff.diff_id] for _, diff in cached if diff.diff_id in copies}
 
     def _cached(self, batch: Sequence[QueuedCopy]) -> list[tuple[QueuedCopy, RelayedDiff]]:
-        relay, mono = self._walks.relay, self._replica.now().mono_ms
+        relay = self._walks.relay
+        mono = self._replica.now().mono_ms
         return [(each, diff) for each in batch if (diff := relay.get(each.send.diff_id, mono))]
 
     def _has_lost_interest(self, queued: QueuedCopy, diff: RelayedDiff) -> bool:

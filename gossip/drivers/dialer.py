@@ -70,8 +70,10 @@ class Dialer:
         """The links that are missing and due: live members first, then the shortest back-offs."""
         replica = self.replica
         found: list[Target] = []
-        members, nodes = self.members, replica.access.current.nodes()
-        tried, self.tried_ms = self.tried_ms, {}
+        members = self.members
+        nodes = replica.access.current.nodes()
+        tried = self.tried_ms
+        self.tried_ms = {}
         for node_id in sorted(members.overlay.wanted(replica.mono_ms()) & nodes.keys()):
             if addresses := members.addresses(node_id):
                 # One that has not failed, else each in turn.
@@ -120,7 +122,8 @@ class Dialer:
             self.tried_ms[key, address] = self.replica.mono_ms()
         try:
             channel = await dial(address, self.links, peer)
-            opened, peer = trio.current_time(), channel.peer_id
+            opened = trio.current_time()
+            peer = channel.peer_id
             self.members.dial_faults.pop(address, None)
             if isinstance(key, str):
                 self.node_at[key] = peer

@@ -113,7 +113,8 @@ class DiffRepair:
         """Have the next pulls look at all memories again, as a new agent needs."""
         for (_, each), exchange in self.exchanges.items():
             if each == project:
-                exchange.pulled_ms, exchange.has_new_agent = None, True
+                exchange.pulled_ms = None
+                exchange.has_new_agent = True
 
     def is_behind(self, project: ProjectId) -> bool:
         """Whether many diffs are being fetched, as after joining. Thread-safe."""
@@ -147,7 +148,8 @@ class DiffRepair:
         empty page would mean that nothing is missing. `sign_expired` signs diffs for this node's
         memories that have none; it runs at most once an hour for each peer and project.
         """
-        peer, project = channel.peer_id, request.project
+        peer = channel.peer_id
+        project = request.project
         profile = self.profiles.get(peer, project)
         if (
             project not in channel.shared_projects
@@ -156,17 +158,20 @@ class DiffRepair:
             or profile.version != request.profile_version
         ):
             return Busy(RETRY_MS)
-        exchange, now = self.exchanges[peer, project], self.mono_ms()
+        exchange = self.exchanges[peer, project]
+        now = self.mono_ms()
         exchange.owes_signing |= request.full and (
             isinstance(request, PullSince) or not request.after
         )
         signed_ms = exchange.signed_ms
         if exchange.owes_signing and (signed_ms is None or now - signed_ms >= HOUR_MS):
-            exchange.signed_ms, exchange.owes_signing = now, False
+            exchange.signed_ms = now
+            exchange.owes_signing = False
             try:
                 await sign_expired(project, profile)
             except BaseException:
-                exchange.signed_ms, exchange.owes_signing = signed_ms, True
+                exchange.signed_ms = signed_ms
+                exchange.owes_signing = True
                 raise
         with_users = KNOWS_USERS in channel.hello.features
         if isinstance(request, Pull):
@@ -177,7 +182,8 @@ class DiffRepair:
     async def _list_since(
         self, peer: NodeId, request: PullSince, profile: Profile, with_users: bool, embeds: bool
     ) -> PageSince:
-        project, upto = request.project, request.after_seq
+        project = request.project
+        upto = request.after_seq
         top, issued = (await self._newest.get()).get(project, (0, upto))
         listing = _Listing(profile)
         if upto > issued:  # this database went back in time
@@ -205,7 +211,8 @@ class DiffRepair:
                 upto = last.seq
             else:
                 upto = rows[-1].seq if len(rows) == SCAN_PAGE else top
-        ids, revised = tuple(listing.wanted), tuple(listing.revised)
+        ids = tuple(listing.wanted)
+        revised = tuple(listing.revised)
         return PageSince(
             project, request.after_seq, ids, revised, upto, upto >= top, listing.withheld
         )
@@ -213,7 +220,8 @@ class DiffRepair:
     async def _list_all(
         self, peer: NodeId, request: Pull, profile: Profile, with_users: bool
     ) -> Page:
-        project, listing = request.project, _Listing(profile)
+        project = request.project
+        listing = _Listing(profile)
         place = diffs.START
         if len(request.after) == 40:
             place = min(int.from_bytes(request.after[:8], "big"), MAX_HLC), request.after[8:]
@@ -296,7 +304,9 @@ class DiffPuller:
 
     async def pull(self, profile: Profile) -> Pulled:
         """Fetch the diffs that this node's profile wants and it lacks. Raises trio.TooSlowError."""
-        shared, channel, project = self._shared, self._channel, profile.project
+        shared = self._shared
+        channel = self._channel
+        project = profile.project
         if shared.expects_copies():
             return Pulled(again_ms=RETRY_MS)
         exchange = shared.exchanges[channel.peer_id, project]
@@ -315,8 +325,11 @@ class DiffPuller:
                 exchange.is_behind = False
 
     async def _pull_since(self, profile: Profile, exchange: Exchange) -> Pulled:
-        shared, project, cursor = self._shared, profile.project, exchange.cursor
-        mark, now = await self._valid_mark(profile, exchange), shared.mono_ms()
+        shared = self._shared
+        project = profile.project
+        cursor = exchange.cursor
+        mark = await self._valid_mark(profile, exchange)
+        now = shared.mono_ms()
         start = after = cursor.start(mark.seq, now)
         # After half of the grace period, some diffs that this node never saw may soon be deleted.
         longest_ms = max(HOUR_MS, shared.diff_grace_h * HOUR_MS // 2)
@@ -353,7 +366,8 @@ class DiffPuller:
 
     async def _valid_mark(self, profile: Profile, exchange: Exchange) -> DiffMark:
         """The saved mark, which is reset if this node may now want diffs before it."""
-        shared, project = self._shared, profile.project
+        shared = self._shared
+        project = profile.project
         mark = (await shared.marks.get()).get((self._channel.peer_id, project), Marks()).diffs
         interests = interests_hash(profile, with_users=KNOWS_USERS in self._channel.own.features)
         if interests == mark.interests and profile.tau_ppm >= mark.tau_ppm - TAU_TOLERANCE_PPM:
@@ -362,7 +376,8 @@ class DiffPuller:
             return await self._save(project, mark, tau_ppm=profile.tau_ppm)
         if shared.mono_ms() < exchange.restart_at_ms and not exchange.has_new_agent:
             return await self._save(project, mark, interests=b"")
-        exchange.pulled_ms, exchange.has_new_agent = None, False
+        exchange.pulled_ms = None
+        exchange.has_new_agent = False
         exchange.cursor.reset()
         return await self._save(project, mark, seq=0, interests=interests, tau_ppm=profile.tau_ppm)
 
@@ -374,9 +389,11 @@ class DiffPuller:
 
     async def _pull_all(self, profile: Profile, exchange: Exchange) -> Pulled:
         """The first pull of a link, and then one an hour, includes memories of expired diffs."""
-        project, now = profile.project, self._shared.mono_ms()
+        project = profile.project
+        now = self._shared.mono_ms()
         full = exchange.pulled_ms is None or now - exchange.pulled_ms >= HOUR_MS
-        pulled, cursor = Pulled(), b""
+        pulled = Pulled()
+        cursor = b""
         for _ in range(MAX_PAGES):
             await self._channel.send(Pull(project, profile.version, cursor, full))
             page = await self.pages.get()
@@ -396,7 +413,8 @@ class DiffPuller:
 
     async def _obtain(self, page: Page | PageSince, pulled: Pulled, exchange: Exchange) -> bool:
         """Fetch what a page lists and this node lacks; True if all of it is stored now."""
-        db, gaps = self._shared.db, pulled.asked - pulled.kept
+        db = self._shared.db
+        gaps = pulled.asked - pulled.kept
 
         async def take(claimed: list[bytes]) -> None:
             known = await db.read_committed(diffs.known, claimed)

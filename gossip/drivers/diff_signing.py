@@ -159,7 +159,8 @@ async def reannounce(
 
     `profile` lists the peer's interests. Memories that it is known to store are omitted.
     """
-    made, after = 0, b""
+    made = 0
+    after = b""
     while True:
         page = await replica.db.read(
             memories.unannounced,
@@ -204,7 +205,8 @@ async def sign_again(
     """Insert new diffs and mark them as seen (outcome `revived`), so that no walk starts."""
     rows = await memories.by_ids(tx, [each.memory.id for each in wanted], lock=True)
     live = {row.id: row for row in rows if row.deleted_at is None}
-    now, made = replica.node.wall(), 0
+    now = replica.node.wall()
+    made = 0
     for stored in wanted:
         row = live.get(stored.memory.id)
         if row is None or row.hlc != stored.memory.hlc:

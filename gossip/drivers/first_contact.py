@@ -80,7 +80,8 @@ async def _connect(address: str, node_id: NodeId) -> trio.SSLStream[trio.SocketS
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE  # TLS still proves the key; it is compared below
-    tcp, is_open = None, False
+    tcp = None
+    is_open = False
     try:
         with trio.fail_after(CONNECT_S):
             tcp = await trio.open_tcp_stream(*parse_address(address))

@@ -174,7 +174,9 @@ class Handshake:
 
     async def _prove_rotated_keys(self, hello: Hello) -> None:
         """TLS has proved the first node keys; a side that rotated its key now proves the newest."""
-        roster, own, peer = self.links.roster, self.own, hello.node_id
+        roster = self.links.roster
+        own = self.own
+        peer = hello.node_id
         if not shares_roster(own, hello):
             return
         chain = roster.chain_of(own.node_id)
@@ -245,5 +247,6 @@ def _transcript(signer: Hello, verifier: Hello) -> bytes:
 
 def address_text(address: tuple[str, int] | tuple[str, int, int, int]) -> str:
     """`host:port` of a socket address, IPv6 in brackets."""
-    host, port = address[0], address[1]
+    host = address[0]
+    port = address[1]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -104,7 +104,8 @@ class Links:
         close the same one. An older link without a frame for `silent_s` seconds may be broken and
         is closed in any case.
         """
-        own, peer = self.pinned.identity.node_id, channel.peer_id
+        own = self.pinned.identity.node_id
+        peer = channel.peer_id
 
         def rank(link: PeerChannel) -> tuple[bool, NodeId]:
             return link.relay is not None, own if link.outbound else peer

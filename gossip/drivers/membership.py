@@ -117,7 +117,8 @@ class Membership:
 
         It is dialled again.
         """
-        peer, named = channel.peer_id, {each for each, *_ in channel.own.projects}
+        peer = channel.peer_id
+        named = {each for each, *_ in channel.own.projects}
         if set(
             self.hellos.named_projects(peer)
         ) - named or channel.own.features != self.hellos.features_for(peer):

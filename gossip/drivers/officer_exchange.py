@@ -104,7 +104,8 @@ class OfficerExchange:
         """Answer the request of a peer's officer, in chunks of at most 48 KiB."""
         replica = self.replica
         CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
-        status, data = OfficerStatus.REFUSED, b""
+        status = OfficerStatus.REFUSED
+        data = b""
         # `tombstones_only`: a peer that may not receive the content of memories.
         if (
             channel.peer_id in replica.erasure.settings.officer_nodes
@@ -143,7 +144,8 @@ async def _answer(
     replica: Replica, channel: PeerChannel, asked: OfficerAsk
 ) -> tuple[OfficerStatus, bytes]:
     """Run the request; returns the status and the encoded answer. Errors become a status."""
-    peer, shared = channel.peer_id, channel.shared_projects
+    peer = channel.peer_id
+    shared = channel.shared_projects
     within = shared & {asked.project} if asked.project else {*shared, None}
     try:
         if isinstance(asked, SelectionAsk):
@@ -175,7 +177,8 @@ async def _consent(
 
 async def _record(replica: Replica, peer: NodeId, asked: SubjectAsk) -> None:
     """Record the requester in the ledger before the answer is sent."""
-    now, ctx = replica.node.wall(), replica.erasure
+    now = replica.node.wall()
+    ctx = replica.erasure
     fields = {"node_id": peer, "requester": asked.requester}
     await ctx.db.transact(journal.append, ctx.node, LedgerKind.SEARCHED, now, fields)
     await journal.extend_file(ctx)

@@ -127,11 +127,16 @@ class OutboxSender:
     async def run(self) -> None:
         """Send due rows until the link closes."""
         shared = self._shared
-        seen, retry_at, was_idle = None, None, False
+        seen = None
+        retry_at = None
+        was_idle = False
         while True:
-            changed, version, now = shared.changed.event, shared.waiting.version, shared.node.wall()
+            changed = shared.changed.event
+            version = shared.waiting.version
+            now = shared.node.wall()
             if version != seen or (retry_at is not None and now >= retry_at):
-                seen, retry_at = version, None
+                seen = version
+                retry_at = None
                 if self._channel.peer_id in await shared.waiting.get():
                     rows, retry_at = await shared.db.read(self._read, now)
                     if rows:
@@ -144,7 +149,9 @@ class OutboxSender:
 
     async def take_ack(self, message: TombsAck | TombOfferAck) -> None:
         """Mark the rows as done whose records the peer applied or permanently refused."""
-        shared, peer, sent = self._shared, self._channel.peer_id, self._sent.subjects
+        shared = self._shared
+        peer = self._channel.peer_id
+        sent = self._sent.subjects
         answered = [(each, reason) for each, reason in message.refused if each in sent]
         final = [each for each, reason in answered if reason not in UNDECIDED]
         acked = [sent.pop(each) for each in (*message.ids, *final) if each in sent]
@@ -161,7 +168,8 @@ class OutboxSender:
 
     async def take_receipt(self, message: Delivered) -> None:
         """Mark the row of a document as done; a refused document is sent again later."""
-        shared, peer = self._shared, self._channel.peer_id
+        shared = self._shared
+        peer = self._channel.peer_id
         if message.status is DeliveredStatus.REFUSED:
             self._awaited.pop((message.topic, message.subject), None)
             shared.count("documents_refused_total", message.topic.value)
@@ -169,13 +177,15 @@ class OutboxSender:
                 shared.refused[peer].add(message.subject, message.reason)
             return
         shared.refused[peer].settle(message.subject)
-        topic, now = OutboxTopic(message.topic.value), shared.node.wall()
+        topic = OutboxTopic(message.topic.value)
+        now = shared.node.wall()
         await shared.db.transact(outbox.mark_done, topic, peer, [message.subject], now)
         self._awaited.pop((message.topic, message.subject), None)
 
     async def _read(self, tx: Tx, now: datetime) -> tuple[list[OutboxItem], datetime | None]:
         """The due rows or, without any, the time of the next retry."""
-        peer, with_users = self._channel.peer_id, KNOWS_USERS in self._channel.hello.features
+        peer = self._channel.peer_id
+        with_users = KNOWS_USERS in self._channel.hello.features
         rows = await outbox.ready(tx, peer, now, BATCH, with_users=with_users)
         return rows, None if rows else await outbox.next_retry(tx, peer, now)
 
@@ -239,7 +249,8 @@ class OutboxSender:
 
     async def _send_document(self, item: OutboxItem) -> None:
         """Skip one whose answer is awaited: a link loses nothing, and repeats slow the peer."""
-        topic, size = Topic(item.topic), len(item.body)
+        topic = Topic(item.topic)
+        size = len(item.body)
         if item.attempts and (topic, item.subject) in self._awaited:  # a new body has no attempts
             return
         self._awaited[topic, item.subject] = trio.current_time() + REPLY_S
@@ -249,7 +260,8 @@ class OutboxSender:
 
     async def _mark_sent(self, tx: Tx, rows: Sequence[OutboxItem]) -> None:
         """Set the next attempt: the back-off doubles from 0.5 s to 5 min, +-20 %."""
-        shared, settings = self._shared, self._shared.settings
+        shared = self._shared
+        settings = self._shared.settings
         now = shared.node.wall()
         by_attempt = sorted(rows, key=lambda row: row.attempts)
         for attempts, items in groupby(by_attempt, key=lambda row: row.attempts):

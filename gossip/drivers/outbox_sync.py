@@ -207,7 +207,8 @@ class Deletions:
         """Count refused records, track them per peer, and lower its score for malformed ones."""
         skipped = self.tombstone_repair.skipped[peer]
         for wire in wires:
-            reason, digest = refused.get(wire), records.record_id(b"", wire)
+            reason = refused.get(wire)
+            digest = records.record_id(b"", wire)
             if reason is None:
                 skipped.settle(digest)
                 continue
@@ -250,7 +251,8 @@ class Deletions:
         replica = self.replica
         agent = replica.node.handle(Scope(ScopeKind.AGENT, received[0][0].agent))
         refused = await trio.to_thread.run_sync(_verify_all, replica, received)
-        valid, ahead = [], {}
+        valid = []
+        ahead = {}
         for each in received:
             body, _, wire = each
             if wire in refused:

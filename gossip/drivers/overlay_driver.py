@@ -63,14 +63,16 @@ class OverlayDriver:
     async def tick(self) -> None:
         """Ping, judge, choose links, and tell the peers what has changed. Every 250 ms."""
         mono = self.replica.mono_ms()
-        members, overlay = self.members, self.members.overlay
+        members = self.members
+        overlay = self.members.overlay
         is_late = self._ticked_ms is not None and mono - self._ticked_ms > STALL_MS
         self._ticked_ms, self._skipped = mono, is_late and not self._skipped
         if self._skipped:
             return
         known = self.members.liveness.live(), id(self.replica.access.current)
         if known != self._planned_for or mono - self._planned_ms >= PLAN_MS:
-            self._planned_for, self._planned_ms = known, mono
+            self._planned_for = known
+            self._planned_ms = mono
             self._plan(mono)
             self.profile_exchange.spread()
             members.drop_overdue()
@@ -93,7 +95,8 @@ class OverlayDriver:
 
     def _plan(self, mono: int) -> None:
         members = self.members
-        live, before = self.members.liveness.live(), members.overlay.wanted(mono)
+        live = self.members.liveness.live()
+        before = members.overlay.wanted(mono)
         projects = {
             each: self._describe(each, live) for each in self.replica.access.current.projects
         }
@@ -125,7 +128,8 @@ class OverlayDriver:
         return Project(others, others & live, self._nearness_in(project, working), dialable)
 
     def _nearness_in(self, project: ProjectId, peers: Iterable[NodeId]) -> Mapping[NodeId, float]:
-        own, found = self.replica.own_profile(project), {}
+        own = self.replica.own_profile(project)
+        found = {}
         for peer in peers:
             other = self.replica.profiles.get(peer, project)
             if own is None or other is None or own.model != other.model:
@@ -161,7 +165,8 @@ class OverlayDriver:
 
     def _update(self, channel: PeerChannel, mono: int) -> None:
         peer = channel.peer_id
-        members, known = self.members, self.members.peers[peer]
+        members = self.members
+        known = self.members.peers[peer]
         state = LinkState(members.overlay.use(peer, mono), self.replica.quarantined())
         if not known.has_gossip and members.overlay.stands(peer):
             if not known.has_records:

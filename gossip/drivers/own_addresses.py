@@ -31,7 +31,8 @@ def own_addresses(settings: GossipSettings, bound: Sequence[str]) -> tuple[str, 
 
 def _interface_hosts(family: socket.AddressFamily) -> list[str]:
     """The IP addresses of the interfaces that are up; loopback only if there is no other."""
-    states, interfaces = psutil.net_if_stats(), psutil.net_if_addrs()
+    states = psutil.net_if_stats()
+    interfaces = psutil.net_if_addrs()
     found = [
         ip_address(each.address)
         for name in sorted(interfaces, key=lambda name: name.startswith(BRIDGES))

@@ -116,7 +116,8 @@ class PeerSession:
     waiting: trio.MemoryReceiveChannel[Work] = field(init=False)
 
     def __post_init__(self) -> None:
-        mesh, mono = self.mesh, self.mesh.replica.mono_ms()
+        mesh = self.mesh
+        mono = self.mesh.replica.mono_ms()
         self.queue = SendQueue(self.channel, mesh.replica.hooks.count)
         self.content = ContentFetcher(self.channel)
         self.copies = CopyExchange(
@@ -146,7 +147,8 @@ class PeerSession:
 
     async def run(self) -> None:
         """Run until the link ends. Raises LinkError or WireError with the reason."""
-        mesh, peer = self.mesh, self.channel.peer_id
+        mesh = self.mesh
+        peer = self.channel.peer_id
         if mesh.replica.grade(peer) is PeerGrade.DISCONNECT:
             await self.channel.aclose("low_score")
             return
@@ -218,7 +220,8 @@ class PeerSession:
 
     async def _send_state(self) -> None:
         """Send the cards of shared projects and this node's profiles in them."""
-        mesh, channel = self.mesh, self.channel
+        mesh = self.mesh
+        channel = self.channel
         for cards in mesh.cards.messages_for(channel):
             await channel.send(cards)
             self.copies.sender.cards_sent(cards)
@@ -253,7 +256,8 @@ class PeerSession:
             self.queue.post(Busy(RETRY_MS))
 
     def _send_access_list(self, request: AclPull) -> None:
-        mesh, page = self.mesh, self.access.page(request)
+        mesh = self.mesh
+        page = self.access.page(request)
         if not isinstance(page, AclPage):
             self._answer(page)
             return
@@ -277,7 +281,8 @@ class PeerSession:
     # Reading
 
     async def _read(self, nursery: trio.Nursery) -> None:
-        mesh, channel = self.mesh, self.channel
+        mesh = self.mesh
+        channel = self.channel
         while True:
             message = await channel.receive()
             mesh.members.peers[channel.peer_id].last_contact = mesh.replica.node.wall()
@@ -300,7 +305,8 @@ class PeerSession:
         return self.mesh.replica.scores.of(self.channel.peer_id, mono).admit(traffic, size, n, mono)
 
     async def _handle(self, message: Message, admission: Admission, nursery: trio.Nursery) -> None:
-        mesh, channel = self.mesh, self.channel
+        mesh = self.mesh
+        channel = self.channel
         match message:
             case CircuitData() | CircuitCredit() | CircuitOpen() | CircuitClose():
                 mesh.relays.take(channel, message)

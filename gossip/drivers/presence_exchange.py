@@ -84,7 +84,8 @@ class PresenceExchange:
 
     def _take_pong(self, channel: PeerChannel, pong: Pong) -> None:
         """A pong was stamped somewhere in its round trip, so it only bounds the clock offset."""
-        now, known = self.replica.now(), self.members.peers[channel.peer_id]
+        now = self.replica.now()
+        known = self.members.peers[channel.peer_id]
         least = pong.wall_ms - now.wall_ms
         most = least + max(0, min(now.mono_ms - pong.seq, MAX_TRIP_MS))
         before = (known.clock_ahead_s or 0) * 1_000

@@ -245,7 +245,8 @@ class ProfileExchange:
 
     def serve_pull(self, channel: PeerChannel, request: ProfilePull) -> None:
         """Send the profiles that a peer asks for, unless a missed erasure may cover them."""
-        peer, project = channel.peer_id, request.project
+        peer = channel.peer_id
+        project = request.project
         if project in channel.shared_projects and self.replica.quarantines.may_send_content(
             project
         ):
@@ -257,7 +258,8 @@ class ProfileExchange:
 
     async def _has_room(self, project: ProjectId) -> bool:
         """Whether this node has few enough copies in a project to keep everything."""
-        replica, limit = self.replica, self.replica.settings.keep_all
+        replica = self.replica
+        limit = self.replica.settings.keep_all
         access = replica.access.current.projects.get(project)
         if not limit or access is None:
             return False
@@ -291,8 +293,10 @@ class ProfileExchange:
         )
         keeps_all = await self._has_room(project)
         entries = profile.fitting(entries, keeps_all=keeps_all)
-        mono, own = replica.mono_ms(), replica.node.node_id
-        sent, old = self.published.get(project), replica.own_profile(project)
+        mono = replica.mono_ms()
+        own = replica.node.node_id
+        sent = self.published.get(project)
+        old = replica.own_profile(project)
         if sent is None and not (entries or keeps_all or project in self.published.outdated):
             return False
         is_void = sent is None or old is None
@@ -319,7 +323,8 @@ class ProfileExchange:
             if self.published.get(project) is sent:
                 self.published[project] = replace(sent, sent_ms=mono)
             return False
-        version, dim = replica.node.clock.now(), replica.dim if keeps_all else 0
+        version = replica.node.clock.now()
+        dim = replica.dim if keeps_all else 0
         fresh = Profile(own, entries, tau_ppm, replica.model, version, project, keep_all_dim=dim)
         agents = {each for each, _ in interests.agent_vectors} & {
             each.memory_id for each in entries
@@ -369,7 +374,8 @@ class ProfileChecks:
             self._changed_ms = mono
         if inputs != self._published_for or self._is_due(mono):
             await self.exchange.publish()
-            self._published_for, self._checked_ms = inputs, mono
+            self._published_for = inputs
+            self._checked_ms = mono
         inputs_of_drop = replica.db.changes.version("tombstones", "profiles")
         if inputs_of_drop != self._dropped_for:
             self._dropped_for = inputs_of_drop

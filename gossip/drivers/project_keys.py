@@ -102,10 +102,8 @@ def history_message(replica: Replica, project: ProjectAccess) -> ProjectKeys | N
 
 def handover(replica: Replica, project: ProjectAccess) -> KeyHandover | None:
     """The message that makes its receiver a key holder; None unless this node is one."""
-    first, newest = (
-        replica.node.keys.project(project.project_id),
-        project.held_key(replica.node.keys),
-    )
+    first = replica.node.keys.project(project.project_id)
+    newest = project.held_key(replica.node.keys)
     if first is None or newest is None:
         return None
     return KeyHandover(project.project_id, first.private_bytes_raw(), newest.private_bytes_raw())

@@ -51,12 +51,15 @@ class RelayDialer:
 
     async def run(self) -> None:
         """Look for missing links each second, and at once when one is wanted, until cancelled."""
-        members, links, redials = self.members, self.relays.links, self.members.relay_dials
+        members = self.members
+        links = self.relays.links
+        redials = self.members.relay_dials
         since: dict[NodeId, int] = {}
         known: set[PeerChannel] = set()
         async with trio.open_nursery() as nursery:
             while True:
-                due, mono = members.dial_due.event, mono_ms()
+                due = members.dial_due.event
+                mono = mono_ms()
                 neighbours = set(self.relays.neighbours())
                 if neighbours - known:  # it may reach members that the others do not
                     redials.reset()
@@ -77,7 +80,8 @@ class RelayDialer:
 
     async def connect(self, peer: NodeId) -> PeerChannel | None:
         """A relayed link, which the caller closes; None if no relay helps or a link has opened."""
-        named, others = self._named_relays(peer), self.relays.candidates(peer)
+        named = self._named_relays(peer)
+        others = self.relays.candidates(peer)
         first = [each for each in others if each.peer_id in named]
         others = [each for each in others if each not in first]
         newest = [others.pop()] if others else []
@@ -110,7 +114,8 @@ class RelayDialer:
 
     async def _run_link(self, peer: NodeId) -> None:
         """Connect and run the handler until the link ends. Raises only Cancelled."""
-        members, lasted_ms = self.members, 0
+        members = self.members
+        lasted_ms = 0
         try:
             if self.is_banned(peer):
                 self.unreachable(peer)

@@ -96,7 +96,8 @@ class Relays:
         if channel.relay is not None or not has_feature:
             task_status.started()
             return
-        circuits, rate = Circuits(channel), self.limits().peer_bytes_per_s
+        circuits = Circuits(channel)
+        rate = self.limits().peer_bytes_per_s
         async with trio.open_nursery() as nursery:
             sent = TokenBucket(rate, rate, _mono_ms())
             self._neighbours[channel] = _Neighbour(circuits, nursery, handler, sent)

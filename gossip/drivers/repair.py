@@ -269,7 +269,8 @@ async def _record_served(
 
 
 async def _wanted_by(tx: Tx, replica: Replica, peer: NodeId, diff: SignedDiff, row: Memory) -> bool:
-    profile, q = replica.profiles.get(peer, diff.project_id), from_q8(diff.q8)
+    profile = replica.profiles.get(peer, diff.project_id)
+    q = from_q8(diff.q8)
     if profile is None:
         return False
     if diff.model != profile.model:

@@ -64,7 +64,10 @@ class RepairSession:
         enqueue: Callable[[Work], None],
         fetch: Callable[[Sequence[bytes]], Awaitable[int]],
     ) -> None:
-        self._mesh, self._channel, self._post, self._enqueue = mesh, channel, post, enqueue
+        self._mesh = mesh
+        self._channel = channel
+        self._post = post
+        self._enqueue = enqueue
         self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply)
         self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
         revise = partial(repair.send_revision, mesh.replica, channel)
@@ -107,7 +110,9 @@ class RepairSession:
 
     async def _pull(self, project: ProjectId) -> int | None:
         """Pull tombstones, then diffs; returns the milliseconds until an early retry."""
-        mesh, channel, peer = self._mesh, self._channel, self._channel.peer_id
+        mesh = self._mesh
+        channel = self._channel
+        peer = self._channel.peer_id
         mesh.tombstone_repair.begin(peer, project)
         stalls = mesh.replica.quarantines.stalls
         in_sync = await self._tombstones.pull(project)
@@ -139,7 +144,8 @@ class RepairSession:
 
     async def handle(self, message: Message) -> None:
         """Handle a message of repair or of an outbox, and ignore any other. For the reader task."""
-        mesh, channel = self._mesh, self._channel
+        mesh = self._mesh
+        channel = self._channel
         match message:
             case Tombs() if not (message.upto_seq and self._tombstones.lists.expected):
                 await self._take_pushed(message)
@@ -200,7 +206,8 @@ class RepairSession:
             self._post(Busy(RETRY_MS))
 
     async def _serve_page(self, request: Pull | PullSince) -> None:
-        mesh, channel = self._mesh, self._channel
+        mesh = self._mesh
+        channel = self._channel
         page = await mesh.diff_repair.serve(
             channel, request, partial(reannounce, mesh.replica, mesh.cards)
         )

@@ -68,7 +68,8 @@ class RosterExchange:
     async def load(self) -> None:
         """Read this node's rotated key and what it knew about members; before any link opens."""
         replica = self.replica
-        roster, node = self.links.roster, replica.node
+        roster = self.links.roster
+        node = replica.node
         if (rotated := node.keys.rotated_node_key()) is not None:
             roster.rotated_key, wires = rotated
             first = public_bytes(node.identity.private_key)
@@ -97,7 +98,8 @@ class RosterExchange:
 
     def hand_over(self, project: ProjectAccess, peer: NodeId) -> bool:
         """Send a project's keys to a member; False without the keys or a link for them."""
-        channel, message = self.members.channel(peer), project_keys.handover(self.replica, project)
+        channel = self.members.channel(peer)
+        message = project_keys.handover(self.replica, project)
         if channel is None or message is None or not shares_roster(channel.own, channel.hello):
             return False
         if (history := project_keys.history_message(self.replica, project)) is not None:
@@ -191,10 +193,12 @@ class RosterExchange:
     def _renewed(self, project: ProjectAccess, addresses: tuple[str, ...]) -> Listed | None:
         """This node's next record in a project; None if the last one is still true."""
         replica = self.replica
-        node, roster = replica.node, self.links.roster
+        node = replica.node
+        roster = self.links.roster
         if node.node_id not in project.nodes:
             return None
-        known, chain = roster.get(project.project_id, node.node_id), roster.chain_of(node.node_id)
+        known = roster.get(project.project_id, node.node_id)
+        chain = roster.chain_of(node.node_id)
         held = project.held_key(node.keys)
         record = MemberRecord(
             project=project.project_id,

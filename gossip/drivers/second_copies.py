@@ -60,7 +60,8 @@ class SecondCopies:
 
     async def run(self) -> None:
         """Search if it is due, and send what is missing."""
-        replica, mono = self.replica, self.replica.mono_ms()
+        replica = self.replica
+        mono = self.replica.mono_ms()
         least = replica.settings.min_copies
         if not least or mono < self._next_ms or self.walks.backlog():
             return
@@ -69,7 +70,8 @@ class SecondCopies:
         inputs = least, present, replica.db.changes.version("diffs", "holders")
         if inputs == self._searched_for and (self._retry_ms is None or mono < self._retry_ms):
             return
-        self._retry_ms, self._next_ms = None, mono
+        self._retry_ms = None
+        self._next_ms = mono
         seen: set[MemoryId] = set()
         for project, found in keepers.items():
             seen |= await self._search(project, found, least)
@@ -78,9 +80,12 @@ class SecondCopies:
         self._searched_for = inputs
 
     def _keepers(self, project: ProjectId) -> list[Keeper]:
-        replica, members, found = self.replica, self.members, []
+        replica = self.replica
+        members = self.members
+        found = []
         for peer in sorted(members.of(project) & members.liveness.live()):
-            profile, channel = replica.profiles.get(peer, project), members.channel(peer)
+            profile = replica.profiles.get(peer, project)
+            channel = members.channel(peer)
             if not members.is_expected(peer) or (profile and profile.model != replica.model):
                 continue
             takes_any = (
@@ -98,7 +103,8 @@ class SecondCopies:
         self, project: ProjectId, keepers: Sequence[Keeper], least: int
     ) -> set[MemoryId]:
         """Place the memories of a project that have too few holders; returns their ids."""
-        replica, after = self.replica, b""
+        replica = self.replica
+        after = b""
         linked = [each.peer for each in keepers if each.takes_any]
         seen: set[MemoryId] = set()
         while linked:
@@ -126,7 +132,8 @@ class SecondCopies:
 
     def _choose(self, memory: ScarceMemory, keepers: Sequence[Keeper], least: int) -> list[NodeId]:
         """The members to ask now. One that has not answered in time is tried after the others."""
-        mono, asked = self.replica.mono_ms(), self._asked.get(memory.memory_id, {})
+        mono = self.replica.mono_ms()
+        asked = self._asked.get(memory.memory_id, {})
         awaited = {peer for peer, at_ms in asked.items() if mono - at_ms < RETRY_MS}
         failed = asked.keys() - awaited - memory.holders
         untried = [each for each in keepers if each.peer not in failed]
@@ -158,7 +165,8 @@ class SecondCopies:
                     by_peer[peer].append(memory.diff_id)
                     self._asked.setdefault(memory.memory_id, {})[peer] = replica.mono_ms()
         for peer, ids in by_peer.items():
-            channel, queue = self.members.channel(peer), self.members.peers[peer].queue
+            channel = self.members.channel(peer)
+            queue = self.members.peers[peer].queue
             if channel is not None and queue is not None:
                 try:
                     with trio.move_on_after(FLUSH_S):  # it never ends if the link does

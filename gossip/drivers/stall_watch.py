@@ -20,12 +20,14 @@ class StallWatch:
     """A stall is a gap of more than `suspect_s`, on the wall clock or on the monotonic one."""
 
     def __init__(self, replica: Replica, repair_due: Notifier) -> None:
-        self._replica, self._repair_due = replica, repair_due
+        self._replica = replica
+        self._repair_due = repair_due
         self._beat: Moment | None = replica.now()  # None without projects, when beats are rare
 
     def is_stalled(self) -> bool:
         """Whether the last beat is overdue. Thread-safe."""
-        beat, now = self._beat, self._replica.now()
+        beat = self._beat
+        now = self._replica.now()
         if beat is None:
             return False
         gap_ms = max(now.mono_ms - beat.mono_ms, now.wall_ms - beat.wall_ms)
@@ -34,7 +36,8 @@ class StallWatch:
     async def run(self) -> None:
         """Beat until cancelled."""
         quarantines = self._replica.quarantines
-        before, quarantines.is_stalled = quarantines.is_stalled, self.is_stalled
+        before = quarantines.is_stalled
+        quarantines.is_stalled = self.is_stalled
         try:
             while True:
                 now = self._replica.now()

@@ -167,7 +167,9 @@ class PinnedCertificates:
                 wanted[fingerprint] = certificate
                 nodes[fingerprint] = node
         removed = self.nodes - frozenset(nodes.values())
-        before, self._certificates, self._nodes = self._certificates, wanted, nodes
+        before = self._certificates
+        self._certificates = wanted
+        self._nodes = nodes
         if before.keys() - wanted.keys():
             self._server = self._client = None
         elif new := [wanted[each] for each in wanted.keys() - before.keys()]:
@@ -205,7 +207,8 @@ def _load_own(context: ssl.SSLContext, identity: NodeIdentity) -> None:
     certificate = ssl.DER_cert_to_PEM_cert(identity.certificate_der).encode("ascii")
 
     def pem(encryption: serialization.KeySerializationEncryption) -> bytes:
-        encoding, layout = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+        encoding = serialization.Encoding.PEM
+        layout = serialization.PrivateFormat.PKCS8
         return identity.private_key.private_bytes(encoding, layout, encryption) + certificate
 
     memfd_create = getattr(os, "memfd_create", None)

@@ -107,7 +107,8 @@ class TombstoneRepair:
 
     def retry_unverified(self) -> bool:
         """Have the next pulls ask for unverified records again; True if they should start now."""
-        waiting, now = [each.retry_unverified() for each in self.skipped.values()], self._mono_ms()
+        waiting = [each.retry_unverified() for each in self.skipped.values()]
+        now = self._mono_ms()
         if not any(waiting) or now - self._asked_again_ms < ASK_AGAIN_MS:
             return False
         self._asked_again_ms = now
@@ -119,7 +120,9 @@ class TombstoneRepair:
         If the requested number exceeds this node's last, this node was restored from a backup: the
         answer contains the smaller number, and the peer pulls again from 0.
         """
-        peer, project, after = channel.peer_id, request.project, request.after_seq
+        peer = channel.peer_id
+        project = request.project
+        after = request.after_seq
         if project not in channel.shared_projects:
             return
         marks = await self.marks.get()
@@ -190,7 +193,8 @@ class TombstonePuller:
         peer = self._channel.peer_id
         skipped = self._shared.skipped[peer]
         saved = await self._saved(project)
-        after, was_restored = skipped.position(project, saved), False
+        after = skipped.position(project, saved)
+        was_restored = False
         with self.lists.expecting():
             while True:
                 await self._channel.send(TombPull(project, after, saved))
@@ -199,7 +203,9 @@ class TombstonePuller:
                     skipped.restart(project)
                     if was_restored:
                         return False
-                    after, saved, was_restored = 0, 0, True
+                    after = 0
+                    saved = 0
+                    was_restored = True
                     continue
                 if isinstance(end, TombSynced):
                     await self._advance(project, end.upto_seq, {})
@@ -231,7 +237,8 @@ class TombstonePuller:
                 return message
 
     async def _advance(self, project: ProjectId, seq: int, refused: Mapping[bytes, str]) -> None:
-        shared, peer = self._shared, self._channel.peer_id
+        shared = self._shared
+        peer = self._channel.peer_id
         verified = UNDECIDED.isdisjoint(refused.values())
         if shared.skipped[peer].advance(project, seq, verified=verified):
             marks = (await shared.marks.get()).get((peer, project))

@@ -70,34 +70,44 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
 
     The bytes of circuits have a limit of their own, so that they do not throttle their link.
     """
-    traffic, size, n = Traffic.OTHER, SMALL_BYTES, 1
+    traffic = Traffic.OTHER
+    size = SMALL_BYTES
+    n = 1
     match message:
         case Copy():  # a memory, forwarded from peer to peer (walk) or sent by anti-entropy repair
             traffic = Traffic.REPAIR if message.repair else Traffic.WALK
             size = len(message.body)
         case Keep():
-            traffic, size = Traffic.REPAIR, len(message.body)
+            traffic = Traffic.REPAIR
+            size = len(message.body)
         case Copies():
-            traffic, n = Traffic.WALK_BATCH, len(message.copies)
+            traffic = Traffic.WALK_BATCH
+            n = len(message.copies)
             size += sum(len(copy.body) for copy in message.copies)
         case Acks():
             size += ACK_BYTES * len(message.acks)
         case TombRecords():  # this node sets the pace, by asking for one page at a time
-            traffic, size = Traffic.REPAIR, sum(map(len, message.records))
+            traffic = Traffic.REPAIR
+            size = sum(map(len, message.records))
         case Tombs() | TombWalk():
-            traffic, n = Traffic.TOMBSTONE, len(message.records)
+            traffic = Traffic.TOMBSTONE
+            n = len(message.records)
             size = sum(map(len, message.records))
         # Chunks of an erasure record, a memory's text, an answer to a data protection request
         case Deliver() | Content() | OfficerTell():
             size = len(message.chunk)
         case ProfileMsg():  # the sender's interests
-            traffic, size = Traffic.REQUEST, len(message.body)
+            traffic = Traffic.REQUEST
+            size = len(message.body)
         case Cards():  # signed records of public keys
-            traffic, size = Traffic.REQUEST, sum(map(len, message.cards))
+            traffic = Traffic.REQUEST
+            size = sum(map(len, message.cards))
         case MemberRecords():
-            traffic, size = Traffic.REQUEST, sum(map(len, message.records))
+            traffic = Traffic.REQUEST
+            size = sum(map(len, message.records))
         case ProjectKeys():
-            traffic, size = Traffic.REQUEST, sum(map(len, message.rotations))
+            traffic = Traffic.REQUEST
+            size = sum(map(len, message.rotations))
         case KeyHandover() | Removed():
             traffic = Traffic.REQUEST
         case DigestMsg():  # a summary of the sender's memories
@@ -108,7 +118,8 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             traffic = Traffic.REQUEST
             size = 16 * len(message.order) + sum(len(m.certificate) for m in message.members)
         case AclPull():
-            traffic, size = Traffic.REQUEST, 16 * len(message.known)
+            traffic = Traffic.REQUEST
+            size = 16 * len(message.known)
         case ForwardedProfile():
             size = len(message.body)
         case Presences():
@@ -116,7 +127,8 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case ProfileVersions():
             size = max(SMALL_BYTES, 32 * len(message.versions))
         case ProfilePull():
-            traffic, n = Traffic.REQUEST, 1 + len(message.nodes) // 4
+            traffic = Traffic.REQUEST
+            n = 1 + len(message.nodes) // 4
         case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask() | CircuitOpen():
             traffic = Traffic.REQUEST
         case SubjectAsk() | SelectionAsk():  # find a person's data; consent to erase memories
@@ -126,5 +138,6 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case TombOffer() | TombFetch() | PullSince():
             traffic = Traffic.REQUEST
         case TombPull():
-            traffic, n = Traffic.REQUEST, TOMB_PULL_COST
+            traffic = Traffic.REQUEST
+            n = TOMB_PULL_COST
     return traffic, size, n

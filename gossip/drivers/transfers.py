@@ -28,7 +28,8 @@ class Transfers:
 
         `take` must first check what has been stored meanwhile.
         """
-        rest, patience_ms = [*dict.fromkeys(ids)], claims.PATIENCE_MS
+        rest = [*dict.fromkeys(ids)]
+        patience_ms = claims.PATIENCE_MS
         while rest:
             now = self._mono_ms()
             claim, rest = self._claims.claim(peer, rest, self._batch, now)

@@ -261,7 +261,8 @@ class WalkDriver:
     def _owe(self, peer: NodeId, diff_ids: Sequence[bytes]) -> None:
         if peer not in self._members.liveness:  # it was removed, and will fetch nothing
             return
-        owed, mono = self._owed[peer], self.replica.now().mono_ms
+        owed = self._owed[peer]
+        mono = self.replica.now().mono_ms
         for diff_id in diff_ids[: max(0, MAX_OWED - len(owed))]:
             if (relayed := self.relay.get(diff_id, mono)) is not None:
                 owed[diff_id] = relayed.project_id
@@ -274,7 +275,8 @@ class WalkDriver:
             _, diff_id, peer = heapq.heappop(self._timers)
             expired.append(TimerExpired(peer, diff_id))
         self._retry(expired)
-        waiting, self._unrecorded = self._unrecorded, []
+        waiting = self._unrecorded
+        self._unrecorded = []
         await self._record(waiting)
         ack = self.core.settings.ack
         for peer, queue in list(self._queues.items()):
@@ -324,10 +326,12 @@ class WalkDriver:
         rows = await replica.db.read_committed(
             diffs.load_seen, [job.inbound.diff_id for job in jobs]
         )
-        now, facts_of = replica.now(), cache(self._facts)
+        now = replica.now()
+        facts_of = cache(self._facts)
         plans = []
         for job in jobs:
-            inbound, record = job.inbound, job.inbound.record
+            inbound = job.inbound
+            record = job.inbound.record
             facts = facts_of(record.project, or_none(record.meta.user_id) is not None)
             if (row := rows.get(inbound.diff_id)) is not None:
                 seen = seen_from_row(row, clock.millis(inbound.hlc) + record.ttl_ms)
@@ -356,7 +360,8 @@ class WalkDriver:
 
     async def _commit(self, plans: Sequence[_Plan]) -> list[OutEvent]:
         """Commit the plans and run their effects: all that can be at once, then one by one."""
-        replica, own_id = self.replica, self.replica.node.node_id
+        replica = self.replica
+        own_id = self.replica.node.node_id
         waiting: dict[Step, list[OutEvent]] = {}
         ready: list[OutEvent] = []
         for job, effects in plans:
@@ -406,7 +411,8 @@ class WalkDriver:
             return Committed()
 
     async def _persist_one(self, step: Step) -> StoredMemory | Refusal | None:
-        replica, sender = self.replica, step.persist.sender
+        replica = self.replica
+        sender = step.persist.sender
         try:
             return await replica.db.transact(walk_rows.persist_one, replica, step)
         except (ScopeErased, Tombstoned) as error:
@@ -433,7 +439,8 @@ class WalkDriver:
 
     def _cache(self, inbounds: Sequence[Inbound]) -> None:
         """Put diffs into the relay cache before their commit, so that no deletion misses them."""
-        replica, mono = self.replica, self.replica.now().mono_ms
+        replica = self.replica
+        mono = self.replica.now().mono_ms
         handle = cache(lambda agent: replica.node.handle(Scope(ScopeKind.AGENT, agent)))
         for each in inbounds:
             record = each.record
@@ -468,7 +475,8 @@ class WalkDriver:
 
     def _run(self, effects: list[OutEvent]) -> list[OutEvent]:
         """Run the effects that need no IO; returns all of them."""
-        replica, mono = self.replica, self.replica.now().mono_ms
+        replica = self.replica
+        mono = self.replica.now().mono_ms
         totals: Counter[tuple[str, str]] = Counter()
         recipients: set[NodeId] = set()
         unwanted: set[NodeId] = set()
@@ -497,7 +505,8 @@ class WalkDriver:
         return effects
 
     def _enqueue(self, send: SendCopy, mono_ms: int) -> None:
-        replica, reason = self.replica, "gone"
+        replica = self.replica
+        reason = "gone"
         relayed = self.relay.get(send.diff_id, mono_ms)
         if relayed is not None:
             profile = replica.profiles.get(send.peer, relayed.project_id)

@@ -106,7 +106,8 @@ async def store_new(
     is_open = await in_open_scopes(tx, replica, [inbound for inbound, _ in copies])
     await tombstones.lock_shared(tx)
     unknown = await diffs.unknown_memories(tx, [inbound.record.memory for inbound, _ in copies])
-    is_local, now = cache(replica.node.keys.has_agent), replica.node.wall()
+    is_local = cache(replica.node.keys.has_agent)
+    now = replica.node.wall()
     checked: set[MemoryId] = set()
     new: list[NewMemory] = []
     for inbound, text in compress(copies, is_open):
@@ -184,7 +185,8 @@ async def _save(tx: Tx, node: LocalNode, steps: Sequence[Step]) -> None:
     await diffs.save_walks(tx, [seen_row(step.persist.seen) for step in steps])
     planned: list[tuple[PeerDelivery, AgentId]] = []
     for step in steps:
-        diff_id, record = step.inbound.diff_id, step.inbound.record
+        diff_id = step.inbound.diff_id
+        record = step.inbound.record
         for intent in step.persist.intents:
             delivery = PeerDelivery(diff_id, record.memory, record.project, intent.peer, "intent")
             planned.append((delivery, record.agent))
@@ -198,7 +200,8 @@ async def record_outcomes(tx: Tx, node: LocalNode, outcomes: Sequence[RecordDeli
     rows: list[PeerDelivery] = []
     states = {}
     for outcome in outcomes:
-        key, status = (outcome.diff_id, outcome.peer), outcome.status
+        key = (outcome.diff_id, outcome.peer)
+        status = outcome.status
         if key not in last:
             continue
         before, version = last[key]

@@ -93,7 +93,8 @@ class WalkStarts:
     async def run(self, issue_cards: IssueCards) -> None:
         """Start walks until cancelled."""
         while True:
-            due, started = self._due.event, 0
+            due = self._due.event
+            started = 0
             with self._replica.node.health.attempt("gossip.walks"):
                 started = await self.start_walks(issue_cards)
             if not started:
@@ -119,7 +120,9 @@ class WalkStarts:
             raise
 
     async def _search(self) -> None:
-        db, node, begun = self._replica.db, self._replica.node, self._mono_ms()
+        db = self._replica.db
+        node = self._replica.node
+        begun = self._mono_ms()
         writes = db.changes.version("diffs")
         is_full = writes != self._searched_writes and begun >= self._full_search_ms
         if not is_full and not self._is_due:
@@ -166,7 +169,8 @@ class WalkStarts:
         if not ids:
             return 0
         self._known.difference_update(ids)
-        replica, now = self._replica, self._replica.node.wall()
+        replica = self._replica
+        now = self._replica.node.wall()
         found = {
             each.diff_id: each
             for each in await replica.db.read_committed(diffs.by_ids, ids)

@@ -186,7 +186,8 @@ class Asker:
         `until`, it returns as soon as there is at least one member to ask.
         """
         while True:
-            synced, now = self.peer_synced.event, trio.current_time()
+            synced = self.peer_synced.event
+            now = trio.current_time()
             live = self.members.of(project) & self.members.liveness.live()
             new = {
                 each
@@ -334,7 +335,8 @@ class Asker:
     ) -> Finish:
         replica = self.replica
         events: deque[AskEvent] = deque([Begin()])
-        wake_ms, is_cut = replica.mono_ms(), False
+        wake_ms = replica.mono_ms()
+        is_cut = False
 
         def send(member: NodeId) -> None:
             running.awaited.add(member)

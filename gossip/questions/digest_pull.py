@@ -57,7 +57,9 @@ class MemberDigests:
         one that keeps invalidating its digest must not delay every query. With `again_ms` below
         AGAIN_MS it also waits for the refresh of cached digests.
         """
-        mono, missing, asked = self.mono_ms(), set(), False
+        mono = self.mono_ms()
+        missing = set()
+        asked = False
         for member in wanted:
             key = member, project
             if key in self.pulled_ms and mono - self.pulled_ms[key] < again_ms:

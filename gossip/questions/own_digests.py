@@ -181,7 +181,8 @@ class OwnDigests:
         """Whether this node has copies in a project, and those that it describes."""
         if self.audience is None or project not in replica.access.current.projects:
             return False, []
-        access, own = replica.access.current.projects[project], replica.node.node_id
+        access = replica.access.current.projects[project]
+        own = replica.node.node_id
         homes = {
             agent: one.home_node for agent, one in access.cards.items() if one.home_node != own
         }
@@ -201,7 +202,8 @@ class OwnDigests:
 
     async def _build(self, replica: Replica, project: ProjectId) -> _Built | None:
         """A new digest; None when a memory in it changed meanwhile."""
-        started, drops = replica.mono_ms(), self._drops
+        started = replica.mono_ms()
+        drops = self._drops
         self.in_use = True
         self._building += 1
         try:

@@ -53,7 +53,8 @@ class QuestionServer:
         As in anti-entropy repair, the peer's reputation score is ignored: it is also low for a peer
         whose memories are of no interest to this node.
         """
-        peer, quarantines = channel.peer_id, self.replica.quarantines
+        peer = channel.peer_id
+        quarantines = self.replica.quarantines
         # `tombstones_only`: the peer runs an outdated version, and is sent nothing but deletions.
         if (
             not self.replica.ask.serve
@@ -80,7 +81,8 @@ class QuestionServer:
 
 
 async def _search(replica: Replica, asked: Ask) -> Tell:
-    found, now = await replica.hooks.search(asked), replica.node.wall()
+    found = await replica.hooks.search(asked)
+    now = replica.node.wall()
     rows = await replica.db.read_committed(
         shared_rows.for_reply, found, asked.project, replica.model, now
     )
@@ -122,7 +124,8 @@ def _wire_hits(replica: Replica, project: ProjectId, rows: Sequence[SharedMemory
 
 def _fitting(hits: Sequence[WireHit]) -> list[int]:
     """The indexes of the hits that fit a frame."""
-    room, kept = PAGE_BYTES, []
+    room = PAGE_BYTES
+    kept = []
     for at, hit in enumerate(hits):
         size = len(hit.body) + len(hit.sig) + len(hit.text) + 2 * ITEM_BYTES
         if size <= room and len(hit.text) <= MAX_CHUNK:

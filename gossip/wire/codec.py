@@ -101,7 +101,8 @@ def paginate(records: Iterable[bytes], limit: int) -> list[tuple[bytes, ...]]:
         room -= len(record) + ITEM_BYTES
         if page and (room < 0 or len(page) == limit):
             pages.append(tuple(page))
-            page, room = [], PAGE_BYTES - len(record) - ITEM_BYTES
+            page = []
+            room = PAGE_BYTES - len(record) - ITEM_BYTES
         page.append(record)
     return [*pages, tuple(page)] if page else pages
 

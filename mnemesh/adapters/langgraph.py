@@ -95,7 +95,8 @@ class MnemeshStore(BaseStore):
     def close(self) -> None:
         """Close the connection of the blocking calls. Idempotent; the next call opens another."""
         with self._opening:
-            client, self._blocking = self._blocking, None
+            client = self._blocking
+            self._blocking = None
         if client is not None:
             client.close()
 

@@ -44,7 +44,8 @@ def start(workspace: str) -> str:
     options = options_of(workspace)
     if options is None:
         return "the node is not running; turns are stored after `mnemesh up`"
-    attempt, output = os.path.join(workspace, ATTEMPT), os.path.join(workspace, OUTPUT)
+    attempt = os.path.join(workspace, ATTEMPT)
+    output = os.path.join(workspace, OUTPUT)
     if os.path.exists(attempt) and 0 <= time.time() - os.stat(attempt).st_mtime < RETRY_S:
         return f"the node is not running yet; if it does not start, see {output}"
     import subprocess

@@ -25,8 +25,10 @@ def request(
     address, slash, prefix = rest.partition("/")
     host, _, port = address.rpartition(":")
     if not (host and port.isdigit()):
-        host, port = address, "443" if scheme == "https" else "80"
-    host, token = host.strip("[]"), token or os.environ.get("MNEMESH_TOKEN")
+        host = address
+        port = "443" if scheme == "https" else "80"
+    host = host.strip("[]")
+    token = token or os.environ.get("MNEMESH_TOKEN")
     head = f"{'GET' if body is None else 'POST'} {slash}{prefix}{path} HTTP/1.1\r\n"
     head += "Connection: close\r\nUser-Agent: mnemesh-hook\r\nAccept-Encoding: identity\r\n"
     head += f"Host: {address}\r\n" + (f"Authorization: Bearer {token}\r\n" if token else "")
@@ -59,7 +61,9 @@ class _Response:
     """Reads a response in any framing, since a proxy may choose another one than the node."""
 
     def __init__(self, connection: socket.socket, deadline: float) -> None:
-        self._connection, self._deadline, self._data = connection, deadline, b""
+        self._connection = connection
+        self._deadline = deadline
+        self._data = b""
 
     def read(self) -> tuple[str, bytes]:
         """The status with its reason, and the body. Raises OSError."""
@@ -95,7 +99,8 @@ class _Response:
     def _take(self, size: int) -> bytes:
         while len(self._data) < size:
             self._receive()
-        taken, self._data = self._data[:size], self._data[size:]
+        taken = self._data[:size]
+        self._data = self._data[size:]
         return taken
 
     def _receive(self, *, may_end: bool = False) -> bool:

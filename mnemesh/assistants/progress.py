@@ -41,7 +41,8 @@ class Progress:
     """The file of one session. `owner` has its `session`, `agent_id` and `user_id`."""
 
     def __init__(self, workspace: str, owner: dict[str, Any]) -> None:
-        self._workspace, self._owner = workspace, owner
+        self._workspace = workspace
+        self._owner = owner
         self._folder = os.path.join(workspace, FOLDER)
         name = "".join(each for each in owner["session"][:64] if each.isascii() and each.isalnum())
         self._file = os.path.join(self._folder, f"{name}-{_checksum(json.dumps(owner)):08x}")
@@ -138,7 +139,8 @@ class Progress:
 
     def _new_messages(self, transcript: str | None, harness: str) -> tuple[list[str], bool]:
         """The assistant's messages, and whether it has called `forget` among them."""
-        said, forgets = list[str](), False
+        said = list[str]()
+        forgets = False
         if not transcript or not os.path.isfile(transcript):
             return said, forgets
         with open(transcript, "rb") as file:
@@ -180,7 +182,8 @@ def mark_forget(
 
     The node does not know the session, so a hook relies on this only while its transcript lags.
     """
-    mark, now = _forget_mark(workspace, agent, user, repository), time.time_ns()
+    mark = _forget_mark(workspace, agent, user, repository)
+    now = time.time_ns()
     if os.path.isdir(os.path.dirname(mark)):
         with open(os.open(mark, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
             file.write(json.dumps({"agent_id": agent, "user_id": user}).encode())  # for erasures

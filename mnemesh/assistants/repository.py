@@ -39,7 +39,8 @@ def repository(folder: str, *, keep: bool = False) -> str:
 
 
 def _git_name(git: str, keep: bool, clones: int) -> str:
-    top, url = _top(git), _remote(git) if clones else None
+    top = _top(git)
+    url = _remote(git) if clones else None
     remote = remote_name(url) if url else None
     if url and remote is None:
         source = os.path.realpath(os.path.join(os.path.dirname(git), url.removeprefix("file://")))

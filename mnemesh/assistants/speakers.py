@@ -73,7 +73,8 @@ def typed(prompt: str) -> str:
 
 
 def _without_insertions(prompt: str) -> str:
-    kept, done = [], 0
+    kept = []
+    done = 0
     last: dict[str, int] = {}
     for tag in re.finditer(_INSERTED, prompt):
         if tag.start() < done:
@@ -148,12 +149,14 @@ def codex_prompter(session: object) -> str:
 
 def claude_code_message(line: dict[str, Any]) -> Message | None:
     """The message in a line of `~/.claude/projects/PROJECT/SESSION.jsonl`, if it has one."""
-    role, body = line.get("type"), line.get("attachment") or line.get("message")
+    role = line.get("type")
+    body = line.get("attachment") or line.get("message")
     if not isinstance(body, dict):
         return None
     is_queued = role == "attachment" and body.get("type") == "queued_command"
     if is_queued and body.get("commandMode", "prompt") == "prompt":
-        role, parts = "user", _texts(body.get("prompt"))
+        role = "user"
+        parts = _texts(body.get("prompt"))
     elif role in ("user", "assistant") and body.get("model") != "<synthetic>":
         parts = _texts(body.get("content"))
     else:
@@ -166,7 +169,8 @@ def claude_code_message(line: dict[str, Any]) -> Message | None:
         kind = origin.get("kind") if isinstance(origin, dict) else None
         if kind not in (None, "human", "user") or line.get("promptSource") == "system":
             return None
-        role, parts = claude_code_prompter(line), [*map(typed, parts)]
+        role = claude_code_prompter(line)
+        parts = [*map(typed, parts)]
     who = "assistant" if line.get("isSidechain") else str(role)
     return _message(who, parts, is_queued=is_queued)
 
@@ -178,7 +182,8 @@ def codex_message(line: dict[str, Any], prompter: str = "user") -> Message | Non
     versions wrote the items without a wrapper.
     """
     item = _object(line.get("payload")) or line
-    role, content = item.get("role"), item.get("content")
+    role = item.get("role")
+    content = item.get("content")
     if line.get("type") not in ("response_item", "message") or role not in ("user", "assistant"):
         return None
     if _object(line.get("metadata")).get("compaction_output"):

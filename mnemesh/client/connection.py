@@ -120,7 +120,8 @@ class SubscriptionState:
         self._consumed += 1
         more = 0
         if self._consumed * 2 >= self.credit:
-            more, self._consumed = self._consumed, 0
+            more = self._consumed
+            self._consumed = 0
         return delivery, more
 
     def refused_for(self, now: float) -> float:
@@ -408,7 +409,8 @@ class Connection:
             while not self._out:
                 await self._work.wait()
                 self._work = Event()
-            frames, self._out = self._out, []
+            frames = self._out
+            self._out = []
             self._release_senders()
             await stream.send(b"".join(frames))
 
@@ -418,7 +420,8 @@ class Connection:
         A node with many slow requests reads no pings, so only a second connection can tell it from
         a paused one.
         """
-        self._was_refused, silent = False, 0
+        self._was_refused = False
+        silent = 0
         while True:
             last_read = self._last_read
             await anyio.sleep(WATCH_S)
@@ -427,7 +430,8 @@ class Connection:
             if silent == 1:
                 self._send(encode(messages.Ping(self._next_id())))
             if silent > 1 or self._was_refused:
-                self._was_refused, silent = False, 0
+                self._was_refused = False
+                silent = 0
                 try:
                     await anyio.aclose_forcefully((await open_ready(address, self._hello)).stream)
                 except ClientError as error:
@@ -502,10 +506,12 @@ class Connection:
 
     def _fail_all(self, error: ClientError) -> None:
         """Fail all pending requests and all subscriptions."""
-        requests, self._pending = self._pending, {}
+        requests = self._pending
+        self._pending = {}
         for pending in requests.values():
             pending.settle(None, error)
-        subscriptions, self._subscriptions = self._subscriptions, {}
+        subscriptions = self._subscriptions
+        self._subscriptions = {}
         for state in subscriptions.values():
             state.fail(error)
         self._release_senders()

@@ -95,7 +95,8 @@ async def open_ready(address: NodeAddress, hello: messages.Hello) -> Link:
 async def _open(
     address: NodeAddress, hello: messages.Hello, seconds: float, *, must_be_ready: bool
 ) -> Link:
-    stream, link = None, None
+    stream = None
+    link = None
     try:
         with anyio.fail_after(seconds):
             stream, buffer = await address.connect(), FrameBuffer()

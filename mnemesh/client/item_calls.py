@@ -201,7 +201,8 @@ def _parts(items: Iterable[ItemDraft]) -> Iterator[tuple[ItemDraft, ...]]:
         more = len(item.value.encode("utf-8", "replace"))
         if part and (len(part) == messages.MAX_BATCH or size + more > PART_BYTES):
             yield tuple(part)
-            part, size = [], 0
+            part = []
+            size = 0
         part.append(item)
         size += more
     if part:

@@ -47,7 +47,9 @@ class PendingRequest(ABC):
 
     def settle(self, reply: messages.Reply | None, error: ClientError | None = None) -> None:
         """Set the reply or the error, and wake the task."""
-        self.reply, self.error, self.is_settled = reply, error, True
+        self.reply = reply
+        self.error = error
+        self.is_settled = True
         self._wake()
 
     @abstractmethod
@@ -75,7 +77,8 @@ class TrioRequest(PendingRequest):
         await trio.lowlevel.wait_task_rescheduled(self._abort)
 
     def _wake(self) -> None:
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if task is not None:
             trio.lowlevel.reschedule(task)
 

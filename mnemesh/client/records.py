@@ -24,7 +24,8 @@ def convert(value: Any, kind: Any) -> Any:
     """
     if _is_supported(kind):
         return msgspec.convert(value, kind)
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if origin is list:
         return [convert(each, arguments[0]) for each in msgspec.convert(value, list)]
     if origin is dict:

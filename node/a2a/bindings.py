@@ -52,7 +52,8 @@ class Bindings:
         self._services = services
         self._authority = authority
         self._loaded_at = formatdate(usegmt=True)
-        handler, contexts = NodeTasks(services), _Contexts()
+        handler = NodeTasks(services)
+        contexts = _Contexts()
         routes: list[BaseRoute] = []
         routes += create_jsonrpc_routes(handler, JSONRPC, contexts, enable_v0_3_compat=True)
         for prefix in (REST, f"{REST}/{{tenant}}"):

@@ -198,7 +198,8 @@ class NodeTasks(RequestHandler):
         """Yield each state of the erasure, then its certificate."""
         while task.is_open:
             await asyncio.sleep(POLL_S)
-            former, task = task, await self._run(context, skills.read, task.id)
+            former = task
+            task = await self._run(context, skills.read, task.id)
             if task.answer is not None:
                 yield types.TaskArtifactUpdateEvent(
                     task_id=task.id,
@@ -275,7 +276,8 @@ async def _page(
         given["since"] = params.status_timestamp_after.ToJsonString()
     page = await sender.call(list_tasks).run(parse(TaskListInput, given))
     tasks: list[types.Task] = []
-    size, cursor = 0, page.cursor
+    size = 0
+    cursor = page.cursor
     for row in page.rows:
         if params.include_artifacts:
             tasks.append(task_of(await skills.read_again(sender, row)))

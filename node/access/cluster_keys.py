@@ -32,7 +32,8 @@ _NOTE: Final = b"This node's keys are in its database, encrypted under the clust
 
 def cluster_key(environ: Mapping[str, str]) -> bytes | None:
     """The key that the environment gives, if any. Raises ClusterKeyError."""
-    text, name = environ.get(KEY), environ.get(KEY_FILE)
+    text = environ.get(KEY)
+    name = environ.get(KEY_FILE)
     if text and name:
         raise ClusterKeyError(f"set either {KEY} or {KEY_FILE}, not both")
     if name:
@@ -103,7 +104,8 @@ async def read_shared(workspace: Workspace, environ: Mapping[str, str]) -> Seale
 
     Raises StartRefused.
     """
-    key, dsn = cluster_key(environ), load_config(workspace.root, environ).config.database.dsn
+    key = cluster_key(environ)
+    dsn = load_config(workspace.root, environ).config.database.dsn
     if key is None or dsn is None:
         raise missing_key(has_dsn=dsn is not None)
     shared = SealedFiles(key)
@@ -161,7 +163,8 @@ def collect_keys(workspace: Workspace) -> dict[str, bytes]:
 
 def drop_local_keys(workspace: Workspace, shared: SealedFiles) -> None:
     """Delete the keys that are in the database now, or were never used; the certificate stays."""
-    folder, certificate = workspace.keys, shared.read("keys/node.crt")
+    folder = workspace.keys
+    certificate = shared.read("keys/node.crt")
     assert certificate is not None
     if (folder / MOVED).exists() and not (folder / "node.key").exists():
         return

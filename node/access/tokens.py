@@ -116,7 +116,8 @@ class TokenSecret:
     """The secret in `shared`, or in a file, which is reloaded when it changes. Thread-safe."""
 
     def __init__(self, path: Path, shared: SharedStore | None = None) -> None:
-        self._path, self._shared = path, shared
+        self._path = path
+        self._shared = shared
         self._value = b""
         self._loaded: tuple[int, int] | None = None  # inode, and mtime in nanoseconds
         self._next_check = 0.0  # monotonic seconds
@@ -140,7 +141,8 @@ class TokenSecret:
     def _reload_if_changed(self) -> None:
         present = self._stat()
         if present is None or present != self._loaded:
-            self._value, self._loaded = load_or_create_secret(self._path), present
+            self._value = load_or_create_secret(self._path)
+            self._loaded = present
 
     def _stat(self) -> tuple[int, int] | None:
         try:
@@ -204,7 +206,8 @@ def _parse_claims(payload: str) -> Claims:
         raise Unauthenticated("malformed payload") from error
     if not isinstance(raw, dict):
         raise Unauthenticated("malformed payload")
-    token_id, role = raw.get("jti"), raw.get("role")
+    token_id = raw.get("jti")
+    role = raw.get("role")
     if not isinstance(token_id, str) or not token_id:
         raise Unauthenticated("invalid id")
     if not isinstance(role, str) or role not in ROLES:
@@ -214,7 +217,8 @@ def _parse_claims(payload: str) -> Claims:
     user_id = raw.get("user_id")
     if "user_id" in raw and (not isinstance(user_id, str) or user_id_problem(user_id)):
         raise Unauthenticated("invalid user")
-    scope, all_users = _parse_scope(raw.get("scope")), raw.get("all_users") is True
+    scope = _parse_scope(raw.get("scope"))
+    all_users = raw.get("all_users") is True
     return Claims(token_id, role, scope, raw["iat"], raw["exp"], user_id, all_users)
 
 

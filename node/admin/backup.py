@@ -231,7 +231,8 @@ def read_manifest(folder: Path) -> Manifest:
 
 def read_backup(folder: Path, say: ProgressCallback) -> Manifest:
     """The manifest, after a check of every file. Blocking; raises BackupRefused naming the file."""
-    file, manifest = folder / MANIFEST, read_manifest(folder)
+    file = folder / MANIFEST
+    manifest = read_manifest(folder)
     for name, fact in manifest.files.items():
         if PurePosixPath(name).is_absolute() or ".." in PurePosixPath(name).parts:
             raise BackupRefused(f"{file}: {name} is not a path inside the backup")
@@ -318,7 +319,8 @@ async def _dump(
 
     Also returns the position in the keyring's journal. Runs in the asyncio thread.
     """
-    facts, head = await node_state.describe(tx), await ledger.head(tx)
+    facts = await node_state.describe(tx)
+    head = await ledger.head(tx)
     position = await deletion_log.position(tx, keys.keyring.key) if keys else None
     is_newer = facts.schema > migrate.schema_version()
     source = await own_part(tx, target, facts.snapshot, is_newer=is_newer)
@@ -359,7 +361,8 @@ def _files(workspace: Workspace) -> list[Path]:
 
     Hidden files are unfinished writes, and the key of the secret store.
     """
-    root, servers = workspace.root, workspace.pg.parent.glob("pg*")
+    root = workspace.root
+    servers = workspace.pg.parent.glob("pg*")
     # `hot` and `cold` have search indexes.
     made = {workspace.hot, workspace.cold, workspace.ledger, workspace.daemon, *servers}
     # A restored spool would bring back turns that were stored and forgotten since.
@@ -391,7 +394,8 @@ def _measure(folder: Path, say: ProgressCallback) -> dict[str, FileChecksum]:
 
 
 def _checksum(file: Path, say: ProgressCallback) -> FileChecksum:
-    digest, size = hashlib.sha256(), 0
+    digest = hashlib.sha256()
+    size = 0
     with file.open("rb") as opened:
         while chunk := opened.read(CHUNK):
             digest.update(chunk)

@@ -41,7 +41,8 @@ _TAG_LABEL: Final = b"mnemesh/backup/user-tags/v1"
 
 async def check_setting(workspace: Workspace, config: Config, db: Database) -> Path | None:
     """The path of the keyring, which may not exist yet. Raises KeyringRefused."""
-    path, is_bound = config.backup.keyring_path, await db.read(binding.bound) is not None
+    path = config.backup.keyring_path
+    is_bound = await db.read(binding.bound) is not None
     if is_bound and config.backup.keyring is None:
         raise KeyringRefused(
             f"this node has a keyring of backups: name it in backup.keyring; {_GIVE_UP}"
@@ -75,7 +76,8 @@ async def adopt(workspace: Workspace, db: Database, keys: KeyStore, path: Path) 
     """Make the keyring the database's; returns whether it had to be created."""
     is_new = not _exists(path)
     if is_new:
-        mark, last = workspace.backed_up, None
+        mark = workspace.backed_up
+        last = None
         if mark.exists():
             last = datetime.fromtimestamp(mark.stat().st_mtime, UTC)
         node_id = keys.node().node_id.hex()
@@ -117,7 +119,8 @@ async def open_for_node(
 
 async def upkeep(services: Services) -> None:
     """Check the file, destroy released keys, note a new token secret, and drop old entries."""
-    keyring, config = services.erasure.keyring, services.reloader.current
+    keyring = services.erasure.keyring
+    config = services.reloader.current
     if keyring is None:
         return
     await trio.to_thread.run_sync(keyring.check_writable)

@@ -150,7 +150,8 @@ async def check_restore(db: Database, folder: Path) -> RestoreState:
 
 
 async def _restore_state(tx: Tx, copied: int, leaf: bytes) -> RestoreState:
-    head, last = await ledger.head(tx), await ledger.entry(tx, copied)
+    head = await ledger.head(tx)
+    last = await ledger.entry(tx, copied)
     unknown = await node_state.get(tx, node_state.UNKNOWN_DELETIONS)
     until = await node_state.get(tx, node_state.KNOWN_UNTIL)
     return RestoreState(
@@ -344,10 +345,12 @@ async def _caught_up(tx: Tx, *, has_peers: bool) -> None:
 
 async def _fetch_ledger(services: Services, stop: trio.Event) -> bool:
     """Get the lost end of the ledger from the peers that keep it; False when `stop` comes first."""
-    ctx, members = services.erasure, services.mesh.members
+    ctx = services.erasure
+    members = services.mesh.members
     keepers = ledger_copies.keepers(services.access.current, services.local.node_id)
     asked: set[NodeId] = set()
-    size, deadline = -1, 0.0
+    size = -1
+    deadline = 0.0
     while ctx.answered is not None and (awaited := keepers - ctx.answered):
         for peer in awaited - asked:
             if (channel := members.channel(peer)) is None:
@@ -435,7 +438,9 @@ async def _mark(
     is_logged: bool = False,
 ) -> Restored:
     """Prepare the first start. `is_logged`: the workspace has logged what the database lacks."""
-    knows, to_repeat, has_new_secret = is_logged, 0, False
+    knows = is_logged
+    to_repeat = 0
+    has_new_secret = False
     if keyring is not None:
         position = await db.read(binding.position, keyring)
         knows = knows or (position is not None and position >= keyring.pruned_to())

@@ -92,7 +92,8 @@ class Connections:
         self, services: Services, settings: PortSettings, session: Callable[..., AgentSession]
     ) -> None:
         self._services = services
-        self._authority, self._session = services.authority, session
+        self._authority = services.authority
+        self._session = session
         self._settings = settings
         self._open: dict[trio.CancelScope, AgentSession | None] = {}
         """The session for each connection's cancel scope, oldest first; None during TLS setup."""

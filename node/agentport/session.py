@@ -189,7 +189,8 @@ class AgentSession:
         self, agent: AgentProfile, given: messages.ForUsers
     ) -> tuple[AgentProfile | MnemeshError, messages.NumberedRequest]:
         """The request in an envelope, and the agent that acts for its users, or why it cannot."""
-        request, users = read_request(given.request), given.users
+        request = read_request(given.request)
+        users = given.users
         if isinstance(
             request,
             messages.Hello | messages.Cancel | messages.ForUsers | messages.Timed | messages.Credit,
@@ -255,7 +256,8 @@ class AgentSession:
         own = self._agent()
         group: RememberGroup | None = None
         for body in frames:
-            agent, request = own, read_request(body)
+            agent = own
+            request = read_request(body)
             seen = None
             if isinstance(request, messages.Timed):
                 seen = request.seen
@@ -511,6 +513,7 @@ def _joined(frames: Sequence[bytes]) -> Iterator[bytes]:
         size += len(frame)
         if size >= WRITE_BYTES:
             yield b"".join(piece)
-            piece, size = [], 0
+            piece = []
+            size = 0
     if piece:
         yield b"".join(piece)

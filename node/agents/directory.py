@@ -91,7 +91,8 @@ class AgentDirectory:
             self._unlist(agent_id)
         for agent in listed.values():
             self.put(agent)
-        self._moved, self._erased = moved, erased
+        self._moved = moved
+        self._erased = erased
 
     def remove(self, agent_id: AgentId) -> None:
         """Remove an agent and archive its identity files, in which a person describes it.
@@ -102,7 +103,8 @@ class AgentDirectory:
         self._unlist(agent_id)
 
     def _move_files(self, agent_id: AgentId) -> None:
-        agent, own = self._by_id.get(agent_id), self.own
+        agent = self._by_id.get(agent_id)
+        own = self.own
         if agent is not None:
             is_own = own is not None and own.id == agent_id
             with self._moving:
@@ -255,7 +257,8 @@ class AgentDirectory:
 
     def author(self, agent_id: AgentId) -> str:
         """An agent as people read it: `ann`, or `ann on laptop` for an agent of another node."""
-        name, node = self.display_name(agent_id) or id_text(agent_id)[:8], self.node_name(agent_id)
+        name = self.display_name(agent_id) or id_text(agent_id)[:8]
+        node = self.node_name(agent_id)
         return name if node is None else f"{name} on {node}"
 
     def viewer(self, agent: AgentProfile) -> Viewer:

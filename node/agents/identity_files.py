@@ -82,7 +82,8 @@ def identity_folder(workspace: Workspace, agent: AgentProfile, *, is_own: bool) 
 
 def archive_identity(workspace: Workspace, agent: AgentProfile, *, is_own: bool) -> None:
     """Move a removed agent's files to a folder named after its id. Idempotent."""
-    folder, target = workspace.root, workspace.agents / id_text(agent.id)
+    folder = workspace.root
+    target = workspace.agents / id_text(agent.id)
     while target.exists():
         target = target.with_name(f"{target.name}.old")
     if not is_own:

@@ -97,7 +97,8 @@ class AgentInterests:
 
         Unless `anew`, agents with unchanged settings keep the vector of the previous call.
         """
-        agents, known = list(self._agents.all()), self._delivered
+        agents = list(self._agents.all())
+        known = self._delivered
         asked = [one for one in agents if anew or known.get(one.id, (None,))[0] != one]
         found = await self._db.read(self._agent_vectors, asked, None)
         fresh = {one.id: (one, found.get(one.id)) for one in asked}

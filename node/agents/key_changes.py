@@ -86,7 +86,8 @@ async def rotate_project_key(
     node = mesh.replica.node
     async with mesh.replica.access.signing:
         project = projects.resolve(name)
-        first, old = projects.signing_key(project), project.held_key(node.keys)
+        first = projects.signing_key(project)
+        old = project.held_key(node.keys)
         assert old is not None
         last = project.chain.last  # its holders may not all have proved the key yet
         holders = {
@@ -107,7 +108,8 @@ async def rotate_project_key(
         if not allow_outdated:
             effect = "stay in the mesh, but also accept the old key until they are upgraded"
             check_outdated(mesh, mesh.links.roster.without_record(project), effect)
-        new, scope = Ed25519PrivateKey.generate(), Scope(ScopeKind.PROJECT, project.project_id)
+        new = Ed25519PrivateKey.generate()
+        scope = Scope(ScopeKind.PROJECT, project.project_id)
         row = await mesh.replica.db.read(scopes.by_handle, scope.kind, node.handle(scope))
         rotation = Rotation(
             subject=project.project_id,
@@ -142,7 +144,8 @@ async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyCh
 
     Raises OutdatedMembers, and Conflict while peers still expect documents under the old key.
     """
-    node, roster = mesh.replica.node, mesh.links.roster
+    node = mesh.replica.node
+    roster = mesh.links.roster
     async with mesh.replica.access.signing:
         if len(node.keys.former_erasure_keys()) >= peer_keys.MAX_CHANGES:
             raise Conflict(f"a node's keys can be rotated at most {peer_keys.MAX_CHANGES} times")
@@ -156,7 +159,8 @@ async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyCh
             outdated = [each for project in projects for each in roster.without_record(project)]
             effect = "stay linked, but also accept the old node key until they are upgraded"
             check_outdated(mesh, outdated, effect)
-        old, new = roster.rotated_key or node.identity.private_key, Ed25519PrivateKey.generate()
+        old = roster.rotated_key or node.identity.private_key
+        new = Ed25519PrivateKey.generate()
         chain = roster.chain_of(node.node_id) or KeyChain(public_bytes(old))
         if chain.current != public_bytes(old):
             raise Conflict("this node's key was already replaced by one that it does not have")
@@ -182,7 +186,8 @@ async def _has_documents_under_way(tx: Tx) -> bool:
 
 
 async def _check_linked(mesh: GossipContext, node_id: NodeId, remedy: str) -> None:
-    channel, label = await mesh.members.connect(node_id), mesh.links.roster.label(node_id)
+    channel = await mesh.members.connect(node_id)
+    label = mesh.links.roster.label(node_id)
     if channel is None:
         raise Conflict(f"{label} is not connected, so it cannot receive the key; {remedy}")
     if not shares_roster(channel.own, channel.hello):

@@ -90,7 +90,8 @@ class Tickets:
 
     async def issue(self, name: str, ttl_s: int, uses: int) -> tuple[IssuedTicket, Ticket]:
         """A ticket to a project. Raises NotFound, NotListening, and Forbidden without its key."""
-        mesh, project = self._mesh, self._projects.resolve(name)
+        mesh = self._mesh
+        project = self._projects.resolve(name)
         self._projects.signing_key(project)
         addresses = own_addresses(mesh.replica.settings, mesh.links.bound)
         if mesh.replica.settings.listen is None or not addresses:
@@ -98,7 +99,8 @@ class Tickets:
                 "this node does not listen for peers, so nobody could reach it with a ticket; add "
                 "`--listen 0.0.0.0:3851` to `mnemesh invite`, or set gossip.listen in agent.yaml"
             )
-        now, secret = mesh.replica.node.wall(), mesh.replica.node.random_bytes(16)
+        now = mesh.replica.node.wall()
+        secret = mesh.replica.node.random_bytes(16)
         expires_at = now + timedelta(seconds=ttl_s)
         issued = IssuedTicket(_digest(secret), project.project_id, expires_at, uses)
         for old in await self.all():
@@ -123,7 +125,8 @@ class Tickets:
 
     async def answer(self, request: Check | Redeem) -> Reply:
         """Answer a node that presents a ticket; it has proved the key of its certificate."""
-        mesh, digest = self._mesh, _digest(request.secret)
+        mesh = self._mesh
+        digest = _digest(request.secret)
         caller = request.node if isinstance(request, Check) else node_id_of(request.certificate)
         async with self._change:
             issued = await self._find(ticket_id_of(request.secret))
@@ -166,7 +169,8 @@ class Tickets:
         Raises NoContact, TicketRefused, and Conflict before the ticket is used if this node cannot
         join the project's mesh.
         """
-        mesh, identity = self._mesh, self._mesh.replica.node.identity
+        mesh = self._mesh
+        identity = self._mesh.replica.node.identity
         offer = await check_ticket(ticket, identity.node_id)
         if offer.mesh_id != mesh.replica.node.mesh_id:
             if mesh.replica.access.current.projects:

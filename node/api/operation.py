@@ -440,7 +440,8 @@ class Call(msgspec.Struct, frozen=True):
     def _admitted(self, agent: AgentProfile) -> AgentProfile:
         """The agent's profile, limited to the call's users and to the credential's project."""
         authorize(self.credential, self.operation, AccessTarget(agent.id, agent.project_id))
-        agent, bound = self._with_users(agent), self.credential.bound
+        agent = self._with_users(agent)
+        bound = self.credential.bound
         if bound is None or bound.project_id is None:
             return agent
         return replace(agent, confined=True)

@@ -94,7 +94,8 @@ async def run(
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve a listening socket until cancelled."""
-    network, port = services.reloader.current.network, listener.getsockname()[1]
+    network = services.reloader.current.network
+    port = listener.getsockname()[1]
     own = partial(Application, services, services.authority)
     application = (make_application or own)(port)
     config = uvicorn.Config(

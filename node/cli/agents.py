@@ -281,7 +281,8 @@ def _memory_lines(file: Path, lines: Iterable[str]) -> Iterator[str]:
     Raises Failure for a truncated file, since the old home node deletes the only copy of some
     memories once the agent is adopted.
     """
-    count, last = 0, ""
+    count = 0
+    last = ""
     with suppress(UnicodeError):  # UTF-16 that ends in the middle of a character
         for line in filter(str.strip, lines):
             if last:
@@ -300,7 +301,8 @@ def _batches(file: Path, lines: Iterable[str]) -> Iterator[list[Any]]:
         size += len(line.encode("utf-8", "replace"))
         if batch and (len(batch) == BATCH_LINES or size > BATCH_BYTES):
             yield batch
-            batch, size = [], len(line)
+            batch = []
+            size = len(line)
         try:
             batch.append(parse_json(line.encode().decode()))  # encoding rejects damaged text
         except ValueError as error:

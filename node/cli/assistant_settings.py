@@ -84,12 +84,14 @@ class HookSettings:
 
     def remove(self) -> bool:
         """Remove the hooks of mnemesh, and what is empty without them; returns if it had any."""
-        events, found = self._content.get("hooks", {}), False
+        events = self._content.get("hooks", {})
+        found = False
         for event, groups in list(events.items()):
             for group in list(groups):
                 if not any(map(_is_ours, _entries(group))):
                     continue
-                found, group["hooks"] = True, [one for one in group["hooks"] if not _is_ours(one)]
+                found = True
+                group["hooks"] = [one for one in group["hooks"] if not _is_ours(one)]
                 if not group["hooks"]:
                     groups.remove(group)
                 if not groups:
@@ -128,11 +130,13 @@ class ServerSettings:
         user = Path(os.environ.get("CLAUDE_CONFIG_DIR") or Path.home()) / ".claude.json"
         keys: tuple[str, ...] = ("mcpServers",)
         if harness == "codex":
-            file, keys = folder / "config.toml", ("mcp_servers",)
+            file = folder / "config.toml"
+            keys = ("mcp_servers",)
         elif folder.resolve() == default_settings(harness).parent.resolve():
             file = user
         elif folder.name == ".claude" and hooks.name == "settings.local.json":
-            file, keys = user, ("projects", str(folder.resolve().parent), *keys)
+            file = user
+            keys = ("projects", str(folder.resolve().parent), *keys)
         else:
             file = (folder.parent if folder.name == ".claude" else folder) / ".mcp.json"
         table = content = _read(file)

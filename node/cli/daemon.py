@@ -306,7 +306,8 @@ def up(
     from node.readers.workspace import BesideWorkspace, ReaderWorkspace
     from node.serving.start import run_node
 
-    root, again = workspace.root, None if standby or reader else _options_for_hooks()
+    root = workspace.root
+    again = None if standby or reader else _options_for_hooks()
 
     def announce(line: str) -> None:
         with suppress(OSError):  # the disk of the output may be full
@@ -318,14 +319,17 @@ def up(
         if background == "detached" and line.startswith(READY):
             _leave_terminal(workspace)
 
-    role, parent = Role.STANDBY if standby else Role.ACTIVE, None
+    role = Role.STANDBY if standby else Role.ACTIVE
+    parent = None
     if reader:
-        role, workspace = Role.READER, ReaderWorkspace(workspace.root)
+        role = Role.READER
+        workspace = ReaderWorkspace(workspace.root)
     if beside is not None:
         from node.readers.reader import Parent
 
         os.environ.pop("NOTIFY_SOCKET", None)  # the service manager knows only the node
-        role, workspace = Role.READER, BesideWorkspace(workspace.root, beside)
+        role = Role.READER
+        workspace = BesideWorkspace(workspace.root, beside)
         parent = Parent.on_standard_input()
     console = None if background or parent else sys.stderr
     try:

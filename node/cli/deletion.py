@@ -157,8 +157,11 @@ def _certify(node: Node, request: dict[str, Any], as_json: bool) -> tuple[int, d
 
 
 def _remove(node: Node, command: str, past_tense: str, given: dict[str, Any]) -> None:
-    ids, like = given.pop("ids"), given.pop("like")
-    dry_run, yes, as_json = given.pop("dry_run"), given.pop("yes"), given.pop("as_json")
+    ids = given.pop("ids")
+    like = given.pop("like")
+    dry_run = given.pop("dry_run")
+    yes = given.pop("yes")
+    as_json = given.pop("as_json")
     body = {"agent_id": given.pop("agent"), "reason": given.pop("reason")}
     filters = given_filters(given)
     if [bool(ids), like is not None, bool(filters)].count(True) != 1:

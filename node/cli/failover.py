@@ -64,7 +64,8 @@ class FailoverTransport(httpx.BaseTransport):
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         path = str(request.url).removeprefix(self._urls[0])
-        deadline, effect = None, ""
+        deadline = None
+        effect = ""
         sent = restarts = 0
         while True:
             started = time.monotonic()

@@ -39,7 +39,8 @@ def check_hooks(workspace: Workspace) -> Iterator[CheckResult]:
 
 
 def _check(harness: str, settings: HookSettings, workspace: Workspace) -> CheckResult | None:
-    programs, file = settings.programs(), settings.file
+    programs = settings.programs()
+    file = settings.file
     program = next(iter(programs.values()), [])
     given = dict(each.partition("=")[::2] for each in program)
     if not program or Path(given.get("--path", "")).resolve() != workspace.root.resolve():

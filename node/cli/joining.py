@@ -267,7 +267,8 @@ def _when_linked(
     workspace: Workspace, project: str, inviter_id: str | None, seconds: float = LINK_S
 ) -> Node:
     """Wait until the node has heard from a member and has left the quarantine of a newcomer."""
-    deadline, is_linked = time.monotonic() + seconds, False
+    deadline = time.monotonic() + seconds
+    is_linked = False
     while time.monotonic() < deadline:
         try:
             node = open_node(str(workspace.root), None, None)

@@ -175,7 +175,8 @@ def backup(folder: Path, path: str | None, plain: bool, rotate: bool, as_json: b
     from node.runtime.app import wall
     from storage.identity.keyring import MOVED
 
-    workspace, now = existing_workspace(path), wall()
+    workspace = existing_workspace(path)
+    now = wall()
     config = read_config(workspace)
     place = _rotation(workspace, config, folder, now) if rotate else nullcontext(folder)
     with place as folder, _progress_line() as say:

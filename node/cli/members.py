@@ -56,7 +56,8 @@ def call_despite_outdated(node: Node, method: Method[...], *, yes: bool, **field
 
 def label(member: Mapping[str, Any]) -> str:
     """A member's name and the start of its id, or the whole id."""
-    name, node_id = member.get("name"), str(member["node_id"])
+    name = member.get("name")
+    node_id = str(member["node_id"])
     return f"{name} ({node_id[:ID_PREFIX]})" if name else node_id
 
 

@@ -223,7 +223,8 @@ def list_memories(
     if as_json:
         print_json(page)
         return
-    heads, rows = MEMORY_HEADS, memory_rows(page["memories"])
+    heads = MEMORY_HEADS
+    rows = memory_rows(page["memories"])
     if any("user_id" in each for each in page["memories"]):
         pairs = zip(rows, page["memories"], strict=True)
         rows = [(*row[:-1], each.get("user_id"), row[-1]) for row, each in pairs]

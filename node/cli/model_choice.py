@@ -133,7 +133,8 @@ def _configure(workspace: Workspace, chosen: ChosenModel) -> None:
     from node.config.model_keys import ModelKeys
 
     config = read_config(workspace)
-    keys, present = ModelKeys.of(chosen.argument), config.embedding
+    keys = ModelKeys.of(chosen.argument)
+    present = config.embedding
     folder = present.model and os.path.realpath(os.path.expanduser(present.model))  # noqa: PTH111
     if keys.provider == present.provider and (
         chosen.folder is None or keys.model == present.model or str(chosen.folder) == folder

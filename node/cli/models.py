@@ -101,7 +101,8 @@ def use_model(
         Api.use_model, model=name, query_prefix=query_prefix, document_prefix=document_prefix
     )
     if state["switch"]:
-        wanted, members = state["switch"]["model"], node.call(Api.members)["members"]
+        wanted = state["switch"]["model"]
+        members = node.call(Api.members)["members"]
         warn_of_members(sum(each.get("model") not in (wanted, wanted[:64]) for each in members))
     if wait and state["switch"]:
         state = _follow(partial(await_ready, path, url, token, RESTART_S), state["switch"])
@@ -139,7 +140,8 @@ def _follow(connect: Callable[[], Node], switch: dict[str, Any]) -> dict[str, An
     """Show the progress of a switch until it has ended; returns the node's last answer."""
     from node.cli.progress import shown_progress
 
-    wanted, node = switch["model"], connect()
+    wanted = switch["model"]
+    node = connect()
     with shown_progress("embedding", lambda: switch["total"], switch["done"]) as advance:
         while True:
             time.sleep(POLL_S)
@@ -180,7 +182,8 @@ def cancel_switch(as_json: bool, path: str | None, url: str | None, token: str |
     if as_json:
         print_json(answer)
     elif answer["cancelled"] and answer["model"]:
-        kept, other = label_of(answer["model"]), label_of(answer["cancelled"])
+        kept = label_of(answer["model"])
+        other = label_of(answer["cancelled"])
         click.echo(f"cancelled the switch to {other}; the node keeps {kept}")
     else:
         click.echo("no switch is running")
@@ -211,7 +214,8 @@ def get_model(name: str, reranker: bool, path: str | None, as_json: bool) -> Non
         chosen = choose_model(workspace, name, may_be_folder=False)
         if chosen.folder is None:
             raise click.UsageError("the bundled model needs no download")
-        folder, model_id = chosen.folder, chosen.model_id
+        folder = chosen.folder
+        model_id = chosen.model_id
         command = with_path(f"mnemesh model use {shlex.quote(chosen.argument)}", workspace)
         advice = f"run `{command}`."
     if as_json:

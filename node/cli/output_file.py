@@ -96,12 +96,15 @@ class LineFile:
 
     def __init__(self, file: IO[bytes], read: Callable[[bytes], None] | None = None) -> None:
         self._file = file
-        self.count, self.last = 0, b""
+        self.count = 0
+        self.last = b""
         end = 0
         for line in file:
             if not line.endswith(b"\n"):  # the interrupted write
                 break
-            self.count, self.last, end = self.count + 1, line, end + len(line)
+            self.count = self.count + 1
+            self.last = line
+            end = end + len(line)
             if read is not None:
                 read(line)
         file.seek(end)

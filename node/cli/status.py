@@ -131,7 +131,9 @@ def _erased_bytes(left: dict[str, Any] | None) -> list[tuple[str, str]]:
 def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
     from rich.filesize import decimal as size
 
-    mesh, hot, disk = answer["mesh"], answer["hot"], answer["disk"]
+    mesh = answer["mesh"]
+    hot = answer["hot"]
+    disk = answer["disk"]
     memories = f"{answer['resident']:,} resident in RAM (limit {answer['ceiling']:,})"
     if answer["cold"]:
         memories += "; older ones are only in the database"

@@ -40,7 +40,8 @@ def allow_all_characters() -> None:
 
 def json_text(text: str) -> str:
     """JSON for standard output, with control and unencodable characters escaped."""
-    shown, all_known = escaped(text), codecs.lookup(sys.stdout.encoding or "utf-8").name == "utf-8"
+    shown = escaped(text)
+    all_known = codecs.lookup(sys.stdout.encoding or "utf-8").name == "utf-8"
     if shown.isascii() or (all_known and shown.isprintable()):
         return shown
     return "".join(
@@ -185,7 +186,8 @@ def created(memory: Mapping[str, Any]) -> str:
 
 def writer(memory: Mapping[str, Any]) -> str:
     """The name of a memory's agent; for another node's agent, also the name of that node."""
-    name, label = memory["agent"], str(memory["agent_id"])
+    name = memory["agent"]
+    label = str(memory["agent_id"])
     if node := memory.get("node"):
         return f"{name or label[:8]} on {node}"
     return label if name in (None, label) else f"{name} ({label[:8]})"

@@ -46,7 +46,8 @@ class ModelKeys(msgspec.Struct, frozen=True):
 
     def write(self, file: Path, section: EmbeddingSection) -> None:
         """Set these keys in agent.yaml, which has `section`. Raises Conflict."""
-        file, changes = file.resolve(), self._changes(section)
+        file = file.resolve()
+        changes = self._changes(section)
         if not changes:
             return
         content = with_keys(file, "embedding", changes)

@@ -123,7 +123,8 @@ def flatten(config: Config) -> dict[str, object]:
 
 def make_plan(old: Config, new: Config) -> ReloadPlan:
     """Compare two valid configurations. No IO."""
-    before, after = flatten(old), flatten(new)
+    before = flatten(old)
+    after = flatten(new)
     changes = [
         Change(key, before.get(key), after.get(key))
         for key in sorted(before.keys() | after.keys())

@@ -34,8 +34,10 @@ class Reloads:
         rows_due: Callable[[], Awaitable[tuple[RowsDue, ...]]],
     ) -> None:
         self._rows_due = rows_due
-        self._reloader, self._lifecycle = reloader, lifecycle
-        self._metrics, self._wall = metrics.reload, wall
+        self._reloader = reloader
+        self._lifecycle = lifecycle
+        self._metrics = metrics.reload
+        self._wall = wall
         self.last: tuple[datetime, ReloadResult] | None = None
         """Time and result of the last reload since the start."""
         self.roster_due = trio.Event()

@@ -108,7 +108,8 @@ class SecretStore:
             self._write(known)
 
     def _open(self, cipher: ChaCha20Poly1305, name: str, entry: Secret) -> bytes:
-        nonce, sealed = entry.ciphertext[:NONCE_BYTES], entry.ciphertext[NONCE_BYTES:]
+        nonce = entry.ciphertext[:NONCE_BYTES]
+        sealed = entry.ciphertext[NONCE_BYTES:]
         try:
             return cipher.decrypt(nonce, sealed, name.encode())
         except (InvalidTag, ValueError):

@@ -407,7 +407,8 @@ class RosterEntry(Section):
         named = isinstance(group, str) and 0 < len(group) <= 128
         if not known or (policy == "group" and not named) or not (group is None or named):
             warnings_of(info).append("agents.roster: malformed read policy; using isolated")
-            policy, group = "isolated", None
+            policy = "isolated"
+            group = None
         return entry | {
             "read_policy": ReadPolicy(policy),
             "policy_group": group if policy == "group" else None,

@@ -102,7 +102,8 @@ def stray_character(text: str, error: yaml.MarkedYAMLError | None = None) -> str
 
     Such characters are harmless within a value or a comment, unless the `error` is at one.
     """
-    plain, values = _INVISIBLE.sub(" ", text), set[int]()
+    plain = _INVISIBLE.sub(" ", text)
+    values = set[int]()
     if plain == text:
         return None
     with suppress(yaml.YAMLError):  # the values before another fault still count
@@ -115,9 +116,11 @@ def stray_character(text: str, error: yaml.MarkedYAMLError | None = None) -> str
         values.update(range(*comment.span()))
     mark = error and error.problem_mark
     for found in _INVISIBLE.finditer(text):
-        at, code = found.start(), f"U+{ord(found[0]):04X}"
+        at = found.start()
+        code = f"U+{ord(found[0]):04X}"
         if found["control"] or at not in values or (mark and mark.index == at):
-            line, column = text.count("\n", 0, at) + 1, at - text.rfind("\n", 0, at)
+            line = text.count("\n", 0, at) + 1
+            column = at - text.rfind("\n", 0, at)
             name = unicodedata.name(found[0], "tab" if found[0] == "\t" else "control character")
             return (
                 f"line {line}, column {column}: remove the {name.lower()} ({code}), or use spaces"
@@ -141,7 +144,8 @@ def line_of(path: Path, key: str) -> int | None:
             break
         if not pairs:
             break
-        line, node = pairs[0][0].start_mark.line + 1, pairs[0][1]
+        line = pairs[0][0].start_mark.line + 1
+        node = pairs[0][1]
     return line
 
 
@@ -159,7 +163,8 @@ class _Loader(yaml.SafeLoader):
                 found = [pair for pair in root.value if pair[0].value == section]
                 if all(isinstance(body, MappingNode) for _, body in found):
                     for repeated in found[1:]:
-                        first, given = found[0][1], [key.value for key, _ in repeated[1].value]
+                        first = found[0][1]
+                        given = [key.value for key, _ in repeated[1].value]
                         kept = [
                             (key, value)
                             for key, value in first.value

@@ -94,10 +94,12 @@ async def calibrate(embedder: Embedder) -> Calibration:
     texts = await embedder.embed([text for text, _, _ in lines])
     questions = await for_queries(embedder).embed([*asked.values()])
     subjects = texts.reshape(len(paragraphs), -1, embedder.dimension)
-    cosines, answers = questions @ texts.T, [*asked]
+    cosines = questions @ texts.T
+    answers = [*asked]
     subject_of = np.arange(len(texts)) // subjects.shape[1]
     unrelated = cosines[subject_of[answers, np.newaxis] != subject_of]
-    noise, spread = float(unrelated.mean()), max(float(unrelated.std()), 1e-9)
+    noise = float(unrelated.mean())
+    spread = max(float(unrelated.std()), 1e-9)
     # How many standard deviations of unrelated texts lie between those and the answers.
     strength = (float(cosines[np.arange(len(answers)), answers].mean()) - noise) / spread
     # A weak model's answers overlap with unrelated texts; its floor keeps the answers.

@@ -131,7 +131,8 @@ def label_of(model_id: str) -> str:
 
 def how_to_match(own: str, other: str) -> str:
     """What makes a node with the model id `own` and a peer with `other` use the same model."""
-    here, there = name_of(other), name_of(own)
+    here = name_of(other)
+    there = name_of(own)
     if here is None:
         advice = (
             "get that node's model and run `mnemesh model use FOLDER` here (for a remote model, "

@@ -117,7 +117,8 @@ async def embed_each(
     try:
         rows = await embedder.embed(list(texts.values()))
     except TextsRefused as error:
-        rows, reasons = error.vectors, error.reasons
+        rows = error.vectors
+        reasons = error.reasons
     return (
         {key: rows[at] for at, key in enumerate(texts) if at not in reasons},
         {key: InvalidInput(reasons[at]) for at, key in enumerate(texts) if at in reasons},
@@ -174,7 +175,8 @@ def batches(texts: Sequence[str], size: int) -> Iterator[list[str]]:
     for text in texts:
         if batch and (len(batch) == size or characters + len(text) > BATCH_CHARACTERS):
             yield batch
-            batch, characters = [], 0
+            batch = []
+            characters = 0
         batch.append(text)
         characters += len(text)
     if batch:
@@ -345,7 +347,8 @@ def load_bundled(*, batch_size: int = 64, folder: Path | None = None) -> Bundled
 
 @cache  # all embedders of a process share one copy
 def _read_model(folder: Path) -> tuple[Vectors, Tokenizer, str]:
-    weights, tokenizer_file = folder / _WEIGHTS, folder / _TOKENIZER
+    weights = folder / _WEIGHTS
+    tokenizer_file = folder / _TOKENIZER
     for path in (weights, tokenizer_file):
         if not path.is_file():
             raise StartRefused(f"embedding: {path} is missing; install wordllama==0.3.9")

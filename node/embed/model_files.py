@@ -177,7 +177,8 @@ def _not_downloaded(name: str, error: BaseException, hub: str | None) -> Unavail
     causes = [error]
     while (cause := causes[-1].__cause__) is not None:
         causes.append(cause)
-    host, last = _host(hub), causes[-1]
+    host = _host(hub)
+    last = causes[-1]
     answer = next((each.response for each in causes if isinstance(each, HfHubHTTPError)), None)
     if isinstance(error, OSError) and error.errno is not None and not _is_network(error):
         return Unavailable(f"{name} was not downloaded: it cannot be saved ({error.strerror})")

@@ -136,7 +136,8 @@ class OnnxModel:
         """Every supported input, padded on the right."""
         shape = (len(encodings), max(map(len, encodings)))
         ids = np.full(shape, self._pad_id, np.int64)
-        mask, types = np.zeros(shape, np.int64), np.zeros(shape, np.int64)
+        mask = np.zeros(shape, np.int64)
+        types = np.zeros(shape, np.int64)
         for row, each in enumerate(encodings):
             ids[row, : len(each)] = each.ids
             types[row, : len(each)] = each.type_ids

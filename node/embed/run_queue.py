@@ -58,7 +58,8 @@ class RunQueue:
 
     async def _lead(self, first: _Call) -> None:
         self._waiting.remove(first)
-        calls, texts = [first], list(first.texts)
+        calls = [first]
+        texts = list(first.texts)
         while self._waiting and self._fits(texts + self._waiting[0].texts):
             calls.append(self._waiting.pop(0))
             calls[-1].queued.cancel()

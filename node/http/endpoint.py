@@ -70,7 +70,8 @@ class InFlightRequests:
         """Count a request. Raises TooManyConnections."""
         if credential.claims is None or credential.is_admin:
             return
-        most, actor = self._most(), credential.actor
+        most = self._most()
+        actor = credential.actor
         if self._requests[actor] >= most // 2:
             raise TooManyConnections("this token has reached its limit of half of all connections")
         if self._requests.total() >= most - RESERVED:
@@ -160,7 +161,8 @@ def _content_length(request: Request, default: int) -> int:
 
 
 async def _answer(route: ServedRoute, call: Call, request: Request) -> Response:
-    services, operation = call.services, call.operation
+    services = call.services
+    operation = call.operation
     if route.has_body:
         _refuse_query(request)
     elif route.method == "POST":
@@ -243,11 +245,13 @@ def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
     Raises BodyTooLarge for more than MAX_LINES or MAX_IMPORT_ELEMENTS.
     """
     lines: dict[int, bytes] = {}
-    number, start = 1, 0
+    number = 1
+    start = 0
     for line in re.finditer(rb"\S.*", raw):
         if len(lines) == MAX_LINES:
             raise BodyTooLarge(f"the body exceeds {MAX_LINES} lines")
-        number, start = number + raw.count(b"\n", start, line.start()), line.end()
+        number = number + raw.count(b"\n", start, line.start())
+        start = line.end()
         lines[number] = line[0]
     _check_elements(lines.values(), MAX_IMPORT_ELEMENTS)
     found: dict[int, dict[str, Any] | InvalidInput] = {}

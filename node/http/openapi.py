@@ -204,7 +204,8 @@ def page(schema: dict[str, Any]) -> str:
                 f"<td>{html.escape(described['summary'])}</td>"
                 f"<td>{html.escape(described['x-need'])}</td></tr>"
             )
-    anchors, sections = [], []
+    anchors = []
+    sections = []
     for tag in schema["tags"]:
         name = html.escape(tag["name"])
         anchor = name.lower().replace(" ", "-")

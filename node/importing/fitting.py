@@ -46,7 +46,8 @@ def fitted(text: str, headings: str, limit: int) -> list[str]:
     room = max(limit - tokens(headings), limit // 3, 1)
     if tokens(text) <= room:
         return [text]
-    parts, used = [""], 0
+    parts = [""]
+    used = 0
     for unit in _units(text):
         frame = min(tokens(unit.head + unit.foot), room * 2 // 3)
         for each in _cut(unit.text, room - frame, _CUTS):
@@ -78,7 +79,8 @@ def _units(text: str) -> Iterator[_Unit]:
             yield from (_Unit(paragraph), _Unit(head))
             paragraph = ""
         else:
-            paragraph, head = paragraph + line, ""
+            paragraph = paragraph + line
+            head = ""
             if not line.strip():
                 yield _Unit(paragraph)
                 paragraph = ""

@@ -44,7 +44,8 @@ class Origin:
 
     @classmethod
     def of(cls, file: Path) -> Origin:
-        resolved, home = file.resolve(), Path.home().resolve()
+        resolved = file.resolve()
+        home = Path.home().resolve()
         inside = resolved.is_relative_to(home)
         path = PurePosixPath(
             readable(str("~" / resolved.relative_to(home) if inside else resolved))
@@ -105,7 +106,8 @@ def _level(path: str) -> str:
 def _with_trail(text: str, trail: str) -> str:
     if not trail:
         return label(text)
-    room, raw = MAX_LABEL - len(trail) - 1, text.encode()
+    room = MAX_LABEL - len(trail) - 1
+    raw = text.encode()
     if len(raw) > room:
         text = f"{raw[: room - 18].decode(errors='ignore')}#~{hashlib.sha256(raw).hexdigest()[:16]}"
     return f"{text}@{trail}"

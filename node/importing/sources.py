@@ -149,7 +149,8 @@ class _Reading:
                 yield entry
 
     def folder(self, source: Path, inside: str = "") -> Iterator[Entry]:
-        root, folder = source.resolve(), source / inside
+        root = source.resolve()
+        folder = source / inside
         if not os.access(folder, os.R_OK | os.X_OK):
             yield ImportFault(readable(inside.rstrip("/") or source.name), CLOSED)
             return
@@ -177,7 +178,8 @@ class _Reading:
         if is_damaged(os.fsencode(given_name).decode("utf-8", "surrogateescape")):
             yield ImportFault(name, "its name is not UTF-8 text")
             return
-        options, title = self.options, readable(path.stem).strip()
+        options = self.options
+        title = readable(path.stem).strip()
         if origin is not None or _MEANINGLESS_NAME.fullmatch(title):
             title = ""
         file = SourceFile(
@@ -225,7 +227,8 @@ class _Reading:
 
     def _would_overwrite(self, piece: Piece) -> bool:
         """Whether another record has its source id. Only exports have versions of one memory."""
-        fields, text = piece.fields, hash(piece.text)
+        fields = piece.fields
+        text = hash(piece.text)
         if "source_id" not in fields or "id" in fields or fields.get("source_type") == "mem0":
             return False
         identity = hash(tuple(fields.get(name) for name in ("source_id", "source_type", "user_id")))
@@ -256,7 +259,8 @@ class _UniqueNames:
     """Hands out `name`, `name.2`, and so on, skipping names such as `1.0.2` that are taken."""
 
     def __init__(self) -> None:
-        self._last, self._taken = Counter[str](), set[str]()
+        self._last = Counter[str]()
+        self._taken = set[str]()
 
     def take(self, name: str) -> str:
         while True:
@@ -271,14 +275,17 @@ class _Sources:
     """Gives the pieces of one file their source ids and positions."""
 
     def __init__(self, origin: Origin, name: str) -> None:
-        self._origin, self._name = origin, name
+        self._origin = origin
+        self._name = name
         self._positions = Counter[str]()
-        self._names, self._earlier_names = _UniqueNames(), _UniqueNames()
+        self._names = _UniqueNames()
+        self._earlier_names = _UniqueNames()
 
     def fields(self, piece: Piece, body: Mapping[str, Any]) -> dict[str, Any]:
         if "id" in body:
             return {}
-        origin, part = self._origin, piece.conversation or ""
+        origin = self._origin
+        part = piece.conversation or ""
         key, *other_keys = _keys(piece)
         is_in_file = part[:1] in ("", "#")
         prefix = f"{origin.path}{part}" if is_in_file else part

@@ -75,7 +75,9 @@ class ColdTier:
         self._residency = residency
         """None for an index that is not searched yet."""
         self.cold_marks = None if residency is None else ColdMarks(index, residency.graph.searcher)
-        self._db, self._node, self._metrics = db, node, metrics
+        self._db = db
+        self._node = node
+        self._metrics = metrics
         self.marks = Marks(db)
         self.drops_deletions = True
         """False in a process that only follows the rows."""
@@ -88,7 +90,8 @@ class ColdTier:
         """Counts the ids taken from `_pending`."""
         self._imported = 0
         """Rows of imports that were committed since the last poll."""
-        self._polled_writes, self._polled_at = -1, -math.inf
+        self._polled_writes = -1
+        self._polled_at = -math.inf
         self._damage: Exception | None = None
         self._has_news = False
         self._saved_at = self._dropped_at = time.monotonic()
@@ -273,7 +276,8 @@ class ColdTier:
 
     async def _poll(self) -> None:
         """Remove the rows that were deleted, and queue those that were written."""
-        writes, self._imported = self._db.writes, 0
+        writes = self._db.writes
+        self._imported = 0
         found = await self._changes()
         while self._seen is not None and found.is_complete and found.server != self._seen.server:
             await self._return_to_files(found.server)
@@ -290,15 +294,18 @@ class ColdTier:
         self._note_progress()
 
     async def _changes(self) -> cold_rows.RowChanges:
-        seen, saved = self._seen, self.index.saved
-        since, mark = seen.snapshot if seen else None, saved.mark if saved else None
+        seen = self._seen
+        saved = self.index.saved
+        since = seen.snapshot if seen else None
+        mark = saved.mark if saved else None
         return await self._db.read_committed(cold_rows.changes, since, mark)
 
     async def _return_to_files(self, server: str) -> None:
         """Follow another server from the saved state, which its history is known to contain."""
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(self.index.revert)
-        saved, self._done = self.index.saved, self._done + len(self._pending)
+        saved = self.index.saved
+        self._done = self._done + len(self._pending)
         self._pending.clear()
         if saved is None:
             raise Damaged("the database server changed before the index was saved")
@@ -321,7 +328,8 @@ class ColdTier:
         if not self._pending and self._seen and self._seen.unchecked is not None:
             await self._queue_missing(self._seen, self._seen.unchecked)
             self._note_progress()
-        seen, model = self._seen, self.index.model
+        seen = self._seen
+        model = self.index.model
         if self._pending:
             ids = list(dict.fromkeys(islice(self._pending, PAGE_ROWS)))
         elif seen is not None and seen.after is not None:
@@ -354,7 +362,8 @@ class ColdTier:
             self.index.progress = self._seen
 
     async def _maintain(self, *, saves: bool) -> None:
-        index, check = self.index, trio.from_thread.check_cancelled
+        index = self.index
+        check = trio.from_thread.check_cancelled
 
         def mark(server: str) -> bytes:
             return trio.from_thread.run(self.marks.after_reading, server)

@@ -96,7 +96,8 @@ class CorrectionIndex:
 
         Corrections that were stored since the last call stay, since the read may have missed them.
         """
-        self._claims, self._recent = {**claims, **self._recent}, {}
+        self._claims = {**claims, **self._recent}
+        self._recent = {}
         self._named = set(marked).union(*self._claims.values())
         return set(self._named)
 

@@ -63,7 +63,8 @@ class Eviction:
 
         Also flushes access counts, rebuilds the index if needed, and runs a trial that is due.
         """
-        started, before = trio.current_time(), len(self._residency.graph)
+        started = trio.current_time()
+        before = len(self._residency.graph)
         if len(self._residency.graph) <= INLINE_RESIDENTS:
             evicted = self._evict(lambda: None)
         else:
@@ -72,7 +73,8 @@ class Eviction:
             self._metrics.seconds.observe(trio.current_time() - started)
             self._metrics.evicted_total.labels("idle").inc(evicted)
         await self._write_accesses()
-        graph, check = self._residency.graph, trio.from_thread.check_cancelled
+        graph = self._residency.graph
+        check = trio.from_thread.check_cancelled
         if graph.needs_rebuild():
             await trio.to_thread.run_sync(graph.rebuild, check, graph.needs_rebuild)
         elif before - len(graph) > INLINE_RESIDENTS:

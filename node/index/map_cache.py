@@ -76,7 +76,8 @@ class MapCache:
 
     def finish(self, key: MapKey, made: MemoryMap | None) -> bool:
         """Cache a map; returns False instead if it is None or one of its memories was removed."""
-        removed, self._removed = self._removed or set(), None
+        removed = self._removed or set()
+        self._removed = None
         if made is None or not made.known.isdisjoint(removed):
             return False
         self._maps.pop(key, None)

@@ -145,7 +145,8 @@ class Residency:
 
         May run while the node serves: records that are resident are newer and stay.
         """
-        marks, ceiling = self.state.marks, self.graph.stats().ceiling
+        marks = self.state.marks
+        ceiling = self.graph.stats().ceiling
         ids = await db.read(memories.load_order, self.model, self._node.wall(), ceiling + 1)
         cold = [memory_id for memory_id in ids if memory_id not in self.graph]
         # In the order of their random ids: BM25 weighs a text by the mean length of those before.
@@ -167,7 +168,8 @@ class Residency:
 
     async def load_page(self, db: Database, ids: Sequence[MemoryId]) -> None:
         """Insert those of these memories that are live and not resident."""
-        is_serving, writes = self.has_cold, db.writes
+        is_serving = self.has_cold
+        writes = db.writes
         page = await db.read(memories.with_vectors, ids, self.model)
         await self._insert(page, only_absent=True)
         if is_serving and db.writes != writes:  # else any writer has yet to update the graph
@@ -197,7 +199,8 @@ class Residency:
 
         `check` is called between steps and cancels by raising.
         """
-        lookup, labels = self.graph.lookup, self._unindexed
+        lookup = self.graph.lookup
+        labels = self._unindexed
         if labels is not None:
             for start in range(0, len(labels), WORD_ROWS):
                 check()
@@ -375,7 +378,8 @@ class Residency:
 
     def take_accesses(self) -> dict[MemoryId, int]:
         """Return and reset the access counts by memory."""
-        taken, self._accesses = self._accesses, Counter()
+        taken = self._accesses
+        self._accesses = Counter()
         taken.update(self.graph.take_accesses())
         return dict(taken)
 
@@ -423,7 +427,8 @@ class Residency:
 
     def _changed(self, rows: Sequence[StoredMemory]) -> list[StoredMemory]:
         """The rows that differ from their residents."""
-        holds, node_id = self.graph.holds, self._node.node_id
+        holds = self.graph.holds
+        node_id = self._node.node_id
         return [
             row
             for row in rows
@@ -465,7 +470,8 @@ class Residency:
             await trio.to_thread.run_sync(remove, ids, limiter=self._limiter)
 
     async def _insert(self, rows: Sequence[StoredMemory], *, only_absent: bool = False) -> None:
-        given, rows = len(rows), [row for row in rows if np.count_nonzero(row.vector)]
+        given = len(rows)
+        rows = [row for row in rows if np.count_nonzero(row.vector)]
         if len(rows) < given:
             self.state.mark_cold()
             log.warning("%d memories stay cold: their vectors are zero", given - len(rows))
@@ -498,7 +504,8 @@ class Residency:
         live = [row for row in rows if not self._was_deleted(row.memory)]
         if not live:
             return InsertReport(0, 0, (), ())
-        residents, languages = [], {}
+        residents = []
+        languages = {}
         for memory in (row.memory for row in live):
             residents.append(resident_of(memory, self._node.node_id))
             if memory.user_id is not None:  # at once, while its terms are in the cache

@@ -189,7 +189,8 @@ class Snapshots:
         await self._fill()
         await self.stamp()
         changes = self._now().changes
-        is_quiet, self._ticked = changes == self._ticked, changes
+        is_quiet = changes == self._ticked
+        self._ticked = changes
         return self.is_due(is_quiet=is_quiet) and await self.write() is not None
 
     async def write(self) -> SnapshotReport | None:
@@ -230,7 +231,9 @@ class Snapshots:
         server = stamp.server if stamp else self._server
         stamp = stamp or self._settled_stamp()
         commit_mark = partial(trio.from_thread.run, self.marks.after_reading, server)
-        graph, words, written = self._residency.graph, self._residency.words, None
+        graph = self._residency.graph
+        words = self._residency.words
+        written = None
         try:
             if graph.is_too_large_to_save:
                 self.folder.clear()
@@ -244,7 +247,9 @@ class Snapshots:
             raise
         self._node.health.succeeded(TaskKind.SNAPSHOT, "snapshot file")
         self._is_missing = False
-        self._mark, self.last, self.last_at = mark, written, None
+        self._mark = mark
+        self.last = written
+        self.last_at = None
         if written is not None:
             self.last_at = self._node.wall()
             self._count("written")
@@ -313,8 +318,11 @@ class Snapshots:
 
     async def _restore(self, image: Image, stamp: SnapshotStamp) -> HotLoadResult:
         """Load a snapshot, drop residents without a live row, and read changed rows again."""
-        residency, graph = self._residency, self._residency.graph
-        ids, model, now = [each.id for each in image.residents], residency.model, self._node.wall()
+        residency = self._residency
+        graph = self._residency.graph
+        ids = [each.id for each in image.residents]
+        model = residency.model
+        now = self._node.wall()
         limit = min(max(graph.stats().ceiling - len(ids), MAX_RELOADED), MAX_NEW)
         with ungrouped():
             async with trio.open_nursery() as nursery:
@@ -327,7 +335,8 @@ class Snapshots:
                 sample = set(await read(resident_rows.live_sample, model, now))  # mostly enough
                 has_others = bool(sample.difference(ids, new)) or await self._has_more_rows(known)
         await trio.to_thread.run_sync(residency.forget_now, gone)
-        done, until = 0, time.monotonic() + RELOAD_S
+        done = 0
+        until = time.monotonic() + RELOAD_S
         while done < min(len(changed), MAX_RELOADED) and time.monotonic() < until:
             page = changed[done : min(done + PAGE, MAX_RELOADED)]
             await residency.refresh(self._db, page, only_changed=True)
@@ -343,7 +352,8 @@ class Snapshots:
         return HotLoadResult(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
 
     async def _has_more_rows(self, count: int) -> bool:
-        model, now = self._residency.model, self._node.wall()
+        model = self._residency.model
+        now = self._node.wall()
         return await self._db.read(resident_rows.live_count, model, now, count + 1) > count
 
     async def _reload_changed(self) -> None:

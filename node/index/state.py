@@ -73,7 +73,8 @@ class IndexState:
 
         The result is ignored if rows became cold during the load.
         """
-        self._is_filling, self._degraded = False, None
+        self._is_filling = False
+        self._degraded = None
         is_valid = marks == self._marks
         if is_valid:
             self.compared(has_cold=has_cold)

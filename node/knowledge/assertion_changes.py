@@ -81,7 +81,8 @@ async def create_assertion(change: OntologyChange, given: CreateAssertion) -> di
 async def supersede_assertion(change: OntologyChange, given: SupersedeAssertion) -> dict[str, Any]:
     """Replace an assertion by a newer one of the same speaker."""
     old = await _assertion(change, given.assertion)
-    speaker, predicate = given.speaker or old.speaker, given.predicate or old.predicate
+    speaker = given.speaker or old.speaker
+    predicate = given.predicate or old.predicate
     (row,) = await memories.by_ids(change.tx, [old.id])
     labels = Labels.of(change.source or row)
     made = await _store(change, old.entity_id, predicate, given, speaker, old.claim_id, labels)

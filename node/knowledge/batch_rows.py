@@ -220,8 +220,10 @@ class BatchRows:
 
     async def write(self) -> None:
         """Store all rows that were added and changed."""
-        new, self._new = self._new, _Unwritten()
-        tx, graph = self.tx, self.graphs.current
+        new = self._new
+        self._new = _Unwritten()
+        tx = self.tx
+        graph = self.graphs.current
         await entities.add(tx, graph, new.entities.values())
         await entities.update(tx, new.changed_entities.values())
         await entities.add_aspects(tx, graph, new.aspects.values())

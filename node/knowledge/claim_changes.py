@@ -166,7 +166,8 @@ async def add_claim_value(change: OntologyChange, given: AddClaimValue) -> dict[
     """Add a value to a claim, beside the others unless it replaces or plainly corrects one."""
     filled = await _slot_or_new(change, given, given.entity_type)
     named = _named(filled, given)
-    filled, is_attribute = filled.replacing(named), given.kind == ATTRIBUTE
+    filled = filled.replacing(named)
+    is_attribute = given.kind == ATTRIBUTE
 
     def ends(later: str, earlier: str) -> bool:
         if canonical(later) == canonical(earlier):
@@ -225,12 +226,14 @@ async def supersede_claim_value(
             "Refusing to end active constraint claim without force: "
             "use set_claim_value or archive_claim_value"
         )
-    replacement, created = None, False
+    replacement = None
+    created = False
     if given.new_value is not None:
         if any(_is_equal(each, given.new_value) for each in ended):
             raise InvalidInput("payload.new_value equals the old value")
         done = await _set(change, filled.replacing(ended), given, ended, force=False)
-        replacement, created = done["attributeId"], not done["deduped"]
+        replacement = done["attributeId"]
+        created = not done["deduped"]
         gone = done.get("supersededAttributeIds", [])
     elif given.superseded_by is not None:
         other = await find_claim(change, given.superseded_by)
@@ -310,7 +313,8 @@ async def _filled_slot(
     slot = Slot(
         aspect.id, given.kind, slot_key(given.group_key, "payload.group_key") or GENERAL, key
     )
-    versions, source = await change.rows.values(slot), change.source
+    versions = await change.rows.values(slot)
+    source = change.source
     return _FilledSlot(entity, aspect, slot, versions, Labels.of(source), source is not None)
 
 
@@ -346,7 +350,8 @@ async def _place(
     earlier one. `default` is its time if the payload has none. Between a user and the assistant,
     the user's value is the current one, whichever is later.
     """
-    value, source = given.statement or "", change.source
+    value = given.statement or ""
+    source = change.source
     at = given.created_at or default
     if given.created_at is not None and at > change.now + MAX_AHEAD:
         raise InvalidInput("payload.created_at is more than 24 hours in the future")
@@ -357,7 +362,8 @@ async def _place(
     outranked = [each for each in filled.active if filled.labels.outranks(each)]
     named = [*named, *(x for x in outranked if x not in named and ends(value, x.content or ""))]
     named_ids = {each.id for each in named}
-    then, later = filled.active, []
+    then = filled.active
+    later = []
     if at != change.now and any(each.created_at >= at for each in filled.versions):
         every = filled.labels.among(await change.rows.history(filled.slot))
         history = [each for each in every if each.id not in named_ids]

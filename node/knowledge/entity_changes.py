@@ -71,7 +71,8 @@ def check_entity_type(context: WriteContext, name: str, field: str) -> None:
 
 async def create_entity(change: OntologyChange, given: CreateEntity) -> dict[str, Any]:
     """Create an entity, unless it exists."""
-    kind, description = given.entity_type, given.description
+    kind = given.entity_type
+    description = given.description
     check_entity_type(change.context, kind, "payload.entity_type")
     return _entity_result(await change.entity_or_new(given.name, kind, description, field="name"))
 

@@ -142,10 +142,12 @@ def _relation_claim(found: Relation, said_at: datetime | None) -> FoundFact:
 
 def _sentence_claims(sentences: Iterable[Sentence], parser: RelationParser) -> Iterator[FoundFact]:
     for sentence in sentences:
-        text, match = sentence.text, _CLAIM.match(sentence.masked)
+        text = sentence.text
+        match = _CLAIM.match(sentence.masked)
         if match is None or len(text) not in SENTENCE or not text.endswith("."):
             continue
-        name, key = parser.full_name(sentence.name(match[1])), _key(text)
+        name = parser.full_name(sentence.name(match[1]))
+        key = _key(text)
         if key and len(name) <= MAX_NAME and refusal_of_name(name) is None:
             # Where the claim is filed under its entity: aspect (topic), group and key.
             slot = {"aspect": "extracted", "group_key": "transcript", "claim_key": key}
@@ -158,7 +160,8 @@ def _key(text: str) -> str | None:
 
 
 def _link(found: Relation) -> FoundFact:
-    source, target = found.subject, found.object
+    source = found.subject
+    target = found.object
     if found.kind.is_reversed:
         source, target = target, source
     payload = {"source_entity": source, "target_entity": target, "link_type": found.kind.link_type}

@@ -32,7 +32,8 @@ async def learn_from(
     context: WriteContext, settings: Callable[[], FeedbackSection], session: Session
 ) -> None:
     """Feed back the contexts that a session received since it last ended, and decay if due."""
-    given, owner = settings(), context.agents.get(session.agent_id)
+    given = settings()
+    owner = context.agents.get(session.agent_id)
     if not given.enabled or owner is None or owner.id not in context.graph_owners:
         return
     if owner.project_id != session.project_id:

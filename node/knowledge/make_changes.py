@@ -169,7 +169,8 @@ def new_proposals(context: IndexContext, given: Sequence[ChangeRequest]) -> list
         raise InvalidInput("operations are required")
     if len(given) > MAX_OPERATIONS:
         raise InvalidInput(f"cannot apply more than {MAX_OPERATIONS} operations at once")
-    now, made = context.now(), []
+    now = context.now()
+    made = []
     # Lists order rows of the same time by id, newest first; so the first operation is the oldest.
     ids = sorted((context.node.new_id() for _ in given), reverse=True)
     for number, each in enumerate(given, 1):
@@ -186,7 +187,8 @@ def _proposal(proposal_id: bytes, given: ChangeRequest, now: Any) -> Proposal:
     if not given.payload:
         raise InvalidInput("payload object is required")
     fields = {name: getattr(given, name) for name in ChangeRequest.__dataclass_fields__}
-    actor, others = fields.pop("actor"), fields.pop("other_sources")
+    actor = fields.pop("actor")
+    others = fields.pop("other_sources")
     for name, value in fields.items():
         _check_texts(value, name)
     source = find_id(given.source_id or "") if given.source_kind == MEMORY else None

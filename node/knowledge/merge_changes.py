@@ -145,7 +145,8 @@ async def _move_link(change: OntologyChange, link: EntityLink, old: bytes, new: 
     else:
         link = replace(link, source_entity_id=source, target_entity_id=target)
         if link.aspect_id is not None and source == new:
-            own, former = await change.rows.aspects(new), await change.rows.aspects(old)
+            own = await change.rows.aspects(new)
+            former = await change.rows.aspects(old)
             names = {x.canonical_name for x in (*own, *former) if x.id == link.aspect_id}
             link = replace(
                 link, aspect_id=next((x.id for x in own if x.canonical_name in names), None)
@@ -172,7 +173,8 @@ async def undo_merge(change: OntologyChange, given: UndoMerge) -> dict[str, Any]
 
 
 async def _restore(change: OntologyChange, target: Entity, record: Mapping[str, Any]) -> None:
-    tx, readable = change.tx, change.graphs.readable
+    tx = change.tx
+    readable = change.graphs.readable
     source = await entities.by_id(tx, readable, _raw(record["entityId"]))
     if source is None or source.archive_reason != f"{MERGED} {id_text(target.id)}":
         raise Conflict("the merge was already undone")

@@ -126,7 +126,8 @@ async def resolve(tx: Tx, graph_ids: Sequence[int], selector: str) -> Entity:
     Among several matches, the user's own win, then pinned ones, then the most recently updated.
     Raises NotFound, which lists similar names: a part of a name may well be somebody else.
     """
-    entity_id, name = find_id(selector), canonical(selector)
+    entity_id = find_id(selector)
+    name = canonical(selector)
     if entity_id is not None:
         one = await entities.by_id(tx, graph_ids, entity_id)
         found = [] if one is None or one.archived_at is not None else [one]
@@ -265,7 +266,8 @@ async def expand(
     known.sort(
         key=lambda each: (each.kind != "constraint", -each.importance, -each.version, each.id)
     )
-    room, kept = max_tokens * CHARACTERS, []
+    room = max_tokens * CHARACTERS
+    kept = []
     for claim in known:
         size = len(claim.content or "")
         if size <= room:

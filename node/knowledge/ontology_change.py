@@ -323,7 +323,8 @@ class OntologyChange:
 
 def choose_aspect(known: Iterable[Aspect], selector: str) -> Aspect:
     """The active aspect with an id or name. Raises NotFound."""
-    aspect_id, name = find_id(selector), canonical(selector)
+    aspect_id = find_id(selector)
+    name = canonical(selector)
     for each in known:
         if each.archived_at is None and (each.id == aspect_id or each.canonical_name == name):
             return each

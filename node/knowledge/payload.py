@@ -127,7 +127,8 @@ def _error_text(kind: type[Payload], text: str, values: Mapping[str, Any]) -> st
     place = _FIELD.search(text)
     if place is None:
         return "payload is invalid"
-    field, length = f"payload.{place[1]}", _LENGTH.search(text)
+    field = f"payload.{place[1]}"
+    length = _LENGTH.search(text)
     if length is not None and text.startswith("Expected `str`"):
         return f"{field} is longer than {length[1]} characters"
     if length is not None:

@@ -73,7 +73,8 @@ def read_sentence(text: str) -> Sentence:
     plain = re.sub(rf"\b(?:{'|'.join(_TITLES.split())})\.? (?=[A-Z])", "", plain)
     plain = re.sub(r"\b(Inc|Corp|Ltd|Co|Jr|Sr)\.(?=,| [a-z])", r"\1", plain)
     names: list[str] = []
-    masked, done = "", 0
+    masked = ""
+    done = 0
     for start, end in _spans(plain):
         masked += plain[done:start] + chr(_FIRST_MARK + len(names))
         names.append(plain[start:end])
@@ -89,7 +90,8 @@ def _spans(text: str) -> Iterator[tuple[int, int]]:
             del run[-1]
         if not 1 <= len(run) <= MAX_WORDS:
             continue
-        start, end = run[0].start(), run[-1].end()
+        start = run[0].start()
+        end = run[-1].end()
         name = text[start:end]
         if name.lower() in _NOT_ALONE or len(name) > MAX_NAME or len(name) == 1:
             continue

@@ -262,7 +262,8 @@ class RelationParser:
         if kind is ROLE:
             if _NO_JOB.search(match["role"]):
                 return
-            marks, kind = match["employer"], WORKS_AT
+            marks = match["employer"]
+            kind = WORKS_AT
             yield subject, ROLE, sentence.unmasked(match.string[match.start("role") : match.end()])
         else:
             marks = match["objects"]
@@ -313,7 +314,8 @@ class RelationParser:
     def _kinships(self, sentence: Sentence) -> Iterator[tuple[str, Kind, str]]:
         for pattern in _KINSHIPS:
             for match in pattern.finditer(sentence.masked):
-                other, kin = sentence.name(match["other"]), match["kin"]
+                other = sentence.name(match["other"])
+                kin = match["kin"]
                 if match["owner"]:
                     owners: Sequence[str] = (sentence.name(match["owner"]),)
                 elif match["whose"].lower() != "my" and sentence.names.index(other) > 0:

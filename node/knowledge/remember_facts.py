@@ -85,7 +85,8 @@ async def remember_facts(
     deduplicated. Raises as `remember` and `apply_all`, with nothing stored; the error names the
     list and the index in it. `hints` replace those that an equal memory has.
     """
-    requests, prefixes = [], []
+    requests = []
+    prefixes = []
     for name, operation in OPERATIONS.items():
         for number, payload in enumerate(facts.get(name, ())):
             prefixes.append(f"{name}[{number}]: ")

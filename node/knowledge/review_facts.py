@@ -139,7 +139,8 @@ async def _memories_of_source(
     if memory_id is not None:
         found = [await reads.get(context, agent, memory_id)]
     else:
-        agents, found = frozenset([agent.id]), []
+        agents = frozenset([agent.id])
+        found = []
         for filters in (Filters(agents, source_id=source), Filters(agents, sequence=source)):
             if not found:
                 found, _ = await reads.page(context, agent, limit=MAX_TEXTS, filters=filters)

@@ -100,7 +100,8 @@ async def without_known_entities(
     def is_wanted(fact: FoundFact) -> bool:
         if fact.operation != "create_entity":
             return True
-        types, given = known[canonical(fact.payload["name"])], fact.payload["entity_type"]
+        types = known[canonical(fact.payload["name"])]
+        given = fact.payload["entity_type"]
         if not types or (types == {UNKNOWN} and given != UNKNOWN):
             return True
         return given in types and not only_news

@@ -35,7 +35,8 @@ async def write_summary(change: OntologyChange, given: WriteSummary) -> dict[str
     """Store a summary as a private memory, in place of the previous one."""
     if given.entity is not None and given.session is not None:
         raise InvalidInput("payload.entity and payload.session cannot be combined")
-    tx, labels = change.tx, Labels() if change.source is None else shared_labels(change.source)
+    tx = change.tx
+    labels = Labels() if change.source is None else shared_labels(change.source)
     fields: dict[str, Any] = {"type": SUMMARY, "visibility": Visibility.PRIVATE}
     result: dict[str, Any] = {}
     if given.session is not None:
@@ -57,7 +58,8 @@ async def _of_session(
     change: OntologyChange, key: str, labels: Labels, fields: dict[str, Any]
 ) -> tuple[MemoryId, list[MemoryId | None]]:
     """The new summary, and those that this operation wrote before."""
-    agent, tx = change.agent, change.tx
+    agent = change.agent
+    tx = change.tx
     key = normal_label(key, "payload.session")
     session = await sessions.get(
         tx, sessions.SessionKey(agent.id, agent.project_id, agent.user_id, key)

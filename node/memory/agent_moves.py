@@ -94,7 +94,8 @@ async def hand_over(context: WriteContext, agent: AgentProfile, home: NodeId) ->
     Can be repeated until `home` has taken it. Raises Conflict unless `home` is another member of
     all projects in which the agent has a card.
     """
-    access, own = context.access.current, context.node.node_id
+    access = context.access.current
+    own = context.node.node_id
     if agent.name == DEFAULT_AGENT:
         raise Conflict(f"{DEFAULT_AGENT} cannot move: it owns memories written by the node itself")
     if agent.project_id is None:
@@ -187,7 +188,8 @@ async def _store(
     given: Sequence[MovedMemory],
     vectors: NDArray[np.float32],
 ) -> list[StoredMemory]:
-    own, ids = context.node.node_id, [each.memory.id for each in given]
+    own = context.node.node_id
+    ids = [each.memory.id for each in given]
     known = {row.id: row for row in await memories.by_ids(tx, ids, lock=True)}
     ended = await _ended(tx, context, agent_id, given)
     stored: list[StoredMemory] = []

@@ -130,7 +130,8 @@ class Clusters:
             await self._read(db, model)
             if self._counted <= COUNTED_ROWS or self._placed > self._counted // 2:
                 self.rows = Counter(await db.read(cluster_rows.member_counts, model))
-                self._counted, self._placed = self.rows.total(), 0
+                self._counted = self.rows.total()
+                self._placed = 0
             self.routes = await trio.to_thread.run_sync(ClusterRoutes, list(self._known.values()))
 
     async def current(self, db: Database, model: str) -> list[Cluster]:

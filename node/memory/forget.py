@@ -143,10 +143,13 @@ async def forget_matching(
 
 async def forget_all(context: WriteContext, agent: AgentProfile, *, actor: str) -> int:
     """`forget` all of the agent's memories; returns the count, without those under legal hold."""
-    total, after, agent = 0, b"", replace(agent, users=EVERYONE)
+    total = 0
+    after = b""
+    agent = replace(agent, users=EVERYONE)
     while ids := await context.db.read(memory_lists.ids_of_agent, agent.id, MAX_IDS, after=after):
         done = await _forget_ids(context, agent, ids, actor, None, skip_missing=True)
-        total, after = total + len(ids) - len(done.kept), ids[-1]
+        total = total + len(ids) - len(done.kept)
+        after = ids[-1]
     return total
 
 
@@ -175,9 +178,11 @@ async def _for_matching(
 ) -> int:
     """Call `delete` on pages of matches until a full scan deletes nothing; returns the total."""
     filters = checked_filters(agent, filters)
-    total, before = 0, -1
+    total = 0
+    before = -1
     while total > before:
-        before, after = total, b""
+        before = total
+        after = b""
         while ids := await context.db.read(
             memory_lists.matching,
             agent.id,
@@ -188,7 +193,8 @@ async def _for_matching(
             users=agent.users,
         ):
             check()  # raises when the caller lost its access
-            total, after = total + await delete(ids), ids[-1]
+            total = total + await delete(ids)
+            after = ids[-1]
     return total
 
 
@@ -351,7 +357,8 @@ async def _recover(
     stone = await tombstones.get(tx, memory_id)
     if not rows or (stone is not None and stone.cause == "erase"):
         raise NotFound("memory not found")
-    old, now = rows[0], context.now()
+    old = rows[0]
+    now = context.now()
     await _check_recoverable(tx, context, old)
     vector = await memories.vector_if_any(tx, old.id, context.embedder.model_id)
     # A forgotten memory whose row was kept by a legal hold has no vector, and is not found.

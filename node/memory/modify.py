@@ -197,9 +197,12 @@ async def _commit(
         if agent_id not in context.graph_owners:
             return await work(tx), []
         await graphs.lock_user(tx, agent_id, user_id)  # before any memory
-        texts, derived = [], []
+        texts = []
+        derived = []
         for one in await work(tx):
-            old, new, withdrawn = one.before, one.memory, []
+            old = one.before
+            new = one.memory
+            withdrawn = []
             if old is not None and old.content != new.content:
                 withdrawn = await withdraw_unsupported(tx, context, old, new, keep)
             if old is not None:
@@ -229,7 +232,8 @@ async def _pass_on(
         return []
     made = await derived_memories.derived_from(tx, [old.id])
     erased = await tombstones.existing(tx, made)
-    dropped, added = {*old.tags} - {*new.tags}, [x for x in new.tags if x not in old.tags]
+    dropped = {*old.tags} - {*new.tags}
+    added = [x for x in new.tags if x not in old.tags]
     changed = []
     for row in await memories.by_ids(tx, made, lock=True):
         is_redated = row.created_at == old.created_at and old.content == new.content
@@ -270,7 +274,9 @@ async def merge(
     since its last draft, whose digest is `last_digest`; a time that it gives replaces the stored
     one. `keep` is as in `_commit`. Raises as `modify`, and MetadataConflict.
     """
-    text, digest, actor = _Text(draft.content, draft.vector), draft.source_digest, draft.draft.actor
+    text = _Text(draft.content, draft.vector)
+    digest = draft.source_digest
+    actor = draft.draft.actor
     rows: list[Memory] = []
 
     async def work(tx: Tx) -> list[Changed]:
@@ -315,7 +321,8 @@ async def rename_sources(context: WriteContext, found: Sequence[Earlier]) -> Non
         in_the_way = [old.id for old in rows if wanted.get(old.source_id, old.id) != old.id]
         await imported.release_source_ids(tx, in_the_way)
         for old in rows:
-            draft, before = group[old.id].draft, group[old.id].memory.key
+            draft = group[old.id].draft
+            before = group[old.id].memory.key
             is_kept = before.visibility is draft.visibility or old.visibility is Visibility.ARCHIVED
             changes = Changes(
                 source=key_of(draft),
@@ -362,7 +369,9 @@ def changes_from(
     context: IndexContext, old: Memory, draft: PreparedDraft, last_digest: bytes | None = None
 ) -> Changes:
     """What `merge` changes in a memory that equals a draft."""
-    given, text, digest = draft.draft, draft.content, draft.source_digest
+    given = draft.draft
+    text = draft.content
+    digest = draft.source_digest
     expires_at = given.expires_at if given.ttl is None else context.now() + given.ttl
     if given.source_type == ITEM:
         return _replacement(old, draft, expires_at)
@@ -387,7 +396,8 @@ def changes_from(
     )
     if digest is None:
         return changes
-    last, now = digest_parts(last_digest), digest_parts(digest)
+    last = digest_parts(last_digest)
+    now = digest_parts(digest)
     if last and given.previous_source_ids:
         changes = _following_file(old, given, changes, last)
         if (
@@ -420,7 +430,8 @@ def _following_file(
 
 def _replacement(old: Memory, draft: PreparedDraft, expires_at: datetime | None) -> Changes:
     """The changes that make a stored item equal to a draft."""
-    given, text = draft.draft, draft.content
+    given = draft.draft
+    text = draft.content
     is_same = (old.content, old.searched_text) == (text.given, text.storage)
     return Changes(
         content=None if is_same else text.given,
@@ -454,7 +465,8 @@ async def modify_matching(
     if changes.content is not None:
         raise InvalidInput("content and filters cannot be combined")
     _check(changes)
-    total, after = 0, b""
+    total = 0
+    after = b""
 
     async def work(tx: Tx) -> list[Changed]:
         changed = []
@@ -475,7 +487,8 @@ async def modify_matching(
     ):
         check()
         done = await _commit(context, agent.id, agent.user_id, ids, actor, work)
-        total, after = total + len(done), ids[-1]
+        total = total + len(done)
+        after = ids[-1]
     return total
 
 
@@ -574,7 +587,8 @@ async def _change(
         vector = text.vector
     if new == old:
         return Changed(old, vector)
-    expired, released = [], Marked()
+    expired = []
+    released = Marked()
     if new.source_type != ITEM:  # items are never deduplicated
         expired = await _expire_duplicate(tx, context, new, now, actor)
     if text is not None and await tombstones.under_hold(tx, [old.id]):

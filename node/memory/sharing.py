@@ -20,7 +20,8 @@ async def unshared(
     context: IndexContext, agent_id: AgentId, project_id: ProjectId
 ) -> list[MemoryId]:
     """The memories that `share_earlier` would share."""
-    model, now = context.embedder.model_id, context.now()
+    model = context.embedder.model_id
+    now = context.now()
     return await context.db.read(earlier_memories.shareable, agent_id, project_id, model, now)
 
 
@@ -32,7 +33,8 @@ async def share_earlier(
     Raises ScopeErased and NotHome.
     """
     context.db.check_space()
-    ids, total = await unshared(context, agent_id, project_id), 0
+    ids = await unshared(context, agent_id, project_id)
+    total = 0
     for start in range(0, len(ids), BATCH_ROWS):
         batch = ids[start : start + BATCH_ROWS]
         work = partial(
@@ -53,7 +55,8 @@ async def _move(
     ids: Sequence[MemoryId],
     actor: str,
 ) -> list[Changed]:
-    model, now = context.embedder.model_id, context.now()
+    model = context.embedder.model_id
+    now = context.now()
     epochs = await context.node.scopes.epochs_for_write(tx, agent_id, project_id)
     await graphs.lock_user(tx, agent_id, None)  # before any memory
     await memories.lock_live(tx, ids)
@@ -62,7 +65,8 @@ async def _move(
     await earlier_memories.move(tx, ids, project_id, epochs.project)
     changed = []
     for stored in await memories.with_vectors(tx, ids, model):
-        row, vector = stored.memory, stored.vector
+        row = stored.memory
+        vector = stored.vector
         (cluster,) = context.clusters.place([vector], project_id)
         await memories.replace_vectors(tx, row, model, vector, cluster)
         fields = {"changed": ["project"]}

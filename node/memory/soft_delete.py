@@ -90,7 +90,8 @@ async def supersede_rows(
 
     `at` is as in `memories.supersede`. Raises NotHome as `soft_delete_rows`.
     """
-    now, version = node.wall(), node.clock.now()
+    now = node.wall()
+    version = node.clock.now()
     shared = [replace(row, hlc=version) for row in rows if row.is_shared]
     await memories.supersede(tx, successors, now, actor, version, at)
     for row in rows:
@@ -109,7 +110,8 @@ async def _soft_delete(
 ) -> list[MemoryId]:
     if not rows:
         return []
-    now, ids = node.wall(), [row.id for row in rows]
+    now = node.wall()
+    ids = [row.id for row in rows]
     deleted = await memories.soft_delete(tx, ids, now, actor, version)
     await history.record_deletions(tx, ids, now=now, changed_by=actor, reason=reason)
     return deleted

@@ -7,7 +7,9 @@ from node.services import Services
 
 def record_durations(services: Services) -> None:
     """Subscribe to the embedders, the hot graph and the database."""
-    memory, hot, database = services.metrics.memory, services.metrics.hot, services.metrics.database
+    memory = services.metrics.memory
+    hot = services.metrics.hot
+    database = services.metrics.database
     succeeded, failed = (database.transactions_total.labels(each) for each in ("ok", "failed"))
 
     def embedded(seconds: float, texts: int) -> None:

@@ -23,7 +23,9 @@ MAX_REQUESTS: Final = 10_000
 async def measure(services: Services) -> None:
     """Set all gauges once; called every few seconds."""
     await check_problems(services)
-    metrics, mesh, residency = services.metrics, services.mesh, services.index.residency
+    metrics = services.metrics
+    mesh = services.mesh
+    residency = services.index.residency
     stats = residency.graph.stats()
     metrics.hot.residents.set(stats.resident)  # entries of the index
     metrics.hot.exempt.set(stats.exempt)  # entries that are never evicted
@@ -51,7 +53,8 @@ async def measure(services: Services) -> None:
 
 
 async def _measure_outbox(services: Services) -> None:
-    metrics, now = services.metrics.gossip, services.local.wall()
+    metrics = services.metrics.gossip
+    now = services.local.wall()
     rows = await services.db.read_committed(outbox.counts)
     metrics.outbox_rows.clear()
     for topic, state, n, _ in rows:
@@ -64,7 +67,8 @@ async def _measure_outbox(services: Services) -> None:
 
 
 async def _measure_erasures(services: Services) -> None:
-    metrics, now = services.metrics.erasure, services.local.wall()
+    metrics = services.metrics.erasure
+    now = services.local.wall()
     rows = await services.db.read_committed(erasures.counts)
     metrics.erasures.clear()
     for state, n, _ in rows:

@@ -161,7 +161,8 @@ def stamp_problems(services: Services) -> Iterator[NodeProblem]:
 
 def link_problems(services: Services) -> Iterator[NodeProblem]:
     """Outdated members, silent ones with an address, mismatched models, and clock skew."""
-    mesh, outdated = services.mesh, services.mesh.links.outdated
+    mesh = services.mesh
+    outdated = services.mesh.links.outdated
     for member in [each for each in members(mesh) if each.node_id in outdated][:MAX_LISTED]:
         yield NodeProblem(
             "peer_outdated",
@@ -175,7 +176,8 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
         for member in [each for each in silent if each.node_id not in outdated][:MAX_LISTED]:
             yield _unreachable(services, member)
     for channel in mesh.links.live()[:MAX_LISTED]:
-        peer, own = channel.peer_id.hex(), mesh.replica.model[:64]
+        peer = channel.peer_id.hex()
+        own = mesh.replica.model[:64]
         if own not in channel.hello.models:
             other = ", ".join(channel.hello.models)
             yield NodeProblem(
@@ -198,7 +200,8 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
 
 
 def _unreachable(services: Services, member: MemberView) -> NodeProblem:
-    mesh, seen = services.mesh, member.last_contact
+    mesh = services.mesh
+    seen = member.last_contact
     text = "is not responding" if seen else "has never been reached"
     reason = mesh.members.dial_faults.get(member.address)
     text += f", at {member.address}{f': {reason}' if reason else ''}"
@@ -223,8 +226,10 @@ def _unreachable(services: Services, member: MemberView) -> NodeProblem:
 
 def address_problems(services: Services) -> Iterator[NodeProblem]:
     """Projects whose members cannot dial this node where they expect it, or cannot dial at all."""
-    mesh, own = services.mesh, services.local.node_id
-    address, access = mesh.address(), mesh.replica.access.current
+    mesh = services.mesh
+    own = services.local.node_id
+    address = mesh.address()
+    access = mesh.replica.access.current
     for project in access.projects.values():
         listed = project.nodes[own].addr if own in project.nodes else ""
         peers = mesh.members.of(project.project_id)

@@ -79,7 +79,8 @@ async def _find_on_standby(services: Services) -> list[NodeProblem]:
 
 
 async def _setup_problems(services: Services) -> list[NodeProblem]:
-    dsn, is_shared = services.reloader.current.database.dsn, services.shared is not None
+    dsn = services.reloader.current.database.dsn
+    is_shared = services.shared is not None
     return await server_problems.setup_problems(services.db, dsn, is_shared=is_shared)
 
 

@@ -16,7 +16,8 @@ async def sharing_warnings(services: Services) -> list[NodeProblem]:
     A listening node without memories is a server, which needs no agent, unless its agent in the
     project was erased.
     """
-    agents, own = services.agents.all(), services.agents.own
+    agents = services.agents.all()
+    own = services.agents.own
     projects = [
         each
         for each in services.access.current.projects.values()

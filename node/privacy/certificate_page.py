@@ -178,7 +178,8 @@ def _marked(text: str) -> str:
 def _request_facts(
     stated: Mapping[str, Any], names: Mapping[str, str]
 ) -> Iterable[tuple[str, object]]:
-    request, scope = stated["request"], stated["scope"]
+    request = stated["request"]
+    scope = stated["scope"]
     yield "Concerns", SCOPES[scope["kind"]]
     yield "Requested", f"{request['requested_at'][:10]}, due by {request['due_by'][:10]}"
     yield "By", request.get("by", "not stated")

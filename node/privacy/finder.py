@@ -116,7 +116,8 @@ class SubjectFinder(msgspec.Struct, frozen=True):
         """How much this node has about the person, where, since when, and who may read it."""
         await self.recall_log.store()
         await self.spool.catch_up()
-        conditions, now = await self._prepare_conditions(given), self.context.now()
+        conditions = await self._prepare_conditions(given)
+        now = self.context.now()
         found, reasons = await self.context.db.read(
             _read, conditions, self.context.embedder.model_id, part, now
         )

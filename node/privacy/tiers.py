@@ -151,7 +151,8 @@ def _profiles(profiles: KnownProfiles) -> ExternalTier:
     """
 
     def named(target: Target) -> list[str]:
-        whole, fence = _whole(target), target.fence
+        whole = _whole(target)
+        fence = target.fence
         keys = {key for key in [*profiles.known] if key[1] in whole}
         if whole and fence is not None and fence.home is not None:
             keys |= {(fence.home, project_id) for project_id in fence.projects}
@@ -164,7 +165,8 @@ def _profiles(profiles: KnownProfiles) -> ExternalTier:
 
     def count(target: Target) -> int:
         """Count the project's profiles, or those of the home that predate the fence."""
-        whole, fence = _whole(target), target.fence
+        whole = _whole(target)
+        fence = target.fence
         return sum(
             project_id in whole
             or (
@@ -187,7 +189,8 @@ def _digests(own: OwnDigests, members: MemberDigests) -> ExternalTier:
     """
 
     def named(target: Target) -> list[str]:
-        whole, fence = _whole(target), target.fence
+        whole = _whole(target)
+        fence = target.fence
         keys = {key for key in [*members.pulled_ms] if key[1] in whole}
         if whole and fence is not None and fence.home is not None:
             keys |= {key for key in [*members.pulled_ms] if key[1] in fence.projects}
@@ -207,7 +210,8 @@ def _digests(own: OwnDigests, members: MemberDigests) -> ExternalTier:
 
     def count(target: Target) -> int:
         """Count the digests that cover the target, or are the home's and predate the fence."""
-        whole, fence = _whole(target), target.fence
+        whole = _whole(target)
+        fence = target.fence
         old = sum(
             head.project in whole
             or (

@@ -37,10 +37,8 @@ def watch_folder(folder: Path) -> Iterator[Callable[[], Awaitable[None]]]:
 
 def _watch(folder: Path, stack: ExitStack) -> Callable[[], Awaitable[None]]:
     if sys.platform == "linux":
-        libc, events = (
-            ctypes.CDLL(None, use_errno=True),
-            IN_CLOSE_WRITE | IN_MOVED_TO | IN_MOVE_SELF,
-        )
+        libc = ctypes.CDLL(None, use_errno=True)
+        events = IN_CLOSE_WRITE | IN_MOVED_TO | IN_MOVE_SELF
         descriptor = _checked(libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         stack.callback(os.close, descriptor)
         _checked(libc.inotify_add_watch(descriptor, os.fsencode(folder), events))
@@ -52,7 +50,8 @@ def _watch(folder: Path, stack: ExitStack) -> Callable[[], Awaitable[None]]:
         flags = select.KQ_EV_ADD | select.KQ_EV_CLEAR
         events = select.KQ_NOTE_WRITE | select.KQ_NOTE_DELETE | select.KQ_NOTE_RENAME
         queue.control([select.kevent(opened, select.KQ_FILTER_VNODE, flags, events)], 0)
-        descriptor, take = queue.fileno(), partial(queue.control, None, 1, 0)
+        descriptor = queue.fileno()
+        take = partial(queue.control, None, 1, 0)
 
     async def wait() -> None:
         await trio.lowlevel.wait_readable(descriptor)

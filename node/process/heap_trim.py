@@ -26,7 +26,8 @@ class HeapTrim:
 
         A trim is due after growth and on the next tick, since a burst frees most when it ends.
         """
-        grew_before, self._grew = self._grew, _page_faults() - self._faults >= NEW_PAGES
+        grew_before = self._grew
+        self._grew = _page_faults() - self._faults >= NEW_PAGES
         if not (self._grew or grew_before):
             return False
         await trio.to_thread.run_sync(trim_heap)

@@ -63,7 +63,8 @@ class Lifecycle:
 
     def end(self, reason: str) -> None:
         """Refuse requests for good, before a stop or a new start."""
-        self.not_ready, self._is_ending = reason, True
+        self.not_ready = reason
+        self._is_ending = True
 
     def _become(self, role: Role) -> None:
         self.role = role

@@ -43,7 +43,8 @@ def reloading() -> Iterator[None]:
 
 def watchdog_s() -> float | None:
     """Seconds between watchdog messages, half the manager's timeout; None without a watchdog."""
-    pid, limit = os.environ.get("WATCHDOG_PID"), os.environ.get("WATCHDOG_USEC", "")
+    pid = os.environ.get("WATCHDOG_PID")
+    limit = os.environ.get("WATCHDOG_USEC", "")
     if not limit.isdigit() or pid not in (None, str(os.getpid())):
         return None
     return int(limit) / 2_000_000

@@ -105,7 +105,8 @@ async def open_node(
                 if handover.embedder is None:
                     starting.start_soon(open_model, stack, config, workspace, models.append)
                 else:
-                    models, handover.embedder = [handover.embedder], None
+                    models = [handover.embedder]
+                    handover.embedder = None
                 target = await _database(handover, config, workspace, nursery)
         (embedder,) = models
         check = partial(_check_before_upgrade, keys=None if cluster else keys, embedder=embedder)
@@ -137,7 +138,8 @@ async def open_node(
         if is_active:
             await node_state.claim_database(db, keys.node().node_id, place_of(workspace))
         configured = await follow_switch(db, workspace, reloader, embedder, is_alone=not cluster)
-        config, embedder = reloader.current, await db.read(check_model, configured)
+        config = reloader.current
+        embedder = await db.read(check_model, configured)
         if embedder is not configured:
             log.warning(
                 "embedding without the model's own pooling, token limit or weights hash, to match "
@@ -272,7 +274,8 @@ async def sync_roster(services: Services) -> bool:
 
     An entry that fails is logged by its index and skipped. Returns False when a retry is needed.
     """
-    is_done, health = True, services.local.health
+    is_done = True
+    health = services.local.health
     for index, entry in enumerate(services.reloader.current.agents.roster):
         if isinstance(services.agents.missing(entry.name), NotHome):
             continue  # it moved to another node

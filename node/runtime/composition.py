@@ -112,7 +112,8 @@ def compose(
 ) -> Services:
     """Build all components of a node; reads nothing and starts nothing."""
     parts = _Parts(workspace, reloader, db, node, embedder, calibration, hot, reranker)
-    parts.shared, parts.shared_tiers = shared, shared_tiers
+    parts.shared = shared
+    parts.shared_tiers = shared_tiers
     if shared is not None:
         parts.mesh.links.may_serve = lambda: shared.is_active
     model = LanguageModel(parts.writing, lambda: reloader.current.language_model, workspace.secrets)

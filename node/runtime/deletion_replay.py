@@ -168,7 +168,10 @@ async def _tombstones(entry: Entry, value: Any) -> None:
 
 
 async def _fence(entry: Entry, value: Any) -> None:
-    tx, node, fence, raw_id = entry.tx, entry.node, msgspec.convert(value, Fence), None
+    tx = entry.tx
+    node = entry.node
+    fence = msgspec.convert(value, Fence)
+    raw_id = None
     if fence.scope_kind == ScopeKind.USER:
         body, *_ = records.open_fence(fence.wire)
         assert isinstance(body, UserFence)
@@ -197,7 +200,8 @@ async def _erase_of_later_mesh(entry: Entry, fence: Fence) -> None:
 
     Handles depend on the mesh, so the fence closes no scope of this database.
     """
-    tx, project = entry.tx, Scope(ScopeKind.PROJECT, _project_of(fence))
+    tx = entry.tx
+    project = Scope(ScopeKind.PROJECT, _project_of(fence))
     if project.handle(entry.node.scopes.handle_key) != fence.scope_handle:
         ids = await earlier_memories.in_project(tx, project.id, fence.epoch_floor)
         await derived_memories.lock_graphs(tx, ids)
@@ -211,7 +215,8 @@ async def _shared(entry: Entry, value: Any) -> None:
     Nobody could read them in a project that the database has lost, so they follow it only to be
     erased.
     """
-    tx, moved = entry.tx, msgspec.convert(value, Shared)
+    tx = entry.tx
+    moved = msgspec.convert(value, Shared)
     is_known = any(each.project_id == moved.project_id for each in await registry.projects(tx))
     if not is_known and entry.outlook.erased.get(moved.project_id, 0) < moved.epoch:
         return
@@ -249,7 +254,8 @@ async def _purged(entry: Entry, ids: Sequence[MemoryId]) -> None:
 
 
 async def _deleted(entry: Entry, ids: Sequence[MemoryId]) -> None:
-    tx, node = entry.tx, entry.node
+    tx = entry.tx
+    node = entry.node
     rows = await memories.by_ids(tx, entry.unrecovered(ids), lock=True)
     live = [row for row in rows if row.deleted_at is None]
     own = [row for row in live if node.keys.has_agent(row.agent_id)]
@@ -276,7 +282,8 @@ async def _user_restricted(entry: Entry, value: Any) -> None:
 
 
 async def _hold(entry: Entry, value: Any) -> None:
-    tx, node = entry.tx, entry.node
+    tx = entry.tx
+    node = entry.node
     hold_id, ground, placed_at, review_at, logged, ids = msgspec.convert(
         value, tuple[int, str, datetime, datetime | None, LoggedScope | None, list[MemoryId]]
     )

@@ -117,7 +117,8 @@ async def open_failover(
         return
     with open_deletion_log(workspace.ledger, is_shared=node.keys.is_shared) as deletions:
         applied = await replay(db, node, [deletions, *in_keyring])
-        marker, rollback = workspace.ledger / WENT_BACK, None
+        marker = workspace.ledger / WENT_BACK
+        rollback = None
         if applied or marker.exists():
             rollback = Rollback(node.wall(), applied)
             log.warning("lost deletions were applied again", extra={"data": {"count": applied}})
@@ -131,7 +132,8 @@ async def open_failover(
 
 async def watch(services: Services, failover: Failover) -> None:
     """Take the lock again whenever it is lost. Raises DatabaseInUse and StartAgain."""
-    call, lock = services.asyncio_thread.call, failover.lock
+    call = services.asyncio_thread.call
+    lock = failover.lock
     while True:
         await call(lock.wait_lost)
         try:
@@ -152,7 +154,8 @@ async def watch(services: Services, failover: Failover) -> None:
 
 async def _compare(services: Services, failover: Failover, tx: Tx) -> None:
     """Raise StartAgain unless the database has all that this process knows to be committed."""
-    call, folder = services.asyncio_thread.call, services.workspace.ledger
+    call = services.asyncio_thread.call
+    folder = services.workspace.ledger
     deletions = failover.deletions
     await call(deletions.settle)
     if services.shared is not None:

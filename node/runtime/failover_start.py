@@ -52,9 +52,13 @@ class FailoverStart:
     ) -> None:
         self.shared = SealedFiles(candidate.key)
         self.files = SharedFiles(workspace, self.shared)
-        self._candidate, self._workspace = candidate, workspace
-        self._thread, self._dsn = asyncio_thread, dsn
-        self._has_tables, self._has_run, self._owner = False, False, ""
+        self._candidate = candidate
+        self._workspace = workspace
+        self._thread = asyncio_thread
+        self._dsn = dsn
+        self._has_tables = False
+        self._has_run = False
+        self._owner = ""
 
     async def read_keys(self) -> None:
         """Check the key and the workspace, and fetch the secrets. Raises StartRefused."""
@@ -93,7 +97,8 @@ class FailoverStart:
 
     async def attach(self, db: Database) -> None:
         """Use the open pool. The first active process moves the keys of its workspace in."""
-        shared, workspace = self.shared, self._workspace
+        shared = self.shared
+        workspace = self._workspace
         shared.db = db
         await shared.refresh(anew=True)
         if shared.names():
@@ -135,7 +140,8 @@ def place_of(workspace: Workspace) -> str:
 
 async def note_active(workspace: Workspace, db: Database) -> None:
     """Record that the workspace has become the active one."""
-    timeline, mark = await db.read(node_files.timeline), await db.transact(generations.add_mark)
+    timeline = await db.read(node_files.timeline)
+    mark = await db.transact(generations.add_mark)
     text = f"{timeline}\n{mark.hex()}"
     await trio.to_thread.run_sync(write_file, workspace.ledger / WAS_ACTIVE, text.encode())
 

@@ -41,7 +41,8 @@ async def replace_future_stamps(context: WriteContext) -> bool:
 
     Safe to retry after a crash. The caller then lowers the clock's persisted upper bound.
     """
-    node, now_ms = context.node, clock.wall_ms(context.now)
+    node = context.node
+    now_ms = clock.wall_ms(context.now)
     ahead_ms = clock.millis(node.clock.last) - now_ms
     if ahead_ms <= clock.PARK_MS:
         return False
@@ -69,7 +70,8 @@ async def replace_future_stamps(context: WriteContext) -> bool:
 
 async def _restamp_page(tx: Tx, context: WriteContext, latest: Hlc, ahead: timedelta) -> int:
     """Give up to 200 memories new timestamps from the clock; returns the count."""
-    node, now = context.node, context.now()
+    node = context.node
+    now = context.now()
     base = node.clock.last
     ids = await restamp.restamp_memories(tx, node.node_id, latest, base, ahead, now, PAGE)
     await withdrawals.drop(tx, ids)  # records that tell peers a memory is no longer shared

@@ -76,7 +76,8 @@ async def finish(services: Services) -> None:
 
 
 async def _visibility(services: Services, memory_id: bytes, state: str) -> None:
-    wanted, context = Visibility(state), services.writing
+    wanted = Visibility(state)
+    context = services.writing
     for row in await services.db.read(memories.by_ids, [memory_id]):
         agent = services.agents.get(row.agent_id)
         if agent is None or _SECLUSION.index(row.visibility) >= _SECLUSION.index(wanted):
@@ -91,7 +92,8 @@ async def _visibility(services: Services, memory_id: bytes, state: str) -> None:
 
 async def _agent(services: Services, agent_id: bytes, state: Any) -> None:
     """Restore an agent's read policy and project; isolate it if its group or project is lost."""
-    agent, (policy, group, project_id) = services.agents.get(agent_id), state
+    agent = services.agents.get(agent_id)
+    (policy, group, project_id) = state
     if agent is None:
         return
     known_group = services.local.scopes.name_handle("group", agent.policy_group or "")
@@ -111,7 +113,8 @@ async def _agent_removed(services: Services, agent_id: bytes, purge: bool) -> No
 
 
 async def _node_revoked(services: Services, subject: bytes, keep_memories: bool) -> None:
-    project_id, node_id = subject[:ID_BYTES], subject[ID_BYTES:]
+    project_id = subject[:ID_BYTES]
+    node_id = subject[ID_BYTES:]
     project = services.access.current.projects.get(project_id)
     if project and (node_id in project.nodes or (node_id in project.kept and not keep_memories)):
         await services.projects.revoke(project.name, node_id.hex(), keep_memories=keep_memories)

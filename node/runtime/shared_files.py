@@ -35,7 +35,8 @@ class SharedFiles:
     """The files of one workspace and their copies in `shared`."""
 
     def __init__(self, workspace: Workspace, shared: SealedFiles) -> None:
-        self._workspace, self._shared = workspace, shared
+        self._workspace = workspace
+        self._shared = shared
         self._record = workspace.daemon / "shared-files.json"
         """The digest that each file had when it was last equal to its copy."""
         self._syncing = threading.Lock()
@@ -48,7 +49,8 @@ class SharedFiles:
         """Apply changes of the copies to the files and, if active, the other way. Blocking."""
         with self._syncing:
             recorded, files = self._read_record(), self._read_files()
-            equal, changes = dict(recorded), {}
+            equal = dict(recorded)
+            changes = {}
             for name in {*recorded, *files, *IN_ROOT, *self._shared.names(AGENTS)}:
                 own, copy = files.get(name), self._shared.read(name)
                 if own != copy and _digest(copy) != recorded.get(name):
@@ -91,7 +93,8 @@ class SharedFiles:
             return {}
 
     def _read_files(self) -> dict[str, bytes]:
-        root, found = self._workspace.root, {}
+        root = self._workspace.root
+        found = {}
         paths = [root / name for name in IN_ROOT]
         paths += [each for each in self._workspace.agents.glob("*/*.md") if each.name in TEMPLATES]
         for path in paths:

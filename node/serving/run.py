@@ -124,7 +124,8 @@ def _is_expected(error: BaseException) -> bool:
 
 def _candidate(config: Config, role: Role, announce: Announce) -> Candidate | None:
     """None for a single node: one without a cluster key, or with the embedded database."""
-    key, is_standby = cluster_key(os.environ), role is not Role.ACTIVE
+    key = cluster_key(os.environ)
+    is_standby = role is not Role.ACTIVE
     if is_standby and config.database.dsn is None:
         raise StartRefused(
             f"--{role} needs the active node's PostgreSQL: set database.dsn or MNEMESH_DSN"
@@ -182,7 +183,8 @@ async def _run(
     if http.port:  # free the hot graph of the previous run before loading the next
         gc.unfreeze()
         gc.collect()
-    candidate, is_reader = start.candidate, start.role is Role.READER
+    candidate = start.candidate
+    is_reader = start.role is Role.READER
     try:
         if is_reader:
             await _run_reader(workspace, reloader, signals, announce, http, start)
@@ -220,7 +222,8 @@ async def _run_reader(
         open_reader(workspace, reloader, start.candidate, orders) as follower,
         trio.open_nursery() as nursery,
     ):
-        services, authority = follower.services, follower.services.authority
+        services = follower.services
+        authority = follower.services.authority
         http.credential = authority.local_credential = http.credential or authority.local_credential
         _start_supervision(nursery, services, signals)
         url = await nursery.start(serve_reader, follower, announce, http.port, start.parent)
@@ -329,10 +332,12 @@ async def _resume(services: Services) -> int:
 
 async def _start_physical(nursery: trio.Nursery, services: Services) -> None:
     """Do an overdue rewrite of the database files, then leave the later ones to the schedule."""
-    name, health = "physical erasure", services.local.health
+    name = "physical erasure"
+    health = services.local.health
     with health.attempt(name):
         await services.workers.physical.catch_up()
-    interval, physical = physical_schedule.INTERVAL_S, services.workers.physical
+    interval = physical_schedule.INTERVAL_S
+    physical = services.workers.physical
     repeat = partial(every, name=name, health=health, activity=services.db.activity)
     repeat = partial(repeat, resting_s=lambda: interval if physical.has_bytes else REST_S)
     nursery.start_soon(repeat, lambda: interval, physical.tick)

@@ -57,7 +57,10 @@ async def wait_for_lock(services: Services) -> None:
 @asynccontextmanager
 async def take_over(services: Services) -> AsyncIterator[None]:
     """Make a standby that has the lock the active node, for the body. Raises StartAgain."""
-    db, node, workspace, shared = services.db, services.local, services.workspace, services.shared
+    db = services.db
+    node = services.local
+    workspace = services.workspace
+    shared = services.shared
     assert shared is not None
     log.warning("this standby takes over")
     services.lifecycle.take_over()
@@ -90,7 +93,8 @@ def _lock(services: Services) -> FailoverLock:
 
 async def _check_same_node(services: Services) -> None:
     """Raise StartAgain if something has changed that a node reads only when it starts."""
-    db, node = services.db, services.local
+    db = services.db
+    node = services.local
     await migrate.pending(db.asyncio_thread, _lock(services).target)  # refuses a newer schema
     if node.keys.invitation() is not None or node.keys.handle_key() != node.scopes.handle_key:
         raise StartAgain("it has joined a mesh")
@@ -117,7 +121,8 @@ async def _restart_for_new_model(services: Services) -> None:
 
 async def _check_files(services: Services) -> None:
     """Keep a copy of the ledger, and take over if the database lacks deletions of this process."""
-    db, workspace = services.db, services.workspace
+    db = services.db
+    workspace = services.workspace
     if await failover.set_forked_ledger_aside(workspace, db):
         await journal.extend_file(services.erasure)
     db.clear_fault(DatabaseUnavailable.code)  # elsewhere a write does
@@ -128,7 +133,8 @@ async def _check_files(services: Services) -> None:
 
 async def _has_lost_deletions(services: Services) -> bool:
     """Whether a failover has lost deletions from the time when this workspace was active."""
-    db, workspace = services.db, services.workspace
+    db = services.db
+    workspace = services.workspace
     if not was_active(workspace):
         return False
     with open_deletion_log(workspace.ledger, is_shared=True) as deletions:

@@ -76,7 +76,8 @@ def run_node(
     workspace.prepare()  # the node's folder
     with workspace.lock(), ExitStack() as stack:
         loaded = load_config(workspace.root, os.environ)
-        config, starting = loaded.config, None
+        config = loaded.config
+        starting = None
         for warning in loaded.warnings:
             announce(f"warning: {warning}")
         if parent is None:

@@ -232,7 +232,8 @@ def open_logs(
         targets.append(_Console(console))
         targets[-1].setFormatter(Pretty(colour=console.isatty()) if is_text else JsonLines())
     root = logging.getLogger()
-    former, former_level = root.handlers[:], root.level
+    former = root.handlers[:]
+    former_level = root.level
     former_levels = {name: logging.getLogger(name).level for name in (*OWN_LOGGERS, *QUIET)}
     handler = Repeats(targets)
     root.handlers[:] = [handler]

@@ -225,7 +225,8 @@ def _build(part: Callable[..., T], name: str, registry: CollectorRegistry) -> T:
     """Create the collectors that the annotations declare."""
     collectors: dict[str, Any] = {}
     for field, hint in _declared(part).items():
-        kind, (text, *rest) = get_args(hint)[0], get_args(hint)[1:]
+        kind = get_args(hint)[0]
+        (text, *rest) = get_args(hint)[1:]
         labels = [word for word in rest if isinstance(word, str)]
         options = [("buckets", bounds) for bounds in rest if isinstance(bounds, tuple)]
         collectors[field] = kind(

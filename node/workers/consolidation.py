@@ -321,7 +321,8 @@ class Consolidation:
         if text is None:
             return False
         # The JSON value of a key-value item can exceed the size limit once normalized.
-        now, form = self._node.wall(), normalize(text, max_bytes=1 << 30)
+        now = self._node.wall()
+        form = normalize(text, max_bytes=1 << 30)
         memory = Memory(
             id=make_memory_id(self._owner(), self._node.random_bytes(8)),
             kind=KIND[level],

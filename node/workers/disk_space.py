@@ -53,7 +53,8 @@ class WalLimit:
     """
 
     def __init__(self, db: Database, folder: Path) -> None:
-        self._db, self._folder = db, folder
+        self._db = db
+        self._folder = folder
         self._limit_mb = 0
 
     async def fit(self) -> None:

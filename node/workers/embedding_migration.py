@@ -198,7 +198,9 @@ async def embed_missing(
     Raises what the embedder raises. If the model refuses some texts, the others are embedded first,
     and EmbeddingFailed names them.
     """
-    result, after, new_model = Pass(), FIRST_ID, embedder.model_id
+    result = Pass()
+    after = FIRST_ID
+    new_model = embedder.model_id
     refused: dict[MemoryId, InvalidInput] = {}
     while texts := dict(await db.read(reembed_rows.page, old_model, new_model, after, batch)):
         started = time.perf_counter()

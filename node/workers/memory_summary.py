@@ -135,7 +135,8 @@ class MemorySummary:
 
     async def write(self) -> None:
         """Write the file from the current memories."""
-        context, self._file.due = self._context, trio.Event()
+        context = self._context
+        self._file.due = trio.Event()
         agent = context.agents.own
         found: Sequence[MapLabel] = ()  # memories with shortened texts
         if agent is not None:
@@ -144,7 +145,8 @@ class MemorySummary:
                 memory_lists.for_summary, agent.id, viewer, context.now(), MAX_LINES
             )
         removed = context.residency.was_removed  # the in-memory index knows recent deletions
-        file, memories = self._file, [each for each in found if not removed(each.id)]
+        file = self._file
+        memories = [each for each in found if not removed(each.id)]
         file.named = frozenset(each.id for each in memories)
         await trio.to_thread.run_sync(file.write, memories)
         if file.due.is_set():  # one was removed while the thread wrote

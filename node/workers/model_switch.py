@@ -77,8 +77,12 @@ class ModelSwitch:
         self.progress: SwitchProgress | None = None
         self.due = trio.Event()
         """Set when the node must stop serving, and then call `finish`."""
-        self._db, self._node, self._workspace, self._reloader = db, node, workspace, reloader
-        self._embedder, self._next_index = embedder, next_index
+        self._db = db
+        self._node = node
+        self._workspace = workspace
+        self._reloader = reloader
+        self._embedder = embedder
+        self._next_index = next_index
         self._new: Embedder | None = None
         self._lock = trio.Lock()
         """Held by the worker while it works, and by a request that changes its task."""
@@ -110,7 +114,8 @@ class ModelSwitch:
             progress = await self._count(new)
             row = ReembedProgress(old, new.model_id, progress.total, self._node.wall(), keys.json())
             await self._db.transact(reembed_rows.begin, row)
-            self._new, self.progress = new, progress
+            self._new = new
+            self.progress = progress
         log.info("a switch of the model begins", extra={"data": {"result": new.model_id}})
         return progress
 
@@ -127,7 +132,8 @@ class ModelSwitch:
 
     async def run(self) -> None:
         """Work on the switch that the database records, until it is due or this is cancelled."""
-        health, retry_s = self._node.health, FIRST_RETRY_S
+        health = self._node.health
+        retry_s = FIRST_RETRY_S
         while True:
             self._interrupt = trio.CancelScope()
             with self._interrupt:
@@ -150,7 +156,8 @@ class ModelSwitch:
         Returns the new model. Raises MnemeshError and OSError.
         """
         assert self._new is not None
-        new, old = self._new, self._embedder.model_id
+        new = self._new
+        old = self._embedder.model_id
         try:
             while (await embed_missing(db, new, old, stamps=True)).skipped:
                 log.info("memories were locked, and are embedded again")
@@ -209,7 +216,8 @@ class ModelSwitch:
         self._new = new
         self.progress = progress = await self._count(new)
         await stored_calibration(self._db, new)
-        started, before = time.monotonic(), progress.done
+        started = time.monotonic()
+        before = progress.done
 
         async def count(written: int) -> None:
             self._db.check_space()
@@ -219,7 +227,8 @@ class ModelSwitch:
             progress.seconds_left = round(per_row_s * (progress.total - progress.done), 1)
 
         async def catch_up(*, stamps: bool) -> None:
-            old, seconds = self._embedder.model_id, math.inf
+            old = self._embedder.model_id
+            seconds = math.inf
             while seconds > LAST_PASS_S:
                 seconds = (await embed_missing(self._db, new, old, count, stamps=stamps)).seconds
 

@@ -578,7 +578,8 @@ class Retention:
         return removed
 
     async def _expire(self, at: Cutoffs) -> int:
-        done, limit = 0, self._limit
+        done = 0
+        limit = self._limit
         while True:
             wanted = min(EXPIRED_ROWS, limit - done)
             hidden = await self._db.transact(self._soft_delete_expired, at.now, wanted)

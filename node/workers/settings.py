@@ -41,7 +41,8 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
 
     Each has `category`, `purpose`, `kept`, `note` and the key in agent.yaml (`rule`).
     """
-    kept, erased = config.retention, config.erasure
+    kept = config.retention
+    erased = config.erasure
     window = erased.settings().backup_window_ms
     history = format_duration(kept.history_ttl)
     rows = (

@@ -29,7 +29,8 @@ class Binding(NamedTuple):
 
 async def bound(tx: Tx) -> Binding | None:
     """The database's keyring, if it has one."""
-    keyring_id, tag_key = await node_state.get(tx, _ID), await node_state.get(tx, _TAG_KEY)
+    keyring_id = await node_state.get(tx, _ID)
+    tag_key = await node_state.get(tx, _TAG_KEY)
     return Binding(keyring_id.decode(), tag_key) if keyring_id and tag_key else None
 
 

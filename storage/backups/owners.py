@@ -62,7 +62,8 @@ def tokens_of(
     user: UserScope, agents: Mapping[AgentId, ProjectId | None], tag_key: bytes
 ) -> list[Owners]:
     """The owners of the tokens that a user's erasure ends; `agents` have their present projects."""
-    tag, owner = _tag(tag_key, TOKEN + user.digest.hex()), user.owner
+    tag = _tag(tag_key, TOKEN + user.digest.hex())
+    owner = user.owner
     wider = [Owners(b"", each, tag) for each in {b"", agents.get(owner.id) or b""}]
     # A backup may be from before an agent joined the project.
     members = [Owners(each, None, tag) for each, project in agents.items() if project == owner.id]

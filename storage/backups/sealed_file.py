@@ -61,7 +61,10 @@ class SealedWriter:
     def __init__(
         self, file: IO[bytes], name: str, keyring: Keyring, backup: Begun, tag_key: bytes
     ) -> None:
-        self._file, self._keyring, self._backup, self._tag_key = file, keyring, backup, tag_key
+        self._file = file
+        self._keyring = keyring
+        self._backup = backup
+        self._tag_key = tag_key
         self._context = _context(backup.id, name)
         self._state = sodium.crypto_secretstream_xchacha20poly1305_state()
         common = _common_key(keyring)
@@ -100,7 +103,8 @@ class SealedReader:
     """Reads a file that `SealedWriter` wrote. Blocking; raises BackupRefused."""
 
     def __init__(self, path: Path, keyring: Keyring, backup_id: str) -> None:
-        self._path, self._keyring = path, keyring
+        self._path = path
+        self._keyring = keyring
         self._context = _context(backup_id, path.name)
 
     def records(self) -> Iterator[Record]:
@@ -132,7 +136,8 @@ class SealedReader:
         secret = None if piece.key == NO_KEY else self._keyring.secret(piece.key)
         if secret is None:
             return None
-        nonce, encrypted = piece.sealed[:_NONCE_BYTES], piece.sealed[_NONCE_BYTES:]
+        nonce = piece.sealed[:_NONCE_BYTES]
+        encrypted = piece.sealed[_NONCE_BYTES:]
         try:
             packed = sodium.crypto_aead_xchacha20poly1305_ietf_decrypt(
                 encrypted, self._context + subject.encode(), nonce, secret

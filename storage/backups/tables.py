@@ -292,7 +292,8 @@ def _remains(table: Table, ownership: Ownership | None, rows: list[bytes]) -> by
 
 def _decrypt(record: Record, reader: SealedReader, left_out: LeftOut) -> tuple[bytes, bytes]:
     """The rows of a record, and the ids of its memories that cannot be decrypted."""
-    rows, erased = [], []
+    rows = []
+    erased = []
     for piece in record.pieces:
         if (data := reader.open(record.subject, piece)) is not None:
             rows.append(data)

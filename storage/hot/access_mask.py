@@ -33,7 +33,8 @@ class AccessMask:
     def of(self, classes: AccessClasses) -> NDArray[np.int8]:
         """Whether the viewer sees each class, by its number; evaluates new classes first."""
         if self._epoch != classes.epoch:
-            self._epoch, self._seen = classes.epoch, 0
+            self._epoch = classes.epoch
+            self._seen = 0
         if self._seen < len(classes.added):
             if len(self._mask) < len(classes.by_number):
                 larger = np.zeros(2 * len(classes.by_number), np.int8)

@@ -263,7 +263,8 @@ class Int8Codes:
 
     def grow(self, capacity: int) -> None:
         """Make room for `capacity` rows."""
-        self.codes, self.scales = _NO_CODES, _NO_SCALES
+        self.codes = _NO_CODES
+        self.scales = _NO_SCALES
         self._code_pages.grow(capacity * self._dim)
         self._scale_pages.grow(capacity * _SCALE.itemsize)
         self._use_pages()
@@ -294,7 +295,8 @@ class LazyPages:
 
     def release(self, start: int, stop: int) -> None:
         """Free the whole pages between these bytes, which may read as zeros afterwards."""
-        start, stop = start + -start % mmap.PAGESIZE, stop - stop % mmap.PAGESIZE
+        start = start + -start % mmap.PAGESIZE
+        stop = stop - stop % mmap.PAGESIZE
         if start < stop:
             self._map.madvise(mmap.MADV_DONTNEED, start, stop - start)
 

@@ -86,7 +86,8 @@ class HotGraph:
         self, *, search: Callable[[float], None], rebuild: Callable[[float], None]
     ) -> None:
         """Call these with the seconds of each index query and finished rebuild, from any thread."""
-        self._state.on_search, self._state.on_rebuild = search, rebuild
+        self._state.on_search = search
+        self._state.on_rebuild = rebuild
 
     def __len__(self) -> int:
         return len(self._state.residents)
@@ -174,7 +175,8 @@ class HotGraph:
 
         Reading vectors holds the GIL: call it from a worker thread.
         """
-        state, chosen = self._state, list(ids)
+        state = self._state
+        chosen = list(ids)
         found: list[bytes] = []
         for start in range(0, len(chosen), CHECK_ROWS):
             with state.lock:
@@ -275,22 +277,27 @@ class HotGraph:
         Raises BadImage, with nothing changed, for an image of another dimension, of other index
         parameters, larger than the ceiling, or inconsistent.
         """
-        state, index_state = self._state, image.index
+        state = self._state
+        index_state = image.index
         if len(state.residents) or state.index.dead:
             raise BadImage("the graph is not empty")
         image.check(state.dim, state.settings)
         used = image.labels & ROW_MASK
         rows = Rows(state.dim, max(START_CAPACITY, int(used.max(initial=0)) + 1))
-        have_user, unlinked = image.have_user(), UnlinkedVectors(state.dim)
+        have_user = image.have_user()
+        unlinked = UnlinkedVectors(state.dim)
         flat = FlatIndex(state.dim, state.settings) if image.is_flat else None
         are_unlinked = have_user | image.is_flat
         for labels, units in vectors_of(index_state, image.labels[~are_unlinked]):
             rows.codes.put(labels & ROW_MASK, units)
-        others, of_users = image.labels[are_unlinked], have_user[are_unlinked]
+        others = image.labels[are_unlinked]
+        of_users = have_user[are_unlinked]
         vectors = image.unlinked.reshape(-1, state.dim)
         for start in range(0, len(others), LISTED_ROWS):
             part = slice(start, start + LISTED_ROWS)
-            labels, units, personal = others[part], vectors[part], of_users[part]
+            labels = others[part]
+            units = vectors[part]
+            personal = of_users[part]
             rows.codes.put(labels & ROW_MASK, units)
             unlinked.add(labels[personal], units[personal])
             if flat is not None:
@@ -305,16 +312,21 @@ class HotGraph:
         index = flat or LabelIndex.restored(index_state, len(used) - len(unlinked), state.settings)
         index.unlinked = unlinked
         with state.lock:
-            state.rows, state.residents, state.index = rows, residents, index
+            state.rows = rows
+            state.residents = residents
+            state.index = index
             state.next_serial = image.next_serial  # serial number of the next index label
-            state.has_erased_slots, state.moved = True, None
+            state.has_erased_slots = True
+            state.moved = None
             state.chooser.verdict = image.verdict
 
     def _image(self) -> Image:
         state = self._state
         labels = state.rows.live_labels()
-        rows, index = labels & ROW_MASK, state.index
-        heat, last_ms = state.rows.heat[rows], state.rows.last_ms[rows]
+        rows = labels & ROW_MASK
+        index = state.index
+        heat = state.rows.heat[rows]
+        last_ms = state.rows.last_ms[rows]
         return Image(
             residents=list(state.residents),
             labels=labels,

@@ -107,7 +107,8 @@ class Image:
 
     def check(self, dim: int, settings: HotSettings) -> None:
         """Raise BadImage unless the image is consistent and fits this dimension and settings."""
-        state, count = self.index, len(self.residents)
+        state = self.index
+        count = len(self.residents)
         if state["dim"] != dim or state["space"] != "ip":
             raise BadImage("the image uses a different vector space")
         if (state["M"], state["ef_construction"]) != (settings.m, settings.ef_construction):
@@ -189,7 +190,8 @@ def index_scalars(state: dict[str, Any]) -> dict[str, Any]:
 def whole_index(scalars: dict[str, Any], columns: dict[str, Column]) -> dict[str, Any]:
     """The state of an index from scalars and arrays. Raises BadImage when sizes differ."""
     try:
-        count, slots = scalars["cur_element_count"], scalars["max_elements"]
+        count = scalars["cur_element_count"]
+        slots = scalars["max_elements"]
         wanted = {
             "label_lookup_external": count,
             "label_lookup_internal": count,
@@ -225,7 +227,8 @@ def residents_of(columns: Mapping[str, Column]) -> Iterator[Resident]:
     Raises BadImage.
     """
     known: dict[object, object] = {}
-    data, at = columns["chunks"].data, 0
+    data = columns["chunks"].data
+    at = 0
     for size in columns["chunk_sizes"].tolist():
         for resident in _decoded(data[at : at + size], _DECODER):
             _share(resident, known)

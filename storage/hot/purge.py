@@ -94,6 +94,8 @@ class Purger:
         with state.write_lock, state.lock:
             if state.index.is_flat:  # it became so meanwhile, which dropped the dead slots
                 return
-            copy, unlinked = zero_dead_slots(state.index.state()), state.index.unlinked
+            copy = zero_dead_slots(state.index.state())
+            unlinked = state.index.unlinked
             state.index = LabelIndex.restored(copy, state.index.live, state.settings)
-            state.index.is_disconnected, state.index.unlinked = True, unlinked
+            state.index.is_disconnected = True
+            state.index.unlinked = unlinked

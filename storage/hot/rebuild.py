@@ -49,7 +49,8 @@ class Rebuilder:
         with state.lock:
             if state.has_wrong_index:
                 return True
-            dead, live = state.index.dead, state.index.live
+            dead = state.index.dead
+            live = state.index.live
             share = ERASED_SHARE if state.has_erased_slots else state.settings.dead_share
             return dead > share * (live + dead)
 
@@ -93,7 +94,8 @@ class Rebuilder:
         self, chosen: Callable[[], Labels], check: Callable[[], object]
     ) -> Iterator[ShadowIndex]:
         """A new index of the chosen general residents; erasures reach it during the block."""
-        state, settings = self._state, self._state.settings
+        state = self._state
+        settings = self._state.settings
         with state.lock:
             labels = chosen()
             capacity = max(len(labels), min(START_CAPACITY, settings.ceiling))
@@ -115,7 +117,8 @@ class Rebuilder:
             with state.lock:
                 shadow.catch_up(self.read_vectors, nullcontext())
                 shadow.index.unlinked = state.index.unlinked
-                old, state.index = state.index, shadow.index
+                old = state.index
+                state.index = shadow.index
                 state.has_erased_slots = False
                 state.shadow = None
                 state.rebuilds += 1

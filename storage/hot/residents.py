@@ -274,7 +274,8 @@ class Residents:
                 self._put_record(resident, row)
                 if alike:
                     continue
-            records[row], self._rows_by_id[resident.id] = resident, row
+            records[row] = resident
+            self._rows_by_id[resident.id] = row
             alike.append(row)
         self.terms = [each.details.terms if each and each.details else None for each in records]
         for first, *others in by_class.values():
@@ -282,7 +283,9 @@ class Residents:
 
     def _link_alike(self, first: int, others: list[int]) -> None:
         """`_link` for rows with short texts and the class of a linked row."""
-        table, record, rows = self.rows, self.by_row[first], np.array(others, np.intp)
+        table = self.rows
+        record = self.by_row[first]
+        rows = np.array(others, np.intp)
         assert record is not None
         self.exempt += len(others) * (record.kind in EXEMPT_KINDS)
         table.evictable[rows], table.classes[rows] = table.evictable[first], table.classes[first]
@@ -319,7 +322,8 @@ class Residents:
         """Count one access for each id, repeated ones too; the least used are evicted first."""
         # A memoryview reads and writes single values several times as fast as an array.
         heat: Any = self.rows.heat.data
-        last_ms, accesses = self.rows.last_ms.data, self.rows.accesses.data
+        last_ms = self.rows.last_ms.data
+        accesses = self.rows.accesses.data
         for memory_id in ids:
             if (row := self._rows_by_id.get(memory_id)) is None:
                 self._other_accesses[memory_id] += 1
@@ -332,7 +336,8 @@ class Residents:
         """Accesses by memory id since the last call, including those of non-residents."""
         accesses = self.rows.accesses[: self.rows.used]
         rows = np.flatnonzero(accesses)
-        taken, self._other_accesses = self._other_accesses, Counter()
+        taken = self._other_accesses
+        self._other_accesses = Counter()
         for row, count in zip(rows.tolist(), accesses[rows].tolist(), strict=True):
             record = self.by_row[row]
             assert record is not None
@@ -389,7 +394,8 @@ class Residents:
     def records(self, labels: NDArray[np.int64]) -> list[Resident | None]:
         """The record of each label of shape (n,); None for a removed label."""
         if len(labels) <= FEW_LABELS:
-            label_at, records = self.rows.labels.item, self.by_row
+            label_at = self.rows.labels.item
+            records = self.by_row
             return [
                 records[label & ROW_MASK] if label_at(label & ROW_MASK) == label else None
                 for label in labels.tolist()
@@ -491,7 +497,8 @@ class Residents:
             agent.of_users -= 1
             if len(rows) == 1:
                 del self._users[user_id]
-        place, last = int(self.rows.places[row]), rows.pop()
+        place = int(self.rows.places[row])
+        last = rows.pop()
         if last != row:
             rows[place] = last
             self.rows.places[last] = place

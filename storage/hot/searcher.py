@@ -67,8 +67,11 @@ class Searcher:
         `words` are those of the general residents. The graph supplies their `wanted` neighbours of
         `unit` unless the search is narrow. `mean_words` is as for `Packed`.
         """
-        state, parts = self._state, []
-        residents, table, used = state.residents, state.rows.table, state.rows.used
+        state = self._state
+        parts = []
+        residents = state.residents
+        table = state.rows.table
+        used = state.rows.used
         state.searches += 1
         if unit is not None:
             state.chooser.narrow_searches += 1  # unless `_near_by_graph` resets the count
@@ -194,7 +197,8 @@ class Searcher:
 
     def take_moved(self) -> set[bytes] | None:
         """The memories that have entered or left since the last call; None if unknown."""
-        moved, self._state.moved = self._state.moved, set()
+        moved = self._state.moved
+        self._state.moved = set()
         return moved
 
     @property
@@ -230,7 +234,8 @@ class Searcher:
 
         `accept` runs with the lock held. Raises InvalidInput for a bad vector or `k`.
         """
-        state, begun = self._state, time.perf_counter()
+        state = self._state
+        begun = time.perf_counter()
         unit = unit_query(vector, state.dim)
         if not 1 <= k <= MAX_K:
             raise InvalidInput(f"k must be between 1 and {MAX_K}")
@@ -262,7 +267,8 @@ class Searcher:
         if not self._state.residents.speakers:
             return set()
         with self.lock:
-            speakers, classes = self._state.residents.speakers, self._state.residents.classes
+            speakers = self._state.residents.speakers
+            classes = self._state.residents.classes
             seen = mask.of(classes)
             found = {who for who, own in speakers.named(words) if any(seen[x] for x in own)}
             if isinstance(mask, UserMask):

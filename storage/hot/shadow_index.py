@@ -85,8 +85,10 @@ class ShadowIndex:
     def catch_up(self, read: ReadVectors, lock: AbstractContextManager[None]) -> None:
         """Replay the journal once."""
         with lock:
-            added, removed = self._added, self._removed
-            self._added, self._removed = [], {}
+            added = self._added
+            removed = self._removed
+            self._added = []
+            self._removed = {}
         self._erase(removed)
         with lock:
             for label, memory_id in removed.items():

@@ -67,5 +67,6 @@ class Speakers:
 
     def named_of(self, user_id: UserId, words: Iterable[str]) -> list[tuple[str, int]]:
         """As `named` among the residents of a user, once for each access class."""
-        wanted, own = set(words), self._of_users.get(user_id, ())
+        wanted = set(words)
+        own = self._of_users.get(user_id, ())
         return [(who, number) for who, number in own if not wanted.isdisjoint(name_words(who))]

@@ -165,9 +165,11 @@ class HotState:
         """The `ef` of a search; it grows with the number of residents to maintain recall."""
         verdict = self.chooser.verdict
         if verdict and verdict.ef:
-            ef, residents = verdict.ef, verdict.size
+            ef = verdict.ef
+            residents = verdict.size
         else:
-            ef, residents = self.settings.ef, EF_RESIDENTS
+            ef = self.settings.ef
+            residents = EF_RESIDENTS
         growth = max(self.index.live / residents, 1.0)
         return min(int(ef * growth**EF_POWER), MAX_EF)
 

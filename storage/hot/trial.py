@@ -80,7 +80,8 @@ class Trial:
 
     def _vector(self, labels: Labels) -> NDArray[np.float32]:
         """Needs the lock."""
-        codes, rows = self._state.rows.codes, labels & ROW_MASK
+        codes = self._state.rows.codes
+        rows = labels & ROW_MASK
         mixed: NDArray[np.float32] = (MIXTURE * codes.scales[rows]) @ codes.codes[rows]
         return mixed / np.float32(max(float(np.linalg.norm(mixed)), TIE))
 

@@ -55,7 +55,8 @@ class SliceSize:
 
     def rows(self, searches: int, least_idle: int = 1) -> int:
         """Rows of the next slice; `searches` is the graph's counter."""
-        idle, self._searches = searches == self._searches, searches
+        idle = searches == self._searches
+        self._searches = searches
         fitting = int((IDLE_S if idle else BUSY_S) / self._row_s)
         return max(least_idle if idle else 1, min(fitting, 2 * self._last_rows, MAX_SLICE))
 
@@ -130,7 +131,8 @@ class Writer:
         """Ids to evict now, coldest first: above the ceiling or idle, at most `settings.batch`."""
         state = self._state
         with state.lock:
-            used, settings = state.rows.used, state.settings
+            used = state.rows.used
+            settings = state.settings
             excess = len(state.residents) - settings.ceiling
             if excess <= 0 and settings.idle_ms is None:
                 return []
@@ -154,7 +156,8 @@ class Writer:
 
         Their vectors stay in dead slots, as after `hide`.
         """
-        state, evicted = self._state, 0
+        state = self._state
+        evicted = 0
         for part in parts_of(ids):
             with state.lock:
                 for memory_id in part:
@@ -180,7 +183,8 @@ class Writer:
 
     def hide_expired(self, now_ms: int) -> int:
         """`hide` the residents expired by then; returns their number. For a worker thread."""
-        state, hidden = self._state, 0
+        state = self._state
+        hidden = 0
         with state.lock:
             labels = state.residents.labels_of(lambda each: each.expires)
         for start in range(0, len(labels), REMOVE_ROWS):
@@ -255,7 +259,8 @@ class Writer:
     def _insert_slice(self, part: _Batch, following: _Batch, tally: _Tally) -> None:
         """Insert `part`; an eviction makes room for `following` too, which it then cannot evict."""
         state = self._state
-        now_ms, half_life = state.now_ms(), state.settings.half_life_ms
+        now_ms = state.now_ms()
+        half_life = state.settings.half_life_ms
         half = state.settings.ceiling // 2
         residents: list[Resident] = []
         units: list[NDArray[np.float32]] = []

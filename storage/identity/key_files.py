@@ -73,7 +73,8 @@ class SealedKeys:
     """The methods of `FolderKeys` for the files that `folder` has moved into the database."""
 
     def __init__(self, folder: Path, shared: SharedStore) -> None:
-        self._start, self._shared = len(str(folder)), shared
+        self._start = len(str(folder))
+        self._shared = shared
 
     def exists(self, path: Path) -> bool:
         return self._shared.read(self._name(path)) is not None
@@ -111,7 +112,8 @@ class SealedKeys:
 @Ed25519PrivateKey.register
 class _LeasedKey:
     def __init__(self, key: Ed25519PrivateKey, may_sign: Callable[[], bool]) -> None:
-        self._key, self._may_sign = key, may_sign
+        self._key = key
+        self._may_sign = may_sign
 
     def sign(self, data: bytes) -> bytes:
         if not self._may_sign():

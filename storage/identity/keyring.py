@@ -112,7 +112,8 @@ def seal_name(leaf_key: bytes, name: str) -> bytes:
 def open_name(leaf_key: bytes, sealed: bytes) -> str | None:
     """The name that `seal_name` encrypted; None when it was under another key."""
     try:
-        nonce, data = sealed[:NONCE_BYTES], sealed[NONCE_BYTES:]
+        nonce = sealed[:NONCE_BYTES]
+        data = sealed[NONCE_BYTES:]
         return _name_cipher(leaf_key).decrypt(nonce, data, None).decode("utf-8")
     except InvalidTag:
         return None
@@ -213,7 +214,8 @@ class KeyStore:
 
         If it is not among them, or has expired, a new one is created.
         """
-        key, now = self._signing_key(self.folder / "node.key", create=False), datetime.now(UTC)
+        key = self._signing_key(self.folder / "node.key", create=False)
+        now = datetime.now(UTC)
         own = (
             x509.load_der_x509_certificate(each)
             for each in known

@@ -380,7 +380,8 @@ def open_fence(
     tombstones: tuple[bytes, ...] = ()
     if "tombstones" in unpack_map(wire):
         message = decode(wire, SelectionMessage)
-        wire, tombstones = message.fence, message.tombstones
+        wire = message.fence
+        tombstones = message.tombstones
     signed = parse_signed(wire, max_bytes=4096)
     kind = unpack_map(signed.b).get("kind")
     if kind == "user":

@@ -62,7 +62,8 @@ class KeyChain:
 
 def open_chain(subject: bytes, first_key: bytes, wires: Sequence[bytes]) -> KeyChain:
     """The chain that starts at a project's or node's first key. Raises InvalidInput."""
-    key, last = first_key, None
+    key = first_key
+    last = None
     for wire in wires:
         last = records.verify_record(wire, Rotation, DOMAIN_ROTATION, key)
         if last.subject != subject:

@@ -326,7 +326,8 @@ class AsyncioThread:
             self._stop.set()
 
     def _fail_inbound(self) -> None:
-        binding, self._binding = self._binding, None
+        binding = self._binding
+        self._binding = None
         with self._lock:
             present = list(self._inbound)
         for inbound in present:

@@ -16,7 +16,9 @@ class CachedRead(Generic[T]):
     """The result of `work`, one query. Deleted rows may stay in it until the next other write."""
 
     def __init__(self, db: Database, work: Callable[[Tx], Awaitable[T]], *tables: str) -> None:
-        self._db, self._work, self._tables = db, work, tables
+        self._db = db
+        self._work = work
+        self._tables = tables
         self._kept: tuple[tuple[int, int], T] | None = None
         self._reading = trio.Lock()
 

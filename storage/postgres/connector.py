@@ -114,7 +114,8 @@ async def dial(
         raise NotConnected(_UNUSABLE, is_transient=False) from None
     arguments = {"timeout": settings.connect_timeout, **given, **_WRITABLE, **session}
     tries = [asyncio.ensure_future(_dial(each, arguments, accept)) for each in places]
-    waiting, chosen = set(tries), None
+    waiting = set(tries)
+    chosen = None
     try:
         while waiting and chosen is None:
             done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
@@ -195,16 +196,20 @@ def _fault(error: Exception, place: str, timeout_s: float) -> NotConnected:
     is_transient = False
     match error:
         case asyncpg.TargetServerAttributeNotMatched():
-            reason, is_transient = f"{place} does not accept writes (standby or read-only)", True
+            reason = f"{place} does not accept writes (standby or read-only)"
+            is_transient = True
         case asyncpg.CannotConnectNowError():
-            reason, is_transient = f"{place} is starting or stopping", True
+            reason = f"{place} is starting or stopping"
+            is_transient = True
         case asyncpg.PostgresError():
             text = str(error).strip().partition("\n")[0][:MAX_REASON]
             reason = f"{place} refused the connection: {text}"
         case ConnectionRefusedError():
-            reason, is_transient = f"no PostgreSQL server is listening at {place}", True
+            reason = f"no PostgreSQL server is listening at {place}"
+            is_transient = True
         case FileNotFoundError():
-            reason, is_transient = f"the socket {place} does not exist", True
+            reason = f"the socket {place} does not exist"
+            is_transient = True
         case TimeoutError():
             reason = f"{place} did not respond within {timeout_s:g} s"
         case socket.gaierror():

@@ -60,7 +60,9 @@ def own_script(before: str, after: str, vector_schema: str, *, is_newer: bool) -
     found = _VECTOR_SCHEMA.search(before)
     former = re.escape(found[1] if found else "public")
     vector = re.compile(rf"(?<![\w.]){former}\.(?=(halfvec|vector)\b)")
-    parts, tables, left_out = [], set(), []
+    parts = []
+    tables = set()
+    left_out = []
     for text in (before, after):
         text = _NOT_PORTABLE.sub("", text)
         kept = [_HEADER.split(text, 1)[0]]

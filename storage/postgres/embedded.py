@@ -110,7 +110,8 @@ class EmbeddedServer:
         """Fast shutdown, then immediate shutdown, then SIGKILL. Blocking and idempotent."""
         self._leaving = True
         with self._lock:
-            pipe, self._pipe = self._pipe, -1
+            pipe = self._pipe
+            self._pipe = -1
             if pipe >= 0:
                 _stop(self.process, pipe, self.data_dir, self.settings.stop_timeout)
 

@@ -102,7 +102,8 @@ class FailoverLock(NodeLock):
     ) -> None:
         super().__init__(target, settings)
         self.is_waiting = True
-        self._holder, self._lease_s = holder, lease_s
+        self._holder = holder
+        self._lease_s = lease_s
         self._quick = replace(settings, connect_timeout=ANSWER_S)
         self._stored_term = 0
 
@@ -143,7 +144,8 @@ class FailoverLock(NodeLock):
 
     async def dial(self, **session: Any) -> asyncpg.Connection:
         """A read-only connection while waiting, else one of this term. Raises NotConnected."""
-        is_waiting, term = self.is_waiting, self._stored_term
+        is_waiting = self.is_waiting
+        term = self._stored_term
         if is_waiting:
             connection = await dial(self.target, self._settings, **session)
         else:
@@ -162,7 +164,8 @@ class FailoverLock(NodeLock):
 
     async def hand_over(self, *, restarts: bool) -> None:
         """Release the lock: to a standby at once, or if this process `restarts`, to itself."""
-        session, self._is_confirmed = self._session, False
+        session = self._session
+        self._is_confirmed = False
         if self._heart is not None:
             self._heart.cancel()
             await asyncio.wait([self._heart])
@@ -196,7 +199,8 @@ class FailoverLock(NodeLock):
 
     async def _watch(self, session: asyncpg.Connection, is_patient: bool) -> str | None:
         """The wait begins anew on each session, so a living holder survives a new primary."""
-        seen, since = await _read(session), elapsed()
+        seen = await _read(session)
+        since = elapsed()
         while True:
             overdue_s = elapsed() - since - self._wait_s(seen)
             if overdue_s >= 0 and await self._claim(session, seen):
@@ -208,7 +212,8 @@ class FailoverLock(NodeLock):
             if lease != seen:
                 if lease.seconds and not is_patient:
                     return lease.name
-                seen, since = lease, elapsed()
+                seen = lease
+                since = elapsed()
 
     def _wait_s(self, lease: Lease) -> float:
         if lease.holder == self._holder or not lease.seconds:
@@ -222,7 +227,8 @@ class FailoverLock(NodeLock):
         await _end_sessions(session, lease.term)
         if not await try_lock(session, 0):
             return False
-        asked, term = elapsed(), lease.term + 1
+        asked = elapsed()
+        term = lease.term + 1
         values = lease.term, lease.renewals, self._holder, process_name(), self._lease_s
         await session.execute(_JOIN_TERM, FENCE_CLASS, term)
         if await session.execute(_CLAIM, *values) != _ONE_ROW:
@@ -231,7 +237,8 @@ class FailoverLock(NodeLock):
         while await _end_sessions(session, lease.term):  # noqa: ASYNC110 - the server has no event
             await asyncio.sleep(POLL_S / 10)
         await self._adopt(session, asked + self._lease_s)
-        self._stored_term, self.is_waiting = term, False
+        self._stored_term = term
+        self.is_waiting = False
         return True
 
     async def _beat(self, session: asyncpg.Connection) -> None:

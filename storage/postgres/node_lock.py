@@ -191,7 +191,8 @@ class NodeLock:
 
     def drop(self) -> None:
         """Give the lock up as lost. Called in the asyncio thread."""
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         if session is None:
             return
         self._is_confirmed = False
@@ -204,7 +205,9 @@ class NodeLock:
 
     async def release(self) -> None:
         """Unlock, so that the next process need not wait, and close the session."""
-        session, self._session, self._is_confirmed = self._session, None, False
+        session = self._session
+        self._session = None
+        self._is_confirmed = False
         if self._heart is not None:
             self._heart.cancel()
             await asyncio.wait([self._heart])
@@ -232,7 +235,9 @@ class NodeLock:
         """Mark a session that has the lock, so that connections can find its server."""
         mark = secrets.randbelow(2**31 - 1) + 1
         await try_lock(session, mark)
-        self._session, self._mark, self._until = session, mark, until
+        self._session = session
+        self._mark = mark
+        self._until = until
         self.term += 1
         self._lost.clear()
         session.add_termination_listener(self._session_ended)

@@ -375,7 +375,9 @@ class Database:
         return self._pool.get_size(), self._pool.get_idle_size()
 
     async def _retry(self, work: Callable[[], Awaitable[T]]) -> T:
-        begun, retries, is_ok = time.perf_counter(), 0, False
+        begun = time.perf_counter()
+        retries = 0
+        is_ok = False
         try:
             while True:
                 try:

@@ -45,7 +45,8 @@ async def issue(tx: Tx, node: LocalNode, agent_id: AgentId, project_id: ProjectI
     key = node.keys.agent(agent_id)
     if key is None:
         return False
-    stamp, public = node.clock.now(), public_bytes(key)
+    stamp = node.clock.now()
+    public = public_bytes(key)
     name = await registry.agent_name(tx, agent_id)
     body = records.AgentCard(
         public=public,

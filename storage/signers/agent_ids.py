@@ -81,7 +81,8 @@ async def _replace(tx: Tx, node: LocalNode, ids: dict[AgentId, AgentId]) -> None
     for query in (SQL.delete_diffs, SQL.delete_holders, SQL.delete_marks, SQL.delete_messages):
         await tx.execute(query)
     await tx.execute(SQL.clear_signatures)
-    olds, news = list(ids), list(ids.values())
+    olds = list(ids)
+    news = list(ids.values())
     for table in await scopes.scoped_tables(tx):
         for column in table.scope_columns:
             if column in AGENT_COLUMNS:

@@ -39,7 +39,8 @@ class KeyProof(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 def prove(node_id: NodeId, keys: KeyStore) -> KeyProof:
     """The proof that a node has its private keys."""
-    erasure, ledger = keys.erasure_key(), keys.ledger_key()
+    erasure = keys.erasure_key()
+    ledger = keys.ledger_key()
     message = node_id + public_bytes(erasure) + public_bytes(ledger)
     return KeyProof(
         erasure=public_bytes(erasure),

@@ -214,14 +214,17 @@ def find_periods(text: str, now: datetime, words: Sequence[str] | None = None) -
             period = _qualified(span, tokens[lead.start() : match.start()], now)
         except (ValueError, OverflowError):  # such as 31 February: not a date
             continue
-        start, end = tokens[lead.start()].start, tokens[match.end() - 1].end
+        start = tokens[lead.start()].start
+        end = tokens[match.end() - 1].end
         is_fixed = not any(kind in "LPTXABD" for kind in match[0])
         literal = tuple(each.text for each in own if each.kind not in "opru") if is_fixed else ()
         if found and _RANGE.fullmatch(kinds, after, match.start()):
             joined = _joined(found[-1], period, text[found[-1].start : found[-1].end])
             if joined is not None:
                 earlier = found.pop()
-                period, start, literal = joined, earlier.start, earlier.literal + literal
+                period = joined
+                start = earlier.start
+                literal = earlier.literal + literal
         own_kinds = {each.kind for each in own}
         is_yearly = is_fixed and "Y" not in own_kinds and not own_kinds.isdisjoint("MmSQ")
         found.append(Mention(period, start, end, literal, is_yearly))
@@ -304,7 +307,9 @@ class _Expression:
     """The words of one match of the grammar. Each method resolves the rule of its name."""
 
     def __init__(self, words: Sequence[_Word], now: datetime, language: Language) -> None:
-        self._words, self._now, self._language = words, now, language
+        self._words = words
+        self._now = now
+        self._language = language
         self._today = now.replace(hour=0, minute=0, second=0, microsecond=0)
 
     def resolve(self, rule: str) -> _Span:
@@ -329,7 +334,9 @@ class _Expression:
 
     def _year_of(self, month: int, day: int = 1, months: int = 1) -> int:
         """The year that the words give, or else the one that they imply."""
-        year, shift, today = self._get("Y"), self._get("LPTX"), self._today
+        year = self._get("Y")
+        shift = self._get("LPTX")
+        today = self._today
         if year is not None:
             return year
         if shift == 0 or (shift is not None and self._get("U") == YEAR):
@@ -356,7 +363,8 @@ class _Expression:
         return start, start + timedelta(1)
 
     def _day(self) -> _Span:
-        month, day = self._value("Mm"), self._value("NO")
+        month = self._value("Mm")
+        day = self._value("NO")
         start = self._on(self._year_of(month, day), month, day)
         return start, start + timedelta(1)
 
@@ -371,7 +379,9 @@ class _Expression:
 
     def _week_of(self) -> _Span:
         """ "The first week of May", "the last day of 2023"."""
-        year, month, unit = self._get("Y"), self._get("Mm"), self._value("U")
+        year = self._get("Y")
+        month = self._get("Mm")
+        unit = self._value("U")
         if month is None:
             start, end = self._months(self._value("Y"), 1, 12)
         else:
@@ -423,7 +433,8 @@ class _Expression:
         return timedelta((1 / 24, 1, 7, 7, 30.5, 91.5, 365.25)[unit])
 
     def _ago(self) -> _Span:
-        unit, count = self._value("U"), self._get("NnF")
+        unit = self._value("U")
+        count = self._get("NnF")
         if count is None or self._get("F") is not None:  # "a few days ago", "years ago"
             return self._shifted(unit, -2 * FEW)[0], self._shifted(unit, -2)[1]
         if unit in (WEEK, MONTH):  # around that day, not by the calendar
@@ -446,7 +457,8 @@ class _Expression:
         return self._shifted(unit, self._value("LPTX"))
 
     def _weekday(self) -> _Span:
-        ahead, shift = self._value("W") - self._today.weekday(), self._get("LPTX")
+        ahead = self._value("W") - self._today.weekday()
+        shift = self._get("LPTX")
         if shift is None:
             return self._shifted(DAY, -(-ahead % 7))
         if shift == 0 or self._get("U") is not None:  # "Friday last week"

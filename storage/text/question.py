@@ -294,7 +294,8 @@ def _without(text: str, spans: Sequence[tuple[int, int]]) -> str:
     """The text without these parts; the same object if there are none."""
     if not spans:
         return text
-    parts, after = [], 0
+    parts = []
+    after = 0
     for start, end in sorted(spans):
         parts.append(text[after:start])
         after = max(after, end)

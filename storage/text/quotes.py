@@ -57,7 +57,8 @@ def in_frame(text: str, parts: Iterable[Span]) -> str:
 
 
 def _widened(text: str, part: Span) -> Span:
-    first, last = max(part.start - MARGIN, 0), min(part.end + MARGIN, len(text))
+    first = max(part.start - MARGIN, 0)
+    last = min(part.end + MARGIN, len(text))
     starts = [each.end for each in sentence_breaks(text, first, part.start)]
     ends = [each.end for each in sentence_breaks(text, part.end, last)]
     if len(starts) > 1:

@@ -193,7 +193,8 @@ class _RecentTerms:
         size = self.ENTRY_BYTES + getsizeof(text) + getsizeof(found.lines)
         size += count * (self.TERM_WITH_WEIGHTS_BYTES if count <= FEW_TERMS else self.TERM_BYTES)
         if self._newer_bytes + size > TERMS_CACHE_BYTES // 2:
-            self._older, self._newer = self._newer, {}
+            self._older = self._newer
+            self._newer = {}
             self._newer_bytes = 0
         self._newer[text] = found
         self._newer_bytes += size

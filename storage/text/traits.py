@@ -51,7 +51,8 @@ _BY_WORD: Final = _traits_by_word()
 
 def traits_of(text: str) -> tuple[int, int]:
     """The traits of a text, and the `signature` of its `prefixes`."""
-    length, start = min(len(text), LENGTH), text[:READ_CHARACTERS]
+    length = min(len(text), LENGTH)
+    start = text[:READ_CHARACTERS]
     traits, wording = _read(start)
     if len(text) > len(start):
         wording = signature([f"{length} {start}"])

@@ -92,7 +92,8 @@ class LabelIndex:
         index = cls.__new__(cls)
         index.capacity = state["max_elements"]
         index.limit = settings.slot_limit
-        index.live, index.is_disconnected = live, False
+        index.live = live
+        index.is_disconnected = False
         index.unlinked = UnlinkedVectors(state["dim"])
         index._dim = state["dim"]
         index._slot_bytes = _slot_bytes(state["dim"], settings)

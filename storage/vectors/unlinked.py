@@ -29,7 +29,8 @@ class UnlinkedVectors:
     """
 
     def __init__(self, dim: int) -> None:
-        self._dim, self._vector_bytes = dim, dim * _FLOAT32.itemsize
+        self._dim = dim
+        self._vector_bytes = dim * _FLOAT32.itemsize
         self._pages = LazyPages(self._vector_bytes)
         self._vectors: NDArray[np.float32] = self._pages.as_array(_FLOAT32).reshape(-1, dim)
         self._labels = np.full(1, FREE, np.int64)
@@ -59,7 +60,8 @@ class UnlinkedVectors:
     def add(self, labels: Sequence[int] | NDArray[np.int64], vectors: NDArray[np.float32]) -> None:
         """Store vectors under the labels of free rows."""
         rows = np.asarray(labels, np.int64) & ROW_MASK
-        start, stop = self._count, self._count + len(rows)
+        start = self._count
+        stop = self._count + len(rows)
         if stop > len(self._labels):
             self._labels = np.pad(self._labels, (0, stop), constant_values=FREE)
             del self._vectors  # pages cannot be remapped while there is a view of them
@@ -69,17 +71,21 @@ class UnlinkedVectors:
                 self._vectors = self._pages.as_array(_FLOAT32).reshape(-1, self._dim)
         if (last := int(rows.max(initial=0))) >= len(self._slots):
             self._slots = np.pad(self._slots, (0, last + 1))
-        self._vectors[start:stop], self._labels[start:stop] = vectors, labels
-        self._slots[rows], self._count = np.arange(start, stop), stop
+        self._vectors[start:stop] = vectors
+        self._labels[start:stop] = labels
+        self._slots[rows] = np.arange(start, stop)
+        self._count = stop
 
     def remove(self, label: int) -> None:
         """Overwrite the vector of a stored label with the last one."""
         slot = self._slots.item(label & ROW_MASK)
         last = self._count = self._count - 1
         moved = self._labels.item(last)
-        self._vectors[slot], self._labels[slot] = self._vectors[last], moved
+        self._vectors[slot] = self._vectors[last]
+        self._labels[slot] = moved
         self._slots[moved & ROW_MASK] = slot
-        self._vectors[last], self._labels[last] = 0, FREE
+        self._vectors[last] = 0
+        self._labels[last] = FREE
         if last % PAGE_ROWS == 0:
             stop = min(last + PAGE_ROWS, len(self._vectors))
             self._pages.release(last * self._vector_bytes, stop * self._vector_bytes)
@@ -96,7 +102,9 @@ class UnlinkedVectors:
 
     def cosines(self, labels: Sequence[int], unit: NDArray[np.float32]) -> dict[int, float]:
         """The cosine to a unit vector for those of the labels that are stored."""
-        slots, own, rows = self._slots.data, self._labels.data, len(self._slots)
+        slots = self._slots.data
+        own = self._labels.data
+        rows = len(self._slots)
         found = {
             label: slot
             for label in labels

@@ -204,7 +204,8 @@ def merge(segments: Sequence[Segment], kept: Sequence[NDArray[np.bool_]]) -> Seg
     starts = offsets[:-1].copy()
     for at, (terms, numbered, weights) in enumerate(parts):
         places = np.arange(len(terms)) + (starts - _offsets(counts[at])[:-1])[terms]
-        documents[places], made[places] = numbered, weights
+        documents[places] = numbered
+        made[places] = weights
         starts += counts[at]
     used = np.diff(offsets) > 0
     return Segment(

@@ -129,7 +129,8 @@ class Buffer:
         """The same documents as a segment."""
         keys = np.fromiter(self._postings, np.int64, len(self._postings))
         packed = np.frombuffer(b"".join(self._postings.values()), np.int64)
-        documents, weights = packed >> _WEIGHT_BITS, (packed & MAX_WEIGHT).astype(np.float32)
+        documents = packed >> _WEIGHT_BITS
+        weights = (packed & MAX_WEIGHT).astype(np.float32)
         made = impacts(weights, self._words[documents], self.postings.average)
         postings = Postings([*map(len, self._postings.values())], documents, made)
         labels = self.labels[: self.size].copy()
@@ -257,7 +258,8 @@ class WordIndex:
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
         """Those of these memories that have postings."""
-        chosen, found = frozenset(ids), set()
+        chosen = frozenset(ids)
+        found = set()
         with self._lock:
             parts = (*self._parts, self._buffer)
         for part in parts:
@@ -280,7 +282,8 @@ class WordIndex:
         """Do one merge that is due; False when none is. For a worker thread."""
         with self._merging:
             with self._lock:
-                parts, self._erased = self._parts, []
+                parts = self._parts
+                self._erased = []
             try:
                 chosen = self._due(parts)
                 if not chosen:

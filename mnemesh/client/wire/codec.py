@@ -70,7 +70,8 @@ class FrameBuffer:
     def _complete(self, data: bytes | bytearray) -> tuple[list[bytes], int]:
         """The bodies of complete frames, and the offset of the rest."""
         frames: list[bytes] = []
-        start, end = 0, len(data)
+        start = 0
+        end = len(data)
         while end - start >= HEADER:
             length = int.from_bytes(data[start : start + HEADER], "big")
             if length > self.limit:

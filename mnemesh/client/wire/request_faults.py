@@ -18,7 +18,8 @@ def fault_text(request: messages.Request, error: msgspec.ValidationError) -> str
     """The error with the name of the field instead of its index in the message."""
     found = _PATH_AT_END.fullmatch(str(error))
     assert found is not None  # the pattern takes any text
-    problem, path = found["problem"], found["path"] or ""
+    problem = found["problem"]
+    path = found["path"] or ""
     value: object = request
     names: list[str] = []
     for step in _STEP.findall(path):

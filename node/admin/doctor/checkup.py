@@ -30,7 +30,8 @@ async def examine(
     if not exists(workspace.root):
         return results
     if KeyStore(workspace.keys).is_moved:  # only the active node may present them to peers
-        identity, keys = None, await local_checks.check_shared_keys(workspace)
+        identity = None
+        keys = await local_checks.check_shared_keys(workspace)
     else:
         identity, keys = local_checks.check_keys(workspace)
     results.append(keys)

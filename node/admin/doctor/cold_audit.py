@@ -29,7 +29,8 @@ Found = dict[str, set[MemoryId]]
 
 async def compare(context: IndexContext) -> Found:
     """The memories that differ, by kind; none while the index is being built."""
-    cold, db = context.cold, context.db
+    cold = context.cold
+    db = context.db
     found: Found = defaultdict(set)
     stored: list[NDArray[np.int64]] = [np.empty(0, np.int64)]
     after = b""

@@ -157,7 +157,8 @@ async def _compare_twice(context: IndexContext) -> _Findings:
     found = await _compare_all(context)
     if _counts(found):
         await trio.sleep(RECHECK_DELAY_S)
-        earlier, found = found, await _compare_all(context)
+        earlier = found
+        found = await _compare_all(context)
         found.keep_common(earlier)
     return found
 
@@ -232,7 +233,8 @@ def _compare(context: IndexContext, rows: Iterable[StoredMemory], found: _Findin
     graph = context.residency.graph
     for row in rows:
         memory_id = row.memory.id
-        resident, vector = graph.get(memory_id), graph.vector(memory_id)
+        resident = graph.get(memory_id)
+        vector = graph.vector(memory_id)
         if resident is None or vector is None:
             expires_at = row.memory.expires_at
             found.cold += expires_at is None or expires_at > context.now()
@@ -271,7 +273,8 @@ async def _check_tables(context: IndexContext, found: _Findings) -> None:
 
 
 async def _repair(context: IndexContext, found: _Findings) -> None:
-    by_kind, residency = found.by_kind, context.residency
+    by_kind = found.by_kind
+    residency = context.residency
     if found.wrong_flag:
         residency.state.compared(has_cold=found.cold > 0)
     for part in _batches(sorted(by_kind[ORPHAN])):

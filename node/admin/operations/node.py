@@ -287,7 +287,8 @@ async def node_identity(call: Call, given: Nothing) -> NodeIdentity:
 async def members(call: Call, given: Nothing) -> MemberList:
     """The nodes of the mesh as this one sees them."""
     mesh = call.services.mesh
-    access, waiting = mesh.replica.access.current, await views.backlog(mesh)
+    access = mesh.replica.access.current
+    waiting = await views.backlog(mesh)
     holders = [(one.name, mesh.links.roster.key_holders(one)) for one in access.projects.values()]
     listed = [
         Member(

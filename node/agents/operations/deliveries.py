@@ -53,12 +53,14 @@ class DeliveryReport(Result):
 @operation(Permission.ADMIN, Route("GET", "/api/memory/{id}/deliveries"))
 async def explain_delivery(call: Call, given: ExplainInput) -> DeliveryReport:
     """Explain why a memory did or did not go to each member of its project."""
-    db, mesh = call.services.db, call.services.mesh
+    db = call.services.db
+    mesh = call.services.mesh
     rows = await db.read(memories.by_ids, [given.id])
     if not rows:
         raise NotFound("memory not found")
     (memory,) = rows
-    obstacle, project = _obstacle(memory, mesh), memory.project_id
+    obstacle = _obstacle(memory, mesh)
+    project = memory.project_id
     if project is None:
         return DeliveryReport(id_text(memory.id), None, obstacle, [])
     stored = await db.read(memories.with_vectors, [memory.id], mesh.replica.model)
@@ -100,7 +102,8 @@ def _delivery(
     copy: str | None,
     obstacle: str | None,
 ) -> MemberDelivery:
-    profile, record = mesh.replica.profiles.get(peer, project), mesh.links.roster.newest(peer)
+    profile = mesh.replica.profiles.get(peer, project)
+    record = mesh.links.roster.newest(peer)
     model = profile.model if profile else record.model if record else mesh.replica.model
     similarity = threshold = None
     is_wanted = False
@@ -108,21 +111,24 @@ def _delivery(
         of_user = memory.user_id is not None
         is_wanted = profile.wants(q, of_user=of_user)
         if profile.entries and not profile.takes_any(q, of_user=of_user):
-            similarity, threshold = round(profile.affinity(q) / PPM, 3), profile.tau_ppm / PPM
+            similarity = round(profile.affinity(q) / PPM, 3)
+            threshold = profile.tau_ppm / PPM
     channel = mesh.members.channel(peer)
     if peer == memory.origin_node:
-        verdict, reason = "home", "the memory was written there"
+        verdict = "home"
+        reason = "the memory was written there"
     elif obstacle is not None:
-        verdict, reason = "not_shared", obstacle
+        verdict = "not_shared"
+        reason = obstacle
     elif copy == "stored":
-        verdict, reason = "stored", "it confirmed that it stored a copy"
+        verdict = "stored"
+        reason = "it confirmed that it stored a copy"
     elif memory.user_id is not None and channel and KNOWS_USERS not in channel.hello.features:
-        verdict, reason = "outdated", "the memory has a user, and it runs an earlier version"
+        verdict = "outdated"
+        reason = "the memory has a user, and it runs an earlier version"
     elif model != mesh.replica.model:
-        verdict, reason = (
-            "other_model",
-            f"it embeds with {model}, this node with {mesh.replica.model}",
-        )
+        verdict = "other_model"
+        reason = f"it embeds with {model}, this node with {mesh.replica.model}"
     elif similarity is not None and not is_wanted:
         verdict = "below_threshold"
         reason = (
@@ -130,7 +136,8 @@ def _delivery(
             "there still finds it, and a lower gossip.tau there would copy it"
         )
     elif channel is None and not mesh.members.is_expected(peer):
-        verdict, reason = "offline", "it is not connected; it fetches what it wants when it returns"
+        verdict = "offline"
+        reason = "it is not connected; it fetches what it wants when it returns"
     elif not is_wanted:
         verdict = "no_interests"
         reason = "it has published no interests; give one of its agents a --description"
@@ -140,12 +147,11 @@ def _delivery(
         not mesh.replica.quarantines.may_send_to(project, peer)
         or mesh.members.peers[peer].quarantined
     ):
-        verdict, reason = (
-            "paused",
-            "one of the two is catching up on deletions; see `mnemesh status`",
-        )
+        verdict = "paused"
+        reason = "one of the two is catching up on deletions; see `mnemesh status`"
     elif copy == "possible":
-        verdict, reason = "sent", "a copy was sent, and it has not confirmed it"
+        verdict = "sent"
+        reason = "a copy was sent, and it has not confirmed it"
     else:
         verdict = "pending"
         reason = "it wants the memory, and fetches it unless another member has already sent it"

@@ -48,7 +48,8 @@ class NodeKey(Result):
 @operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/holders"), rate="admin")
 async def add_key_holder(call: Call, given: MemberInput) -> KeyHolders:
     """Give a connected member the project key, so that it can admit, revoke and erase too."""
-    mesh, projects = call.services.mesh, call.services.projects
+    mesh = call.services.mesh
+    projects = call.services.projects
     await key_changes.add_holder(mesh, projects, given.name, bytes.fromhex(given.node_id))
     project = projects.resolve(given.name)
     holders = mesh.links.roster.key_holders(project)

@@ -181,7 +181,8 @@ async def list_projects(call: Call, given: Nothing) -> ProjectList:
 
 
 def _accessible(call: Call) -> list[ProjectAccess]:
-    projects, bound = call.services.projects.all(), call.credential.bound
+    projects = call.services.projects.all()
+    bound = call.credential.bound
     if bound is None:
         return projects
     if bound.project_id is not None:
@@ -216,7 +217,8 @@ async def admit_node(call: Call, given: AdmitInput) -> Admitted:
 @operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/revoke"), rate="admin")
 async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
     """Exclude a node from a project."""
-    projects, mesh = call.services.projects, call.services.mesh
+    projects = call.services.projects
+    mesh = call.services.mesh
     project, node_id = projects.revocable(given.name, given.node_id)
     agents = [card.agent_id for card in project.cards.values() if card.home_node == node_id]
     result = NodeRevoked(

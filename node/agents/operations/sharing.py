@@ -40,7 +40,9 @@ class Sharing(Result):
 @operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/share"), rate="admin")
 async def share_project(call: Call, given: ShareInput) -> Sharing:
     """Put an agent in a project, where it reads its colleagues' memories and shares its own."""
-    services, project_id, agent = call.services, call.project(given.name), call.agent(given.agent)
+    services = call.services
+    project_id = call.project(given.name)
+    agent = call.agent(given.agent)
     was_sharing = agent.project_id == project_id and agent.read_policy is ReadPolicy.SHARED
     shared = 0
     if not (given.dry_run or was_sharing):

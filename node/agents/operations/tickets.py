@@ -159,7 +159,8 @@ async def redeem_ticket(call: Call, given: RedeemInput) -> Redeemed:
 @operation(Permission.ADMIN, Route("POST", "/api/node/gossip"), rate="admin")
 async def configure_gossip(call: Call, given: GossipInput) -> GossipIdentity:
     """Name this node or make it listen for peers, at once and in agent.yaml."""
-    services, mesh = call.services, call.services.mesh
+    services = call.services
+    mesh = call.services.mesh
     asked = {"name": given.name, "listen": given.listen, "advertise": given.advertise}
     async with services.reloader.lock:
         old = mesh.replica.settings

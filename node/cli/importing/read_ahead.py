@@ -50,7 +50,8 @@ class ReadAhead:
             raise self._error
 
     def _run(self) -> None:
-        count, page = 0, list[Entry]()
+        count = 0
+        page = list[Entry]()
         try:
             for entry in self._read():
                 page.append(entry)

@@ -164,13 +164,15 @@ class ImportRun:
         entries = ReadAhead(self._items)
         if started.count and not self._resume(started, entries):
             entries.close()
-            started, entries = ImportProgress(), ReadAhead(self._items)
+            started = ImportProgress()
+            entries = ReadAhead(self._items)
             self._summary = Summary()
         if started.count:
             click.echo(f"continuing after the first {started.count}", err=True)
         progress = shown_progress("importing", lambda: entries.total, started.count)
         with progress as advance, self._interrupted():
-            digest, last_id = started.digest, started.last_id
+            digest = started.digest
+            last_id = started.last_id
             for batch, results in self._sent(batches(self._without_skipped(entries))):
                 last_id = self._count(batch, results) or last_id
                 for item in batch:
@@ -182,10 +184,12 @@ class ImportRun:
 
     def _resume(self, started: ImportProgress, entries: ReadAhead) -> bool:
         """Skip the entries that an earlier run sent; False if they or the node have changed."""
-        digest, count = START, 0
+        digest = START
+        count = 0
         with shown_progress("reading") as advance:
             for item in self._without_skipped(entries):
-                digest, count = extend_digest(digest, item), count + 1
+                digest = extend_digest(digest, item)
+                count = count + 1
                 advance(1)
                 if count == started.count:
                     break
@@ -267,7 +271,8 @@ def batches(items: Iterable[ImportItem | ImportFault]) -> Iterator[Batch]:
         length = len(json.dumps(item.body)) if isinstance(item, ImportItem) else 0
         if batch and (len(batch) == BATCH_ITEMS or size + length > BATCH_BYTES):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(item)
         size += length
     if batch:

@@ -51,7 +51,9 @@ class Sync:
 
         `owner` names the agent and user. The export has no memories of any other user.
         """
-        stale, missing, elsewhere = [], [], set()
+        stale = []
+        missing = []
+        elsewhere = set()
         with node.stream(Api.export_memories, **owner, all_users=False) as lines:
             for memory in map(json.loads, filter(None, lines)):
                 source_id = memory.get("source_id")

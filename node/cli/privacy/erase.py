@@ -346,7 +346,8 @@ def _follow(
 ) -> dict[str, Any]:
     """Poll the erasure until the state `wait` or the timeout; returns the last response."""
     deadline = time.monotonic() + timeout
-    pause, shown = POLL_S, ""
+    pause = POLL_S
+    shown = ""
     while not _is_reached(answer, wait) and time.monotonic() < deadline:
         if not quiet and state_of(answer) != shown:
             shown = state_of(answer)

@@ -82,7 +82,8 @@ def erasure_call(node: Node, method: Method[P], /, *args: P.args, **fields: P.kw
 
 def state_of(answer: dict[str, Any]) -> str:
     """The state, with the reason if the erasure cannot continue now."""
-    reason, state = answer.get("waits_for"), STEPS.get(answer["state"], str(answer["state"]))
+    reason = answer.get("waits_for")
+    state = STEPS.get(answer["state"], str(answer["state"]))
     return f"{state}; waiting: {reason}" if reason else state
 
 
@@ -160,7 +161,8 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
         for node_id, number in plan["elsewhere"].items():
             click.echo(f"and {number} memories held by node {safe(named(node_id))}")
         return
-    receipts, signed = answer.get("receipts") or {}, answer.get("certificate")
+    receipts = answer.get("receipts") or {}
+    signed = answer.get("certificate")
     tiers = stated_tiers(signed) if signed else {}
     print_pairs(
         [

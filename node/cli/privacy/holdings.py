@@ -118,10 +118,8 @@ def _held(report: dict[str, Any], *, by_agent: bool = False) -> Iterator[str]:
 def _memories(report: dict[str, Any], by_agent: bool) -> Iterator[str]:
     groups = [each for each in report["memories"] if each["kind"] == "cell"]  # ordinary memories
     if groups:
-        count, newest = (
-            sum(each["count"] for each in groups),
-            max(each["newest"] for each in groups),
-        )
+        count = sum(each["count"] for each in groups)
+        newest = max(each["newest"] for each in groups)
         yield f"Memories: {count}, from {_day(report['since'])} to {_day(newest)}"
     else:
         yield "Memories: none"

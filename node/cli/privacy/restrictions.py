@@ -88,7 +88,8 @@ def restriction_list(page: Answer) -> None:
 
 
 def _send(node: Node, method: Method[...], what: str, file: Path, as_json: bool) -> None:
-    ids, done = memories_here(node, file), []
+    ids = memories_here(node, file)
+    done = []
     elsewhere: dict[str, str] = {}
     for start in range(0, len(ids), BATCH_SIZE):
         answer = node.call_long(method, memories=ids[start : start + BATCH_SIZE])

@@ -122,7 +122,8 @@ def subject_report(node: Node, as_json: bool, **conditions: Any) -> None:
     Example:
       mnemesh subject report "Ann Example" --who ann
     """
-    wanted, listed = _given(conditions), SubjectList()
+    wanted = _given(conditions)
+    listed = SubjectList()
     own = node.call_long(Api.report_subject, **wanted)
     reports = [own]
     for member in own.pop("not_searched"):
@@ -157,7 +158,8 @@ def _show(node: Node, wanted: dict[str, Any], as_json: bool) -> SubjectList:
     listed = SubjectList()
     lines = _new_lines(node, wanted, listed, SHOWN)
     found = [*islice((each for each in lines if each["kind"] != "node"), SHOWN + 1)]
-    rows, has_more = found[:SHOWN], len(found) > SHOWN
+    rows = found[:SHOWN]
+    has_more = len(found) > SHOWN
     if as_json:
         print_json({"memories": rows, "nodes": [*listed.nodes.values()], "more": has_more})
         return SubjectList()

@@ -59,7 +59,8 @@ def turns(
             continue
         known = {name: value for name, value in message.items() if field_name(name) in _READ}
         unread.update(name for name in message.keys() - known.keys() if message[name])
-        found, key = turn(about | known, at, file), first_of(message, _ID)
+        found = turn(about | known, at, file)
+        key = first_of(message, _ID)
         if isinstance(found, Piece):
             found = replace(found, conversation=conversation, key=None if key is None else str(key))
         yield found

@@ -35,7 +35,8 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     csv.field_size_limit(max(MAX_CELL, csv.field_size_limit()))  # the limit is process-wide
     _blank_code_fence(lines)
     if named := _NAMED_SEPARATOR.fullmatch(lines[0]):
-        separator, lines[0] = named[1], ""
+        separator = named[1]
+        lines[0] = ""
     else:
         separator = _separator(lines, file)
     yield from table.read_rows(_rows(lines, separator, file.note), file)
@@ -99,7 +100,8 @@ def _rows(
             for row in rows:
                 if row == [_END]:
                     return
-                at, own = f":{start + 1}", lines[start : first + rows.line_num]
+                at = f":{start + 1}"
+                own = lines[start : first + rows.line_num]
                 if row and row[-1].endswith(f"{_END}\n"):
                     yield Fault(at, "a quoted cell has no closing quote")
                     retries += 1

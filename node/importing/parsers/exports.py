@@ -81,7 +81,8 @@ def _read_large(file: SourceFile) -> Iterator[ReadResult]:
 def _elements(stream: IO[str]) -> Iterator[Any]:
     """The elements of a JSON list. Raises TextError."""
     decoder = json.JSONDecoder()
-    text, start = stream.read(MIB).lstrip(), 1
+    text = stream.read(MIB).lstrip()
+    start = 1
     if not text.startswith("["):
         raise too_large(MAX_BYTES)
     while True:
@@ -91,7 +92,8 @@ def _elements(stream: IO[str]) -> Iterator[Any]:
         try:
             element, start = decoder.raw_decode(text, start)
         except ValueError:  # probably cut off by the end of the buffer
-            text, start = text[start:], 0
+            text = text[start:]
+            start = 0
             if len(text) > MAX_ELEMENT:
                 raise TextError(
                     f"has a list element that is invalid or exceeds {MAX_ELEMENT // MIB} MiB"

@@ -73,7 +73,9 @@ def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
     keys = {field_name(key) for key in _KEY.findall(found[2])} if found else set()
     if found is None or (found[2].strip() and not keys):
         return FrontMatter(text)
-    rest, lines, source = text[found.end() :], found[0].count("\n"), found[2].strip()
+    rest = text[found.end() :]
+    lines = found[0].count("\n")
+    source = found[2].strip()
     if is_damaged(source):
         return FrontMatter(rest, lines, error=file.damage, is_refused=True)
     try:

@@ -71,7 +71,8 @@ def _spread(rows: Iterable[Sequence[Cell]]) -> Iterable[list[str]]:
     for number, cells in enumerate(rows):
         above = {column: each for column, each in above.items() if each[1] >= number}
         row = {column: text for column, (text, _) in above.items()}
-        is_alone, column = len(cells) == 1 and not row, 0
+        is_alone = len(cells) == 1 and not row
+        column = 0
         for cell in cells:
             text = " ".join(_STACKED.sub("; ", cell.text).split())
             again = shortened(text)
@@ -105,7 +106,8 @@ def is_filler(row: Sequence[str]) -> bool:
 
 def with_units(header: Sequence[str], row: Sequence[str], below: Sequence[str]) -> list[str] | None:
     """The column names with their units, if `row` has only units, each above a number."""
-    names, has_unit = [], False
+    names = []
+    has_unit = False
     for cells in zip_longest(header, row, below, fillvalue=""):
         name, unit, value = map(str.strip, cells)
         if unit.lower() in _NO_UNIT or unit == name:
@@ -136,7 +138,8 @@ def joined_header(upper: Sequence[str], lower: Sequence[str]) -> list[str] | Non
 
 def grouped(groups: Sequence[str], names: Sequence[str]) -> list[str]:
     """Each column's name after that of its group, which reaches up to the next group."""
-    group, joined = "", []
+    group = ""
+    joined = []
     for one, two in zip_longest(map(str.strip, groups), map(str.strip, names), fillvalue=""):
         group = one or (group if two else "")
         joined.append(two if group == two else f"{group} {two}".strip())

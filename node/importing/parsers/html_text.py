@@ -79,7 +79,8 @@ def parse(markup: str) -> LexborHTMLParser:
 def _check_limits(markup: str) -> None:
     """Estimate the depth before parsing, which takes time in proportion to it for each tag."""
     stack: list[str] = []
-    opened, elements = Counter[str](), 0
+    opened = Counter[str]()
+    elements = 0
     for found in _TAG.finditer(markup):
         _, is_end, name, rest = found.groups()
         if name is None:
@@ -113,7 +114,8 @@ class _Converter:
     """Walks the tree with an explicit stack. Entering an element returns what leaving it does."""
 
     def __init__(self, page: LexborHTMLParser, file: SourceFile) -> None:
-        self._page, self._file = page, file
+        self._page = page
+        self._file = file
         self._outline = Outline()
         self._text: list[str] = []  # of the open paragraph, cell or heading
         self._flat = 0  # open cells and headings, in which blocks only add a space
@@ -146,7 +148,8 @@ class _Converter:
         return self._outline
 
     def _is_shown(self, node: LexborNode) -> bool:
-        tag, given = node.tag, node.attributes
+        tag = node.tag
+        given = node.attributes
         if tag in _INVISIBLE:
             return False
         is_hidden = "hidden" in given and given["hidden"] != "until-found"
@@ -219,7 +222,8 @@ class _Converter:
         return self._enter_as(node, tag)
 
     def _enter_styled(self, node: LexborNode, tag: str, style: dict[str, str]) -> _Step | None:
-        look, position = None, style.get("vertical-align")
+        look = None
+        position = style.get("vertical-align")
         if "line-through" in style.get("text-decoration", ""):
             look = "s"
         elif tag in _SPANS and (position in ("super", "sub") or style.get("top", "")[:1] == "-"):
@@ -272,10 +276,12 @@ class _Converter:
         elif tag == "tr" and self._rows is not None:
             self._rows.append([])
         elif tag in ("td", "th") and self._rows:
-            row, columns = self._rows[-1], _integer(node, "colspan", 1)
+            row = self._rows[-1]
+            columns = _integer(node, "colspan", 1)
             rows = _integer(node, "rowspan", 1)
             if rows != 1:  # a span ends with its group of rows, and 0 means all of them
-                below, count = node.parent, 0
+                below = node.parent
+                count = 0
                 while below is not None and count < (rows or MAX_DEPTH):
                     count += below.tag == "tr"
                     below = below.next
@@ -289,12 +295,14 @@ class _Converter:
         if mark in self._marks or "`" in self._marks or (is_heading and tag in (*_MARKS, "a")):
             return None
         self._marks.add(mark)
-        parts, start = self._text, len(self._text)
+        parts = self._text
+        start = len(self._text)
 
         def leave() -> None:
             self._marks.remove(mark)
             if parts is self._text and (inner := (text := "".join(parts[start:])).strip()):
-                lead, trail = text[: text.index(inner)], text[len(text.rstrip()) :]
+                lead = text[: text.index(inner)]
+                trail = text[len(text.rstrip()) :]
                 parts[start:] = [f"{lead}{_marked(node, tag, inner)}{trail}"]
 
         return leave
@@ -326,7 +334,8 @@ class _Converter:
         self._rows = None
 
     def _take(self) -> str:
-        text, self._text = self._file.without_embedded(joined(self._text)), []
+        text = self._file.without_embedded(joined(self._text))
+        self._text = []
         return "\n".join(_BLANKS.sub(" ", line).strip() for line in text.strip().split("\n"))
 
     def _flush(self) -> None:
@@ -377,7 +386,8 @@ def _integer(node: LexborNode, name: str, default: int) -> int:
 
 def _styles(page: LexborHTMLParser, file: SourceFile) -> dict[int, dict[str, str]]:
     """The properties by element, from `style` attributes and the page's unconditional rules."""
-    rules, depth = [], 0
+    rules = []
+    depth = 0
     for found in _RULE.finditer(
         " ".join(sheet.text() for sheet in page.css("style:not([media=print])"))
     ):

@@ -71,7 +71,8 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     starts = [*sections]
     for piece in split(parts, titles):
         raw = sections.pop(starts[bisect_right(starts, int(piece.at[1:])) - 1], None)
-        whole, properties = f"{piece.text}\n\n{properties}" if properties else None, ""
+        whole = f"{piece.text}\n\n{properties}" if properties else None
+        properties = ""
         yield replace(
             piece,
             fields=front.fields,
@@ -96,7 +97,8 @@ def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
     windows. The last block of a window may be incomplete, and starts the next one.
     """
     lines = _LINE_END.split(text)
-    start, size = 0, WINDOW
+    start = 0
+    size = WINDOW
     while start < len(lines):
         window = lines[start : start + size]
         env: dict[str, Any] = {}
@@ -107,9 +109,11 @@ def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
                 size *= 2
                 continue
             if last is not None:
-                window, tokens = window[: line_of(tokens[last])], tokens[:last]
+                window = window[: line_of(tokens[last])]
+                tokens = tokens[:last]
         yield from _parts(window, tokens, env, skipped + start)
-        start, size = start + len(window), WINDOW
+        start = start + len(window)
+        size = WINDOW
 
 
 def _last_start(tokens: Sequence[Token]) -> int | None:

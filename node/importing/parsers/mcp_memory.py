@@ -31,7 +31,8 @@ def read(item: dict[str, Any], at: str, file: SourceFile) -> Iterator[ReadResult
         if not isinstance(observations, list):
             yield Fault(at, "observations must be a list")
             return
-        name, kind = rest.pop("name"), rest.pop("entityType")
+        name = rest.pop("name")
+        kind = rest.pop("entityType")
         subject = f"{name} ({kind})" if kind else str(name)
         texts = [f"{subject[:300]}: {each}" for each in observations] or [subject]
         rest |= {"entity": name, "entity_type": kind}

@@ -28,7 +28,8 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     if sum(map(len, cells)) > MAX_TEXT:
         raise too_large(MAX_TEXT)
     file.note("left out: cell outputs", count=outputs)
-    starts, lines = list[int](), list[str]()
+    starts = list[int]()
+    lines = list[str]()
     for number, cell in enumerate(cells, 1):
         starts.append(len(lines) + 1)
         if is_damaged(cell):

@@ -99,7 +99,8 @@ class Outline:
     def end_list(self) -> None:
         if self._items:
             self._parts.append(Block(0, self._items, kind=Kind.LIST, cuts=self._cuts))
-            self._items, self._cuts = [], []
+            self._items = []
+            self._cuts = []
 
     def table(self, cells: Sequence[Sequence[Cell]]) -> None:
         """Add a table; its title and header are repeated if it has to be split."""

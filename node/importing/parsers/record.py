@@ -149,7 +149,9 @@ class _Record:
     """Moves values from `rest` to `fields`; what remains is metadata."""
 
     def __init__(self, body: dict[str, Any], at: str, file: SourceFile, shape: Shape) -> None:
-        self._at, self._file, self._shape = at, file, shape
+        self._at = at
+        self._file = file
+        self._shape = shape
         self._rest = {key: value for key, value in body.items() if value not in (None, "")}
         self._keys = {field_name(key): key for key in reversed(self._rest)}
         self._keys |= {key: key for key in self._keys.keys() & self._rest.keys()}
@@ -245,7 +247,8 @@ class _Record:
             and (inner := content.get("role"))
             and "role" not in self._keys
         ):
-            self._rest["role"], self._keys["role"] = inner, "role"
+            self._rest["role"] = inner
+            self._keys["role"] = "role"
         parts = content.get("content") if isinstance(content, dict) else content
         if isinstance(parts, list) and any(part and not text_of(part) for part in parts):
             self._note("left out: images, reasoning and tool calls within messages")
@@ -262,7 +265,8 @@ class _Record:
                 self._keys[ours] = self._keys.pop(theirs)
 
     def _take_time(self) -> None:
-        day, clock = self._value("date"), self._value("time")
+        day = self._value("date")
+        clock = self._value("time")
         if isinstance(day, str) and isinstance(clock, str) and _CLOCK.fullmatch(clock):
             with suppress(ValueError):  # the two are then tried separately
                 joined = f"{day} {clock}"

@@ -97,7 +97,8 @@ def block_of(line: int, lines: Sequence[str], kind: Kind = Kind.PROSE) -> Block:
     At least one line must not be blank.
     """
     full = [at for at, text in enumerate(lines) if text.strip()]
-    first, last = full[0], full[-1] + 1
+    first = full[0]
+    last = full[-1] + 1
     return Block(line + first, lines[first:last], len(lines) - last, kind)
 
 
@@ -175,14 +176,19 @@ def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
         is_full = size + length > MAX_CHARS or (size >= enough and block.kind is Kind.PROSE)
         if is_full and size >= MIN_CHARS:
             if size > MAX_BLOCK_CHARS:
-                whole, whole_size = len(held), size
+                whole = len(held)
+                whole_size = size
             if whole:
                 groups.append(held[:whole])
-                held, size, whole, whole_size = held[whole:], size - whole_size, 0, 0
+                held = held[whole:]
+                size = size - whole_size
+                whole = 0
+                whole_size = 0
         held.append(block)
         size += length
         if not block.introduces:
-            whole, whole_size = len(held), size
+            whole = len(held)
+            whole_size = size
     if groups and size < MIN_CHARS:
         groups[-1] += held
     elif held:
@@ -199,7 +205,9 @@ def _parts(block: Block) -> Iterator[Block]:
     if sum(map(len, block.lines[: block.head])) > most // 2:  # too long to repeat
         block = replace(block, head=0, foot=0)
     end = len(block.lines) - block.foot
-    head, inner, foot = block.lines[: block.head], block.lines[block.head : end], block.lines[end:]
+    head = block.lines[: block.head]
+    inner = block.lines[block.head : end]
+    foot = block.lines[end:]
     body = "\n".join(inner)
     begins = [0, *(match.end() for match in _LINE.finditer(body))]
     wanted: list[Sequence[int]]

@@ -75,7 +75,9 @@ def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadRes
 
 def _by_table(rows: Iterator[Row | Fault], file: SourceFile) -> Iterator[tuple[int, Row | Fault]]:
     """Each row with the number of its table. A header below an empty row starts a new table."""
-    ahead, number, full = [*islice(rows, 3)], 0, 0
+    ahead = [*islice(rows, 3)]
+    number = 0
+    full = 0
     last: Row = ("0", [])
     body: Sequence[str] = []
     while ahead:
@@ -86,12 +88,14 @@ def _by_table(rows: Iterator[Row | Fault], file: SourceFile) -> Iterator[tuple[i
             if full > 1 and (is_apart or (_has_digit(body) and not _has_digit(row[1]))):
                 is_header = _starts_table(ahead, body)
                 if is_header and (is_apart or isinstance(row[1], Bold)):
-                    number, full = number + 1, 0
+                    number = number + 1
+                    full = 0
                 elif row[1][1:] and all(row[1]) and (is_header or not _has_digit([*body, *row[1]])):
                     file.note(_UNDIVIDED, row[0])
             last = row
             if _filled(row[1])[1:] and (full or not _filled(row[1])[0].endswith(":")):
-                body, full = row[1], full + 1
+                body = row[1]
+                full = full + 1
         yield number, row
         ahead = [*ahead[1:], *islice(rows, 1)]
 
@@ -168,19 +172,23 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
     groups: Sequence[str] = ()
     if end and file.header_row is None and not text_field({*map(field_name, header)}):
         while end + 1 < len(top) and (joined := joined_header(header, top[end][1])):
-            header, end = _keeping_fields(top[end][1], joined), end + 1
+            header = _keeping_fields(top[end][1], joined)
+            end = end + 1
         upper = top[start - 1][1] if start else []
         if (
             any(upper[header.index(next(filter(None, header))) + 1 :])
             and not upper[0].endswith(":")
             and (joined := joined_header(upper, header))
         ):
-            header, start = _keeping_fields(header, joined), start - 1
+            header = _keeping_fields(header, joined)
+            start = start - 1
         elif end == start + 1 and _is_above(top[:end]) and _names_groups(upper, header):
-            groups, start = upper, start - 1
+            groups = upper
+            start = start - 1
             file.note(f"guessed: this row names groups of columns; {_OVERRIDE}", top[start][0])
     if 0 < end < len(top) - 1 and (joined := with_units(header, top[end][1], top[end + 1][1])):
-        header, end = _keeping_fields(header, joined), end + 1
+        header = _keeping_fields(header, joined)
+        end = end + 1
     if re.search("nn-+nn", shape := "".join("n" if name.strip() else "-" for name in header)):
         gap = shape.index("n-") + 1
         if not any(_filled(cells[gap : gap + 1]) for _, cells in top):

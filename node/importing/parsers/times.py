@@ -119,7 +119,9 @@ class Times:
 
     def _iso_date(self, found: re.Match[str], note: Callable[[str], None]) -> str:
         """A date such as 04/03/2024 in ISO order."""
-        first, second, year = int(found[1]), int(found[3]), int(found[4])
+        first = int(found[1])
+        second = int(found[3])
+        year = int(found[4])
         if len(found[4]) == 2:
             year += 2000 if year < 70 else 1900
         if max(first, second) > 12:

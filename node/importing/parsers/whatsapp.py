@@ -127,7 +127,8 @@ def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
     heads = _heads(text.split("\n"))
     times, others = _times([head for _, head, _ in heads], file)
     for (line, head, more), time, other in zip(heads, times, others, strict=True):
-        at, speaker = f":{line}", _SPEAKER.fullmatch(head["text"])
+        at = f":{line}"
+        speaker = _SPEAKER.fullmatch(head["text"])
         # A system message may have a colon inside quotes: `Ann created group "Trip: Rome"`.
         if speaker is None or re.search('["“„«]', _QUOTED.sub("", speaker[1])):
             file.note("left out: lines without a speaker, such as system messages", at)
@@ -187,7 +188,8 @@ def _times(heads: Sequence[re.Match[str]], file: SourceFile) -> tuple[_Times, _T
     )
     likely = (MONTH_FIRST, DAY_FIRST) if is_american else (DAY_FIRST, MONTH_FIRST)
     order = file.times.order or min(likely, key=lambda each: _contradictions(ways[each]))
-    times, other = ways.pop(order), ways.popitem()[1]
+    times = ways.pop(order)
+    other = ways.popitem()[1]
     if file.times.order is None and times != other and None not in other:
         file.note(guessed_order(order))
     return times, other

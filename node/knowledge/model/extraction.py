@@ -88,7 +88,8 @@ async def extract_passages(
 
 async def _with_questions(model: LanguageModel, passages: Sequence[Passage]) -> list[Passage]:
     """The passages, with the question before each short answer that comes without it."""
-    context, rows = model.context, [each.memory for each in passages]
+    context = model.context
+    rows = [each.memory for each in passages]
     places = {(row.sequence, row.position) for row in rows}
     answers = [
         row

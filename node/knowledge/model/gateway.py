@@ -56,7 +56,8 @@ class LanguageModel:
 
     def sendable(self) -> Sendable:
         """Which memories the settings allow to send now."""
-        settings, agents = self.settings(), self.context.agents
+        settings = self.settings()
+        agents = self.context.agents
         named = {each.id for name in settings.agents if (each := agents.find(name))}
         return Sendable(
             [each.id for each in agents.all() if each.id in named or not settings.agents]
@@ -98,7 +99,8 @@ class LanguageModel:
         size = len((task.system_message() + text).encode()) // BYTES_PER_TOKEN
         db = self.context.db
         while True:
-            settings, day = self.settings(), self.context.now().date()
+            settings = self.settings()
+            day = self.context.now().date()
             dialect = self._dialects.setdefault((settings.base_url, settings.model), Dialect())
             environ = await trio.to_thread.run_sync(
                 with_secret, os.environ, settings.api_key_env, self._secrets

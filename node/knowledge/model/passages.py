@@ -50,10 +50,12 @@ def in_batches(texts: Sequence[Memory]) -> list[list[Passage]]:
     batches: list[list[Passage]] = []
     room = 0
     for memory in texts:
-        text, start = scrub(memory.content), 0
+        text = scrub(memory.content)
+        start = 0
         while start < len(text):
             passage = _cut(memory, text, start, MAX_CHARACTERS)
-            start, room = start + len(passage.text), room - len(passage.text)
+            start = start + len(passage.text)
+            room = room - len(passage.text)
             if room < 0 or shared_labels(batches[-1][0].memory) != shared_labels(memory):
                 batches.append([])
                 room = MAX_CHARACTERS - len(passage.text)

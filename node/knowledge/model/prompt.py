@@ -87,7 +87,8 @@ class Task(msgspec.Struct, frozen=True):
 
 def _objects(text: str) -> Iterator[dict[str, Any]]:
     """The JSON objects among a model's remarks and code fences. Trailing commas are allowed."""
-    decoder, at = json.JSONDecoder(strict=False), 0
+    decoder = json.JSONDecoder(strict=False)
+    at = 0
     for _ in range(MAX_STARTS):
         if (start := _OBJECT_START.search(text, at)) is None:
             return

@@ -113,7 +113,8 @@ def _key(item: Mapping[str, str]) -> str:
 
 def _new_slot(item: Mapping[str, str]) -> dict[str, str]:
     """The aspect and key of a claim that is not known yet."""
-    aspect, key = item["aspect"] or "general", item["key"]
+    aspect = item["aspect"] or "general"
+    key = item["key"]
     is_at_work = "work" in aspect.lower()  # where "address" and "phone" are those of the office
     if canonical(item["entity"]) == canonical(THE_USER) and _has_one_value(item):
         for slot, pattern in USER_SLOTS.items():

@@ -194,7 +194,8 @@ def _around(text: str, name: str) -> str:
 
 def _lines(statements: Iterable[Statement]) -> list[_Line]:
     """The leading statements that fit a request."""
-    lines, room = [], MAX_CHARACTERS
+    lines = []
+    room = MAX_CHARACTERS
     for each in statements:
         text = f"{each.entity}, {each.memory.created_at:%Y-%m-%d}: {_excerpt(each)}"
         if (room := room - len(text)) < 0:

@@ -85,7 +85,8 @@ class ModelWorker:
 
     def configure(self, settings: LanguageModelSection) -> None:
         """Follow a reload. Texts that were stored while the model was off are not extracted."""
-        self._paused_until, self._wait = self._context.now(), FIRST_WAIT
+        self._paused_until = self._context.now()
+        self._wait = FIRST_WAIT
         self._has_bad_answer = self.model.has_answered = False
         self._switch(settings.in_background)
 
@@ -115,7 +116,8 @@ class ModelWorker:
 
     async def tick(self) -> None:
         """Queue new texts, then work until the queue is empty or the model fails."""
-        context, health = self._context, self._context.node.health
+        context = self._context
+        health = self._context.node.health
         self._switch(self.model.settings().in_background)
         if self._on_since is None:
             if not self._is_reset:
@@ -139,7 +141,8 @@ class ModelWorker:
             health.failed(TaskKind.WORKER, TASK, error, tolerated=0 if is_setup else 1)
             if self.model.has_answered:  # so one text does not slow down the others more and more
                 self._wait = FIRST_WAIT
-            self._has_bad_answer, self.model.has_answered = isinstance(error, BadAnswer), False
+            self._has_bad_answer = isinstance(error, BadAnswer)
+            self.model.has_answered = False
             asked_s = error.wait_s or 0 if isinstance(error, ModelUnavailable) else 0
             asked = timedelta(seconds=min(asked_s, LONGEST_RETRY_AFTER_S))
             self._paused_until = context.now() + max(self._wait, asked)
@@ -151,7 +154,8 @@ class ModelWorker:
             self._wait = FIRST_WAIT
 
     async def _enqueue(self, on_since: datetime) -> None:
-        rule, may_resume = self.model.sendable(), self._may_resume
+        rule = self.model.sendable()
+        may_resume = self._may_resume
 
         async def work(tx: Tx) -> None:
             since = (await model_jobs.position(tx) if may_resume else None) or on_since
@@ -159,7 +163,8 @@ class ModelWorker:
             await model_jobs.set_position(tx, max(since, rule.now - LOOKBACK))
 
         await self._context.db.transact(work)
-        self._may_resume, self._is_reset = self._on_since == on_since, False
+        self._may_resume = self._on_since == on_since
+        self._is_reset = False
 
     async def _next_job(self) -> bool:
         """Work on the oldest job and those that can share its request; False if there is none."""
@@ -172,7 +177,8 @@ class ModelWorker:
         if gone := [job for job in jobs if job.memory_id not in agents]:
             await db.transact(model_jobs.complete, gone, self._context.now())
             return True
-        first, agent = rows[jobs[0].memory_id], agents[jobs[0].memory_id]
+        first = rows[jobs[0].memory_id]
+        agent = agents[jobs[0].memory_id]
         batch = await trio.to_thread.run_sync(_batch, jobs, rows)
         try:
             if jobs[0].kind == EXTRACT:
@@ -232,7 +238,8 @@ class ModelWorker:
         return "users' turns are not sent to it, because language_model.private is false"
 
     async def _summarise(self, agent: AgentProfile, job: Job, last: Memory) -> None:
-        db, now = self._context.db, self._context.now()
+        db = self._context.db
+        now = self._context.now()
         key = SessionKey(last.agent_id, last.project_id, last.user_id, last.sequence or "")
         session = await db.read(sessions.get, key)
         if session is not None and session.summarised_to < session.next_position:
@@ -254,7 +261,8 @@ class ModelWorker:
 
     async def _next_dream_pass(self) -> bool:
         """Dream about one graph that has changed since its last pass; False if none is due."""
-        context, now = self._context, self._context.now()
+        context = self._context
+        now = self._context.now()
         interval = self.model.settings().dream_interval
         if now < self._next_dream or interval is None:
             return False
@@ -276,7 +284,9 @@ class ModelWorker:
 
     async def _dream(self, agent: AgentProfile, graph: DueGraph) -> None:
         """Summarise changed entities, propose corrections, and summarise what was learnt."""
-        written, db, model = 0, self._context.db, self.model
+        written = 0
+        db = self._context.db
+        model = self.model
         for entity in await db.read(model_inputs.changed_entities, graph.graph_id, 10 * SUMMARIES):
             if written < SUMMARIES:
                 written += await self._summarise_claims(agent, graph, entity)
@@ -312,7 +322,8 @@ def _batch(jobs: Sequence[Job], rows: dict[bytes, Memory]) -> list[tuple[Job, Pa
     head = jobs[0]
     failures = min(head.attempts + head.timeouts, ATTEMPTS)
     first = passage_of(rows[head.memory_id], head.start, MAX_CHARACTERS >> failures)
-    batch, room = [(head, first)], MAX_CHARACTERS - len(first.text)
+    batch = [(head, first)]
+    room = MAX_CHARACTERS - len(first.text)
     for job in jobs[1:] if head.kind == EXTRACT and not failures else ():
         row = rows[job.memory_id]
         is_alike = shared_labels(row) == shared_labels(first.memory)

@@ -169,7 +169,8 @@ class ContradictionPage(OffsetPage):
 
 
 def _value_page(call: Call, given: ClaimListInput, found: ClaimPage) -> ValuePage:
-    entity, aspect = entity_info(found.entity), aspect_info(found.aspect)
+    entity = entity_info(found.entity)
+    aspect = aspect_info(found.aspect)
     return ValuePage(given.limit, given.offset, entity, aspect, _values(found))
 
 

@@ -201,7 +201,8 @@ async def draw_graph(call: Call, given: ConstellationInput) -> GraphSketch:
         min_mentions=given.min_mentions,
         entity=given.entity,
     )
-    agent, is_operator = call.viewer(given.agent_id), call.credential.bound is None
+    agent = call.viewer(given.agent_id)
+    is_operator = call.credential.bound is None
     found = await draw(call.services.index, agent, limits, is_operator=is_operator)
     names = {id_text(each.id): each.name for each in found.entities}
     ids = {each.canonical_name: id_text(each.id) for each in reversed(found.entities)}
@@ -236,7 +237,8 @@ async def draw_graph(call: Call, given: ConstellationInput) -> GraphSketch:
 
 
 def _entities(call: Call, found: Constellation) -> list[SketchedEntity]:
-    claims, aspects = defaultdict(list), defaultdict(list)
+    claims = defaultdict(list)
+    aspects = defaultdict(list)
     for claim in found.claims:
         claims[claim.aspect_id].append(
             from_row(

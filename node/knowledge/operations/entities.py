@@ -512,7 +512,8 @@ def _expanded(call: Call, given: ExpandInput, found: Expansion) -> ExpandedEntit
 @operation(Permission.RECALL, Route("POST", "/api/knowledge/expand"), view=_expanded, **GRAPH_READ)
 async def expand_entity(call: Call, given: ExpandInput) -> Expansion:
     """What is known about an entity, the most important first."""
-    agent, now = call.viewer(given.agent_id), call.services.index.now()
+    agent = call.viewer(given.agent_id)
+    now = call.services.index.now()
 
     async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Expansion:
         found = await navigation.expand(

@@ -553,7 +553,8 @@ async def _find_proposal(call: Call, given: ProposalInput) -> Proposal:
 )
 async def approve_proposal(call: Call, given: ProposalInput) -> ProposalInfo:
     """Apply a pending operation."""
-    agent, actor = call.agent(given.agent_id), call.credential.actor
+    agent = call.agent(given.agent_id)
+    actor = call.credential.actor
     return proposal_info(await apply_proposal(call.services.writing, agent, given.proposal, actor))
 
 
@@ -565,6 +566,8 @@ async def approve_proposal(call: Call, given: ProposalInput) -> ProposalInfo:
 )
 async def refuse_proposal(call: Call, given: RejectionInput) -> ProposalInfo:
     """Reject a pending operation."""
-    agent, reason = call.agent(given.agent_id), given.reason.strip()
-    context, actor = call.services.writing, call.credential.actor
+    agent = call.agent(given.agent_id)
+    reason = given.reason.strip()
+    context = call.services.writing
+    actor = call.credential.actor
     return proposal_info(await reject_proposal(context, agent, given.proposal, reason, actor))

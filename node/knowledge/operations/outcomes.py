@@ -105,7 +105,8 @@ async def expand_sessions(call: Call, given: EntitySessionsInput) -> EntitySessi
     """The summaries of the sessions that were about an entity."""
     if given.time_range and given.since:
         raise InvalidInput("time_range and since cannot be combined")
-    agent, now = call.viewer(given.agent_id), call.services.index.now()
+    agent = call.viewer(given.agent_id)
+    now = call.services.index.now()
     since = now - RANGES[given.time_range] if given.time_range else given.since
     key = None if given.session is None else normal_label(given.session, "session")
 

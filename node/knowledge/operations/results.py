@@ -276,8 +276,10 @@ def contradiction_info(found: Contradiction) -> ContradictionInfo:
 
 
 def proposal_info(proposal: Proposal) -> ProposalInfo:
-    by, at = proposal.settled_by, iso_time(proposal.updated_at)
-    is_applied, is_rejected = proposal.status == APPLIED, proposal.status == REJECTED
+    by = proposal.settled_by
+    at = iso_time(proposal.updated_at)
+    is_applied = proposal.status == APPLIED
+    is_rejected = proposal.status == REJECTED
     return from_row(
         ProposalInfo,
         proposal,

@@ -45,7 +45,8 @@ class LocalDelivery:
         is `mean_margin_ppm` higher for a mean.
         """
         self._agents = tuple(sorted(agents, key=lambda agent: agent.viewer.agent_id))
-        self._threshold_ppm, self._mean_margin_ppm = threshold_ppm, mean_margin_ppm
+        self._threshold_ppm = threshold_ppm
+        self._mean_margin_ppm = mean_margin_ppm
 
     def recipients(self, memory: Memory, vector: Quantised) -> list[AgentId]:
         """The agents to deliver a memory to, in ascending id order."""

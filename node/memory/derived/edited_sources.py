@@ -34,9 +34,12 @@ async def withdraw_unsupported(
     pending = await proposals.pending_from(tx, old.id)
     if not facts and not pending:
         return []
-    edit, now, actor = TextEdit(old.content, new.content), context.now(), new.updated_by
+    edit = TextEdit(old.content, new.content)
+    now = context.now()
+    actor = new.updated_by
     for each in pending:
-        value, names = _texts(each.payload, _VALUES), _texts(each.payload, _NAMES)
+        value = _texts(each.payload, _VALUES)
+        names = _texts(each.payload, _NAMES)
         if each.id not in keep and not edit.keeps(value or _name_of(each.payload), names):
             result = {"reason": REASON}
             rejected = replace(each, status=proposals.REJECTED, settled_by=actor, result=result)

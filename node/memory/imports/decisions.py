@@ -100,7 +100,8 @@ class _Comparison:
         """The decisions that are stricter than what a draft would otherwise get."""
         found: dict[int, Visibility | None] = {}
         for at, decision in (*await self._hidden(), *await self._forgotten()):
-            draft, row = self.drafts[at], self.rows.get(at)
+            draft = self.drafts[at]
+            row = self.rows.get(at)
             is_kept = row is not None and row.key.visibility is draft.visibility
             otherwise = found.get(at, row.visibility if row and is_kept else draft.visibility)
             if _STRICTNESS.index(decision) > _STRICTNESS.index(otherwise):
@@ -128,7 +129,8 @@ class _Comparison:
                         yield at, row.visibility
 
     async def _forgotten(self) -> list[tuple[int, None]]:
-        found, key = set[int](), _key(self.context, self.owner[0])
+        found = set[int]()
+        key = _key(self.context, self.owner[0])
         marks: Marks | None = None
         after = 0
         while page := await self.context.db.read(imported.marks, *self.owner, after):
@@ -145,7 +147,8 @@ class _Comparison:
             ids = {draft.source_id or "", *draft.previous_source_ids}
             return _passage(text, draft, draft.created_at, ids)
 
-        drafts, rows = self.drafts, self.rows
+        drafts = self.drafts
+        rows = self.rows
         return {at: passage(draft.content, draft) for at, draft in drafts.items()}, {
             at: passage(rows[at].content, drafts[at]) if at in rows else None for at in self.changed
         }

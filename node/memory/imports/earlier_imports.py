@@ -150,7 +150,8 @@ def _follow_texts(drafts: Sequence[Draft], found: dict[int, Imported]) -> None:
         holders = {_text_of(found[at]): at for at in changed if at in found}
         for at in changed:
             if (other := holders.pop(_digest(drafts[at]), at)) != at:
-                displaced, found[at] = found.get(at), found.pop(other)
+                displaced = found.get(at)
+                found[at] = found.pop(other)
                 if displaced is not None:
                     found[other] = displaced
                     if holders.get(_text_of(displaced)) == at:

@@ -112,9 +112,12 @@ class Batch:
         return found
 
     def _continues(self, at: int, old: Passage, own: _Features, is_gone: bool) -> bool:
-        known, is_in_file = self._known[at], self._texts[at].sequence == old.sequence
-        new, own = self._features[at] - known, own - known
-        shared, larger = len(own & new), max(len(own), len(new))
+        known = self._known[at]
+        is_in_file = self._texts[at].sequence == old.sequence
+        new = self._features[at] - known
+        own = own - known
+        shared = len(own & new)
+        larger = max(len(own), len(new))
         # Within a file, exactly half is enough: one of two values of a row has changed.
         if is_gone and shared and shared + is_in_file / 4 > EDITED * larger:
             return True

@@ -77,7 +77,9 @@ async def _replace_private(
 def _new_version(
     context: WriteContext, old: Memory, draft: PreparedDraft, epochs: OpenEpochs
 ) -> Memory:
-    given, text, now = draft.draft, draft.content, context.now()
+    given = draft.draft
+    text = draft.content
+    now = context.now()
     return replace(
         old,
         content=text.given,

@@ -95,7 +95,8 @@ async def put(
     ]
     found = await context.db.read_committed(items.by_keys, agent, list(given), context.now())
     known = {_key_of(item): item.memory for item in found}
-    new, again = list[Draft](), list[tuple[Memory, Draft]]()
+    new = list[Draft]()
+    again = list[tuple[Memory, Draft]]()
     for place, draft in zip(given, made, strict=True):
         if place in known:
             again.append((known[place], draft))
@@ -199,7 +200,8 @@ async def _refresh(context: IndexContext, found: Sequence[FoundItem]) -> None:
     now = context.now()
     ends: dict[MemoryId, datetime] = {}
     for item in found:
-        end, ttl = item.memory.expires_at, _ttl(item.memory.metadata)
+        end = item.memory.expires_at
+        ttl = _ttl(item.memory.metadata)
         if end and ttl and end < now + ttl:
             ends[item.memory.id] = now + ttl + ttl / TTL_SLACK_DIVISOR
     await _extend(context, ends)

@@ -105,7 +105,8 @@ class MapMaker:
 
     async def _make(self, key: MapKey, agent: AgentProfile) -> bool:
         """Make one map; False if one of its memories was removed meanwhile."""
-        made, is_kept = None, False
+        made = None
+        is_kept = False
         self._cache.begin()
         try:
             made = await self._lay_out(agent, key)
@@ -114,8 +115,11 @@ class MapMaker:
         return is_kept
 
     async def _lay_out(self, agent: AgentProfile, key: MapKey) -> MemoryMap:
-        context, now, dimensions = self._context, self._context.now(), key.dimensions
-        viewer, model = key.viewer, context.embedder.model_id
+        context = self._context
+        now = self._context.now()
+        dimensions = key.dimensions
+        viewer = key.viewer
+        model = context.embedder.model_id
         total, ids = await context.db.read(
             memory_lists.map_ids, None if key.others else agent.id, viewer, now, model, MAX_PLACED
         )

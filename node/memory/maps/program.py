@@ -46,7 +46,8 @@ def lay_out(vectors: Points, dimensions: int, *, use_umap: bool = True) -> tuple
     """The coordinates of each vector, and the method used. The first 5,000 are fitted."""
     if len(vectors) < 3:
         return np.zeros((len(vectors), dimensions), np.float32), "none"
-    fitted, others = vectors[:FITTED], vectors[FITTED:]
+    fitted = vectors[:FITTED]
+    others = vectors[FITTED:]
     if not use_umap or find_spec("umap") is None:  # an optional dependency
         return principal_components(vectors, fitted, dimensions), "pca"
     coordinates = fit(import_module("umap"), fitted, dimensions)

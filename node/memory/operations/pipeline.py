@@ -119,13 +119,15 @@ class PipelineState(Result):
 @operation(Permission.DIAGNOSTICS, Route("GET", "/api/pipeline"))
 async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
     """Whether new memories are compared with earlier ones, and the job queue."""
-    settings, db = call.services.reloader.current.pipeline, call.services.db
+    settings = call.services.reloader.current.pipeline
+    db = call.services.db
     jobs = msgspec.convert(await db.read(memory_jobs.counts), JobCounts)
     dead = [
         FailedJob(id_text(each.memory_id), each.error, each.attempts, iso_time(each.failed_at))
         for each in await db.read(memory_jobs.dead, MAX_DEAD)
     ]
-    model, state = call.services.workers.model_worker.model, None
+    model = call.services.workers.model_worker.model
+    state = None
     if (chosen := model.settings()).is_on:
         waiting = await db.read(model_jobs.waiting)
         facts = await db.read(model_jobs.fact_counts)

@@ -295,7 +295,8 @@ def hit_record(services: Services, memory: Resident) -> HitRecord:
 
 
 def hit_info(services: Services, hit: RecallHit) -> HitInfo:
-    details, origin = hit.memory.details, hit.origin
+    details = hit.memory.details
+    origin = hit.origin
     info = HitInfo(
         **structs.asdict(hit_record(services, hit.memory)),
         score=round(hit.score, 6),

@@ -408,7 +408,8 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
 
 async def _finish_move(call: Call, moved: Earlier) -> None:
     """Forget a general memory that is now a user's, since their erasure would not reach it."""
-    context, draft = call.services.writing, moved.draft
+    context = call.services.writing
+    draft = moved.draft
     users = scopes_of_user(draft.agent_id, draft.project_id, draft.user_id)
     await context.db.transact(revisions.log_given, [*map(context.node.handle, users)])
     general = call.agent(id_text(draft.agent_id)).for_user(None)
@@ -575,13 +576,15 @@ def _draft(call: Call, line: ImportLine) -> Draft:
         named = call.viewer(line.agent_id)
         if line.project is not None:
             call.project(line.project, named)
-    agent_id, project = line.to_agent or line.agent_id, line.project
+    agent_id = line.to_agent or line.agent_id
+    project = line.project
     if line.id is not None and line.adopt:
         own = call.agent(agent_id).project_id
         project = None if own is None else id_text(own)
     elif line.id is not None:
         _check_owner(call, line)
-    project, user_id = line.to_project or project, line.to_user or line.user_id
+    project = line.to_project or project
+    user_id = line.to_user or line.user_id
     target = replace(line, agent_id=agent_id, project=project, user_id=user_id)
     draft = make_draft(call, target)
     if line.id is None:

@@ -489,7 +489,8 @@ async def remember_batch(call: Call, given: BatchInput) -> list[Outcome]:
         raise InvalidInput(f"memories must have 1 to {MAX_BATCH} items")
 
     def draft(item: MemoryInput) -> Draft:
-        agent_id, project = item.agent_id or given.agent_id, item.project or given.project
+        agent_id = item.agent_id or given.agent_id
+        project = item.project or given.project
         if (agent_id, project) != (item.agent_id, item.project):
             item = replace(item, agent_id=agent_id, project=project)
         return make_draft(call, item)
@@ -620,7 +621,8 @@ async def modify(call: Call, given: ModifyInput) -> Memory | int:
         visibility=given.visibility,
         metadata=given.metadata,
     )
-    context, actor = call.services.writing, call.credential.actor
+    context = call.services.writing
+    actor = call.credential.actor
     agent = call.agent(given.agent_id)
     if given.id is not None:
         version = given.if_version

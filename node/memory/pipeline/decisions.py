@@ -135,7 +135,8 @@ async def _with_memories(
 ) -> list[DecisionWithMemories]:
     """The decisions for which the agent may see both memories, superseded or not."""
     ids = [one for row in rows for one in (row.memory_id, row.target_id)]
-    viewer, now = context.agents.viewer(agent), context.now()
+    viewer = context.agents.viewer(agent)
+    now = context.now()
     found = {
         each.id: each
         for each in await memory_lists.visible_by_ids(tx, ids, viewer, now, superseded=True)

@@ -103,12 +103,14 @@ class Pipeline:
             self._since = None
             self._context.node.health.succeeded(TaskKind.WORKER, JOBS_TASK)
             return 0
-        db, started = self._context.db, trio.current_time()
+        db = self._context.db
+        started = trio.current_time()
         graph = self._context.residency.graph  # the in-memory vector index
         inserted = graph.stats().inserted_total
         is_busy = await self._enqueue() > JOBS_BESIDE_WRITES
         await db.transact(memory_jobs.release, ATTEMPTS, self._context.now())
-        count, has_more = 0, True
+        count = 0
+        has_more = True
         while has_more and (leased := await db.transact(memory_jobs.lease, JOBS_BESIDE_WRITES)):
             db.activity.stir()
             count += len(leased)
@@ -122,14 +124,16 @@ class Pipeline:
 
     async def _enqueue(self) -> int:
         """Create jobs for new memories; returns how many were stored since the last tick."""
-        db, now = self._context.db, self._context.now()
+        db = self._context.db
+        now = self._context.now()
         if self._since is None:
             last = await db.read(memory_jobs.newest)
             self._since = self._last_tick = now if last is None else last - FULL_LOOKBACK
         is_full_scan = now - self._since > FULL_LOOKBACK + FULL_SCAN_INTERVAL
         since = self._since if is_full_scan else max(self._since, self._last_tick - RECENT)
         agents = [agent.id for agent in self._context.agents.all()]  # none that is being erased
-        new, is_behind = 0, True
+        new = 0
+        is_behind = True
         while is_behind:
             stored = await db.transact(memory_jobs.enqueue, since, agents, ENQUEUED)
             new += sum(at > self._last_tick for at in stored)
@@ -143,7 +147,8 @@ class Pipeline:
     async def _judge_all(self, leased: Sequence[LeasedJob]) -> bool:
         """Run the leased jobs; returns whether any failed."""
         context = self._context
-        model, health = context.embedder.model_id, context.node.health
+        model = context.embedder.model_id
+        health = context.node.health
         found = await context.db.read(
             memories.with_vectors, [job.memory_id for job in leased], model
         )
@@ -151,7 +156,8 @@ class Pipeline:
         unrelated: list[int] = []
         failed: dict[int, str] = {}
         for job in leased:
-            agent, row = context.agents.get(job.agent_id), rows.get(job.memory_id)
+            agent = context.agents.get(job.agent_id)
+            row = rows.get(job.memory_id)
             if agent is None or row is None or not is_judged(row.memory):
                 unrelated.append(job.id)
                 continue
@@ -191,7 +197,8 @@ class Pipeline:
 
         If its text was edited and no longer corrects that one, it becomes current again.
         """
-        context, target = self._context, job.target_id
+        context = self._context
+        target = job.target_id
         if target is None:
             return False
         restored: list[MemoryId] = []
@@ -217,7 +224,8 @@ class Pipeline:
         return still_replaces
 
     async def _judge(self, agent: AgentProfile, row: StoredMemory) -> Judgement:
-        context, new = self._context, row.memory
+        context = self._context
+        new = row.memory
         search = PreparedQuery(
             row.vector,
             NEAR,

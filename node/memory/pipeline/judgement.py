@@ -90,7 +90,8 @@ def judge(new: Memory, near: Sequence[Memory]) -> Judgement:
 
 def other_numbers(new: str, old: str) -> int:
     """How many numbers differ by position; 1 if one text contains more numbers than the other."""
-    ours, theirs = _NUMBER.findall(new), _NUMBER.findall(old)
+    ours = _NUMBER.findall(new)
+    theirs = _NUMBER.findall(old)
     if len(ours) != len(theirs):
         return 1
     return sum(one != other for one, other in zip(ours, theirs, strict=True))
@@ -98,5 +99,6 @@ def other_numbers(new: str, old: str) -> int:
 
 def _has_same_subject(new: Memory, old: Memory) -> bool:
     """False if speaker or metadata differ: "my rent" may then be the rent of two people."""
-    ours, theirs = metadata_object(new.metadata), metadata_object(old.metadata)
+    ours = metadata_object(new.metadata)
+    theirs = metadata_object(old.metadata)
     return new.who == old.who and all(ours[key] == theirs[key] for key in ours.keys() & theirs)

@@ -27,7 +27,8 @@ async def correction_events(
     For a colleague's memory, which has no history that the agent may read, its creation comes
     first. Empty for a memory that takes no part in a correction.
     """
-    viewer, now = context.agents.viewer(agent), context.now()
+    viewer = context.agents.viewer(agent)
+    now = context.now()
 
     async def readable(*ids: MemoryId) -> list[Memory]:
         return await memory_lists.visible_by_ids(tx, ids, viewer, now, superseded=True)

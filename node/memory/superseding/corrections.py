@@ -72,7 +72,8 @@ async def review(context: WriteContext) -> None:
 
 async def run(context: WriteContext) -> None:
     """Keep the marks right after changes for which nobody calls `settle`, until cancelled."""
-    index, health = context.residency.corrections, context.node.health
+    index = context.residency.corrections
+    health = context.node.health
     while True:
         index.wake = trio.Event()
         with health.attempt(WORKER):
@@ -92,7 +93,8 @@ async def run(context: WriteContext) -> None:
 async def _settle_due(context: WriteContext) -> None:
     index = context.residency.corrections
     async with index.lock:
-        due, index.due = index.due, set()
+        due = index.due
+        index.due = set()
         try:
             await _mark(context, due, reloads_all=True)
         except BaseException:
@@ -106,9 +108,12 @@ async def _mark(context: WriteContext, ids: Collection[MemoryId], *, reloads_all
     `reloads_all` also compares the residents of rows that were right: a new version from a peer
     enters the hot graph without its mark.
     """
-    residency, db, ordered = context.residency, context.db, sorted(ids)
+    residency = context.residency
+    db = context.db
+    ordered = sorted(ids)
     for start in range(0, len(ordered), PAGE):
-        page, now = ordered[start : start + PAGE], context.now()
+        page = ordered[start : start + PAGE]
+        now = context.now()
         found = await db.read_committed(corrections.verdicts, page, now)
         if expiries := [each.expires_at for each in found if each.expires_at]:
             residency.corrections.review((min(expiries) - now).total_seconds())

@@ -38,7 +38,8 @@ class Marked:
 
 def due_mark(context: IndexContext, verdict: Verdict) -> Mark | None:
     """The mark that a memory must get on this node; None if it stays as it is."""
-    present, due = verdict.present, verdict.due
+    present = verdict.present
+    due = verdict.due
     if not (present.is_own or due.is_own):
         return None if due == present else due
     if (present.successor, present.is_own) == (due.successor, due.is_own):
@@ -62,7 +63,8 @@ async def apply(
     found = await corrections.verdicts(tx, ids, context.now())
     ended: defaultdict[Mark, list[Memory]] = defaultdict(list)
     for each in found:
-        due, row = due_mark(context, each), rows.get(each.id)
+        due = due_mark(context, each)
+        row = rows.get(each.id)
         if row is None or due is None or not (due.is_own or each.present.is_own):
             continue
         if not await _is_writable(tx, context, row):
@@ -108,7 +110,8 @@ async def resume(
     marks = {row.id: CURRENT for row in await _derived(tx, context, [old])} | {old.id: mark}
     await corrections.mark(tx, marks)
     await entity_links.resume_with_sources(tx, [*marks])
-    now, changed = context.now(), {"changed": ["superseded_by"]}
+    now = context.now()
+    changed = {"changed": ["superseded_by"]}
     for row in await memories.by_ids(tx, [*marks]):
         await history.record(tx, row, "updated", now=now, changed_by=actor, metadata=changed)
         await store_version(tx, context, row, replace(row, updated_by=actor), done)

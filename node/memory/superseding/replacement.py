@@ -51,7 +51,8 @@ async def lock_replaced(
     equal = await memories.find_duplicate(tx, new, mergeable=True)
     found: list[Predecessor] = []
     for memory_id in dict.fromkeys(draft.replaces):
-        row, name = rows.get(memory_id), id_text(memory_id)
+        row = rows.get(memory_id)
+        name = id_text(memory_id)
         if equal is not None and memory_id in equal.corrects:
             continue
         if row is None and (earlier := _found_remotely(context, new, memory_id)) is not None:
@@ -174,7 +175,9 @@ async def _names(tx: Tx, new: Memory, earlier: Sequence[Predecessor]) -> tuple[M
     names.pop(new.id, None)
     rows = {row.id: row for row in await memories.by_ids(tx, [*names])}
     replaced = {each.id for each in earlier}
-    others, near, far = [], [], []
+    others = []
+    near = []
+    far = []
     for name in names:
         row = rows.get(name)
         if not (may_own(new.agent_id, name) if row is None else row.agent_id == new.agent_id):

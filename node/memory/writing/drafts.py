@@ -193,7 +193,8 @@ class PreparedDraft:
     @property
     def source_state(self) -> SourceState | None:
         """What to record of the source of a new row, if that is not the draft as it stands."""
-        draft, digest = self.draft, self.source_digest
+        draft = self.draft
+        digest = self.source_digest
         if draft.source_visibility is not None and digest is not None:
             return SourceState(digest, draft.source_visibility)
         return None if draft.exported is None else draft.exported.source
@@ -294,7 +295,8 @@ def new_memory(
     context: IndexContext, prepared: PreparedDraft, epochs: Epochs, now: datetime
 ) -> Memory:
     """Build the row of a draft; `epochs` are the erasure generations of its agent and project."""
-    draft, content = prepared.draft, prepared.content
+    draft = prepared.draft
+    content = prepared.content
     exported = draft.exported
     successor = None if exported is None else exported.successor_id(*prepared.owner)
     is_announced = (

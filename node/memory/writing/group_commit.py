@@ -106,7 +106,8 @@ class GroupCommit(Generic[I, R]):
                 failed = True
         finally:
             for each in batch:
-                each.done, each.failed = not failed, failed
+                each.done = not failed
+                each.failed = failed
                 each.wakeup.set()
 
     async def _commit(
@@ -145,7 +146,8 @@ class GroupCommit(Generic[I, R]):
                 break
             count += 1
             each.taken = True
-        batch, self._pending = self._pending[:count], self._pending[count:]
+        batch = self._pending[:count]
+        self._pending = self._pending[count:]
         return batch
 
     async def _commit_alone(

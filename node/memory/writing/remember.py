@@ -296,7 +296,8 @@ async def _occurrence(
         return await context.db.read(memories.by_source, *owner, first_source(name))
 
     while True:
-        stored, variant = await first_of(name), _digest([name, metadata])
+        stored = await first_of(name)
+        variant = _digest([name, metadata])
         if stored is None:
             if not (draft.metadata and await first_of(variant)):
                 return name
@@ -489,7 +490,8 @@ async def _to_merge(
     for position, found in results.items():
         if not isinstance(found, RememberResult) or not found.deduped:
             continue
-        draft, memory = drafts[position].draft, found.memory
+        draft = drafts[position].draft
+        memory = found.memory
         is_repeat = draft.idempotency_key and draft.idempotency_key == memory.idempotency_key
         if not is_repeat and (draft.exported is None or not draft.exported.is_same(memory)):
             equal[position] = memory

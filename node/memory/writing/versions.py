@@ -30,7 +30,8 @@ async def revise(
     the new text, None for a memory without one. Call it last in a transaction, since the recipients
     stay locked. Raises ScopeErased, NotHome.
     """
-    now, node = context.now(), context.node
+    now = context.now()
+    node = context.node
     epochs = await node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
     is_announced = (
         vector is not None

@@ -311,8 +311,11 @@ async def _supersede(
     written: CommittedBatch,
 ) -> RememberResult:
     """Supersede what a draft replaces by its memory, which may have been stored before."""
-    draft, new, ids = prepared.draft, result.memory, [each.id for each in earlier]
-    at, done = draft.created_at or now, marks.Marked()
+    draft = prepared.draft
+    new = result.memory
+    ids = [each.id for each in earlier]
+    at = draft.created_at or now
+    done = marks.Marked()
     if draft.abandons:
         rows = await memories.by_ids(tx, ids)
         written.replaced += await marks.end(tx, context, rows, Mark(new.id, at), draft.actor)
@@ -376,7 +379,8 @@ async def _admit(
                 continue
         if old and not draft.draft.abandons:
             memory = await as_successor(tx, memory, old)
-        admitted[position], replaced[position] = memory, old
+        admitted[position] = memory
+        replaced[position] = old
         taken.update(draft.draft.replaces)
     return outcomes, admitted, replaced
 
@@ -579,7 +583,8 @@ def _with_announcements(
     for group, vectors in alike.items():
         clusters = context.clusters.place([*vectors.values()], group)
         for (at, vector), cluster in zip(vectors.items(), clusters, strict=True):
-            memory, digests = admitted[at], (batch[at].request_digest, batch[at].stored_digest)
+            memory = admitted[at]
+            digests = (batch[at].request_digest, batch[at].stored_digest)
             diff = (
                 announcement(context, memory, vector, "add", now) if memory.announced_at else None
             )

@@ -244,7 +244,8 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
         name=_name(call, found_scope) or given.scope.id,
         assert_absent=given.assert_absent,
     )
-    approvals, wall = call.services.approvals, call.services.local.wall
+    approvals = call.services.approvals
+    wall = call.services.local.wall
     if given.approve is not None:
         request = approvals.approve(given.approve, request, call.authority, wall())
     try:
@@ -265,7 +266,8 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
 )
 async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
     """Erase the agent that the token is for, or return the erasure that this token began."""
-    own, context = call.credential.bound, call.services.erasure
+    own = call.credential.bound
+    context = call.services.erasure
     if own is None or own.agent_id is None:
         raise AccessDenied("the operation requires an agent-scoped token")
     await find_scope(call, given.scope)  # raises for any scope but the token's agent

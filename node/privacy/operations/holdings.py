@@ -165,7 +165,8 @@ async def report_agent(call: Call, given: AgentName) -> AgentReport:
 async def _report(
     call: Call, name: str, agent_id: AgentId | None, found: HeldRecords, now: datetime
 ) -> AgentReport:
-    services, groups = call.services, found.memories.groups
+    services = call.services
+    groups = found.memories.groups
     profile = None if agent_id is None else services.agents.get(agent_id)
     readers = () if agent_id is None else find_viewers(services.agents, groups)
     periods = retention_periods(services.reloader.current)

@@ -140,7 +140,8 @@ async def ledger_growth(call: Call, given: LedgerSizes) -> ConsistencyProof:
 @operation(Permission.AUDIT, Route("POST", "/api/ledger/check"), rate="admin", reads_only=True)
 async def check_ledger(call: Call, given: Nothing) -> LedgerReport:
     """Compare every entry of the ledger with the one before, the file copy and the signed head."""
-    context, fault = call.services.erasure, None
+    context = call.services.erasure
+    fault = None
     try:
         await ledger_check.check(context)
     except StartRefused as error:

@@ -207,7 +207,8 @@ async def request_letter(call: Call, given: RequestNumber) -> Reply[bytes]:
 async def _read_file(call: Call, given: RequestNumber) -> RequestFile:
     found = await call.services.db.read(find_request, given.id)
     statuses = [await requests.status(call.services.erasure, one) for one in found.erasures]
-    own, read = call.services.local.node_id, call.services.db.read
+    own = call.services.local.node_id
+    read = call.services.db.read
     held = [await read(bundle.is_held_by_peers, own, one) for one in found.erasures]
     return RequestFile(found, statuses, any(held))
 

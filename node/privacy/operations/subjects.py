@@ -188,7 +188,8 @@ class SubjectReport(Holdings):
 @operation(Permission.ERASE, Route("POST", "/api/subjects/search"), rate="recall", reach="exact")
 async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectMatches:
     """Find the memories and logged questions that may be about a person, at one node."""
-    services, wanted = call.services, _conditions(given)
+    services = call.services
+    wanted = _conditions(given)
     paging: dict[str, Any] = {"after": given.cursor, "limit": given.limit, "whole": given.whole}
     if (member := _remote_node(call, given)) is not None:
         found = await _officer(call).search(member, wanted, **paging)
@@ -335,7 +336,8 @@ async def _without_needless_homes(call: Call, given: EraseSelectionInput) -> Era
     The home keeps a memory that, after the search, was restricted (blocked from use), forgotten
     (deleted, but not yet erased) or made private.
     """
-    listed, members = {*given.memories}, {each.node_id for each in _other_members(call)}
+    listed = {*given.memories}
+    members = {each.node_id for each in _other_members(call)}
     here = await call.services.db.read(data_subjects.homes, given.memories)
     elsewhere = []
     for each in given.elsewhere:
@@ -378,7 +380,8 @@ async def _ask_homes(
     A first round only asks for counts, so that no node consents while another is unreachable.
     Raises as `_consents`, and NotFound for a node that is not a member.
     """
-    own, members = call.services.local.node_id, {each.node_id for each in _other_members(call)}
+    own = call.services.local.node_id
+    members = {each.node_id for each in _other_members(call)}
     here = await call.services.db.read(data_subjects.homes, ids)
     here |= dict.fromkeys(await call.services.db.read(logged_recalls.owners, ids), own)
     homes: defaultdict[NodeId, set[MemoryId]] = defaultdict(set)
@@ -479,7 +482,8 @@ def _searched_part(call: Call) -> SearchedPart:
 
 
 def _officer(call: Call) -> Officer:
-    bound, services = call.credential.bound, call.services
+    bound = call.credential.bound
+    services = call.services
     requester = requester_of(services.local, call.credential.actor)
     return Officer(services.mesh, requester, bound.project_id if bound else None)
 
@@ -498,7 +502,8 @@ def _other_members(call: Call) -> list[MemberView]:
 
     Empty for a single agent's credential: its home node has all its memories.
     """
-    members, bound = views.members(call.services.mesh), call.credential.bound
+    members = views.members(call.services.mesh)
+    bound = call.credential.bound
     if bound is None:
         return members
     project = call.services.access.current.projects.get(bound.project_id or b"")

@@ -228,7 +228,8 @@ def _check_all_agents(call: Call, given: EraseUserInput | ExportUserInput) -> No
 async def _users_of_agents(call: Call, given: EraseUserInput) -> list[UserScope]:
     """The user's scope for each agent of this node that has data for them, else had some."""
     _check_all_agents(call, given)
-    node, db = call.services.local, call.services.db
+    node = call.services.local
+    db = call.services.db
     await store_waiting(call)
     own = await trio.to_thread.run_sync(node.keys.agent_ids)
     every = [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in own]
@@ -249,7 +250,8 @@ async def _erase_each(
     call: Call, given: EraseUserInput, scopes: list[UserScope]
 ) -> list[ErasureStatus]:
     """Begin the erasures. A legal hold for one agent does not keep the others from erasing."""
-    begun, held = [], []
+    begun = []
+    held = []
     group = secrets.token_hex(16)
     for user in scopes:
         request_id = given.request_id and f"{given.request_id[:160]}/{user.owner.id.hex()}"
@@ -267,7 +269,8 @@ async def _erase_each(
 
 async def _other_agents(call: Call, user_id: str, covered: list[UserScope]) -> list[str]:
     """The agents with data for the user outside these scopes, if the credential may know them."""
-    credential, services = call.credential, call.services
+    credential = call.credential
+    services = call.services
     if credential.bound is not None or credential.permissions.isdisjoint(READERS):
         return []
     left = {
@@ -314,8 +317,10 @@ async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
 )
 async def report_user(call: Call, given: UserInput) -> UserReport:
     """What this node holds for a user, who may read it, and how long it is kept."""
-    user, services = await _user(call, given), call.services
-    node, db = services.local, services.db
+    user = await _user(call, given)
+    services = call.services
+    node = services.local
+    db = services.db
     now = node.wall()
     found = await db.read(holdings.inventory, None, await db.read(_memory_ids, user), now)
     readers = find_viewers(services.agents, found.groups)
@@ -347,7 +352,8 @@ async def _exported_scopes(call: Call, given: ExportUserInput) -> list[UserScope
 
 
 async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
-    erased, restricted = await tombstones.existing(tx, ids), await restrictions.among(tx, ids)
+    erased = await tombstones.existing(tx, ids)
+    restricted = await restrictions.among(tx, ids)
     return [
         row
         for row in await memories.by_ids(tx, ids)
@@ -429,7 +435,8 @@ async def _set_restricted(
 @operation(Permission.ERASE, Route("POST", "/api/users/restrict"), rate="admin")
 async def restrict_user(call: Call, given: UserInput) -> UserRestriction:
     """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted."""
-    user, services = await _user(call, given), call.services
+    user = await _user(call, given)
+    services = call.services
     ids, others = await services.db.transact(_set_restricted, services.local, user, True)
     changed = 0
     for start in range(0, len(ids), MAX_IDS):
@@ -442,7 +449,8 @@ async def restrict_user(call: Call, given: UserInput) -> UserRestriction:
 @operation(Permission.ERASE, Route("POST", "/api/users/unrestrict"), rate="admin")
 async def unrestrict_user(call: Call, given: UserInput) -> UserRestriction:
     """Lift the restriction of a user and of all their memories."""
-    user, services = await _user(call, given), call.services
+    user = await _user(call, given)
+    services = call.services
     ids, others = await services.db.transact(_set_restricted, services.local, user, False)
     if await _is_restricted(call, user):
         raise Conflict("the user is restricted for the agent's project; lift it there")

@@ -62,7 +62,8 @@ async def add(tx: Tx, erasure_id: str, tier: str, items: Sequence[ErasureItem]) 
     for item in sorted(items, key=attrgetter("leaf")):
         by_plan.setdefault(item.plan, []).append(item)
     for plan, part in by_plan.items():
-        rids, leaves = [item.rid for item in part], [item.leaf for item in part]
+        rids = [item.rid for item in part]
+        leaves = [item.leaf for item in part]
         if plan == HELD:
             await tx.execute(
                 SQL.add_held, erasure_id=erasure_id, tier=tier, rids=rids, leaves=leaves

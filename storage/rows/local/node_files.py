@@ -60,7 +60,8 @@ class SealedFiles:
         self.on_change: Callable[[], Awaitable[object]] | None = None
         """Awaited by `refresh` after changes; if it fails, the next `refresh` calls it again."""
         keys = HKDF(hashes.SHA256(), 64, None, b"mnemesh/node-files/v1").derive(cluster_key)
-        self._cipher, self._name_key = ChaCha20Poly1305(keys[:32]), keys[32:]
+        self._cipher = ChaCha20Poly1305(keys[:32])
+        self._name_key = keys[32:]
         self._files: dict[str, bytes] = {}
         self._version = self._announced = 0
         self._updating = asyncio.Lock()
@@ -107,7 +108,8 @@ class SealedFiles:
             files = self._files | await self._since(tx, self._version)
         if files is None or len(files) != await tx.fetchval(SQL.count):  # some were deleted
             files = await self._since(tx, 0)
-        self._files, self._version = files, version
+        self._files = files
+        self._version = version
 
     async def store(self, tx: Tx, changes: FileChanges, least: int = 1) -> int:
         """Write changes within a transaction, but not to memory; returns their version."""
@@ -164,7 +166,8 @@ class SealedFiles:
         return hmac.digest(self._name_key, name.encode(), "sha256")
 
     def _seal(self, name: str, data: bytes) -> bytes:
-        nonce, plain = secrets.token_bytes(NONCE_BYTES), msgspec.msgpack.encode((name, data))
+        nonce = secrets.token_bytes(NONCE_BYTES)
+        plain = msgspec.msgpack.encode((name, data))
         return nonce + self._cipher.encrypt(nonce, plain, self._id(name))
 
     def _open(self, row_id: bytes, sealed: bytes) -> tuple[str, bytes]:

@@ -257,7 +257,8 @@ async def extend_reserve(
     db: Database, clock: HybridClock, folder: Path, wall: Callable[[], datetime]
 ) -> ClockReserve:
     """Raise the reserve to 4 s ahead of the wall clock, durably. Called from trio."""
-    now_ms, last = wall_ms(wall), clock.last
+    now_ms = wall_ms(wall)
+    last = clock.last
     reserve = max(from_millis(now_ms + AHEAD_MS), last + 1)
     seen = now_ms.to_bytes(8, "big")
     await db.autocommit(SQL.put_clock, reserve=to_bytes(reserve), seen=seen)

@@ -131,7 +131,8 @@ async def switch(tx: Tx, new_model: str) -> None:
 
     Raises Conflict if the database has no re-embedding to that model, as after a failover.
     """
-    running, before = await progress(tx), await switched(tx)
+    running = await progress(tx)
+    before = await switched(tx)
     if running is None or running.is_abandoned or running.new_model != new_model:
         raise Conflict("the database no longer has this switch of models")
     # Clusters group memories by their old vectors; summaries are made from them.

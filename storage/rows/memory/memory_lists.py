@@ -122,9 +122,11 @@ async def page(
     in_order = not (any(indexed) or viewer.user_id) and viewer.policy is not ReadPolicy.GROUP
     await tx.execute(SQL.plan_in_index_order if in_order else memories.SQL.plan_for_values)
     if filters.sequence is None:
-        query, bounds = SQL.page, _keyset_arguments("before", after)
+        query = SQL.page
+        bounds = _keyset_arguments("before", after)
     else:
-        query, bounds = SQL.sequence_page, _keyset_arguments("after", after)
+        query = SQL.sequence_page
+        bounds = _keyset_arguments("after", after)
         at = bounds.pop("after_at")
         bounds["after_position"] = None if at is None else position_at(at)
     rows = await tx.fetch(

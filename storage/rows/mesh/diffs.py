@@ -223,7 +223,8 @@ async def purge_of_memories(tx: Tx, ids: Sequence[MemoryId]) -> int:
 
 async def purge_unstored(tx: Tx, keys: Sequence[tuple[MemoryId, Handle]]) -> int:
     """Delete the diffs of (memory, hashed agent id) pairs not stored here; returns their number."""
-    ids, handles = [key[0] for key in keys], [key[1] for key in keys]
+    ids = [key[0] for key in keys]
+    handles = [key[1] for key in keys]
     return await tx.execute(SQL.purge_unstored, ids=ids, handles=handles)
 
 

@@ -110,7 +110,8 @@ async def ready(
 
 async def mark_sent(tx: Tx, items: Sequence[OutboxItem], retry_at: datetime) -> None:
     """Record an attempt; the frames are due again at `retry_at` unless they are acknowledged."""
-    ids, digests = [item.id for item in items], [sha256(item.body).digest() for item in items]
+    ids = [item.id for item in items]
+    digests = [sha256(item.body).digest() for item in items]
     await tx.execute(SQL.mark_sent, ids=ids, digests=digests, retry_at=retry_at)
 
 

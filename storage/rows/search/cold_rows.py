@@ -56,7 +56,8 @@ async def changes(
     `snapshot` is one that was just taken, and saves two round trips on a replica.
     """
     row = await generations.fetch_changes(tx, SQL.changes, since, snapshot, mark=mark)
-    written, deleted = split_ids(row["written"]), np.array(row["deleted"], np.int64)
+    written = split_ids(row["written"])
+    deleted = np.array(row["deleted"], np.int64)
     return RowChanges(
         row["server"], row["snapshot"], row["is_complete"], written, deleted, row["newest_mark"]
     )

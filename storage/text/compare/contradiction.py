@@ -23,7 +23,8 @@ class Risk(msgspec.Struct, frozen=True):
 
 def contradiction_risk(left: str, right: str) -> Risk:
     """Check whether two texts with common words differ by a negation or an antonym."""
-    one, other = parse(left), parse(right)
+    one = parse(left)
+    other = parse(right)
     overlap = _overlap(one, other)
     if overlap < 2:
         return Risk(overlap)
@@ -38,7 +39,8 @@ def contradiction_risk(left: str, right: str) -> Risk:
 
 def is_likely_supersession(new_text: str, old_text: str) -> bool:
     """Whether a new statement looks like a replacement of an old one."""
-    new, old = parse(new_text), parse(old_text)
+    new = parse(new_text)
+    old = parse(old_text)
     numbers, former = ({*filter(_is_number, each.compounds)} for each in (new, old))
     has_other_numbers = bool(numbers and former and numbers != former)
     rest, before = ([x for x in each.compounds if not _is_number(x)] for each in (new, old))

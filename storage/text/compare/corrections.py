@@ -115,7 +115,8 @@ def corrects(new: str, old: str, claim_key: str = "", subject: str = "") -> bool
     if max(len(new), len(old)) > MAX_CHARACTERS:
         return False
     text = _rewritten(new, subject)
-    ours, theirs = _parse(text), _parse(_rewritten(old, subject))
+    ours = _parse(text)
+    theirs = _parse(_rewritten(old, subject))
     if not ours.words or not theirs.words or "?" in ours.words:
         return False
     if ours.words == theirs.words:
@@ -148,7 +149,8 @@ def _rewritten(text: str, subject: str) -> str:
 
 def _parse(text: str) -> _Clause:
     words: list[str] = []
-    negations, change_at = 0, None
+    negations = 0
+    change_at = None
     for word in _WORD.findall(text):
         negations += word in _NEGATIONS
         if word == "now" and change_at is None:
@@ -166,7 +168,8 @@ def _rules_out(new: Words, old: Words) -> bool:
         return bool(former) and former == new[at + 1 :] and bool(before or former == old)
     if "@from" in new and "to" in new[new.index("@from") :]:
         at = new.index("@from")
-        subject, former = new[:at], new[at + 1 : new.index("to", at)]
+        subject = new[:at]
+        former = new[at + 1 : new.index("to", at)]
         verbs: tuple[Words, ...] = ((), ("@home",), ("@employer",), (_stem("uses"),), ("is",))
         return bool(former) and any(old == (*subject, *verb, *former) for verb in verbs)
     return False

@@ -26,7 +26,8 @@ class TextEdit:
     """A change of a text, against which facts are checked."""
 
     def __init__(self, old: str, new: str) -> None:
-        self._old, self._new = _sentences(old), _sentences(new)
+        self._old = _sentences(old)
+        self._new = _sentences(new)
 
     def keeps(self, value: str, names: str) -> bool:
         """Whether the new text still supports a `value` about the entities in `names`."""
@@ -41,7 +42,8 @@ class TextEdit:
 
     def _survives(self, old: Words, said: Words, fact: Words) -> bool:
         new = max(self._new.values(), key=lambda words: len(old & words), default=frozenset[str]())
-        added, removed = new - old, old - new
+        added = new - old
+        removed = old - new
         if removed & fact or (added - said) & DOUBTS or removed & NEGATIONS:
             return False
         if said and said <= old:

@@ -24,7 +24,8 @@ def resembles(one: Statement, other: Statement, asked: set[str]) -> bool:
     """Whether two texts share half of what they add to the `asked` words."""
     if any(name not in other.text.lower() for name in one.names):  # saves the stems
         return False
-    own, theirs = one.content - asked, other.content - asked
+    own = one.content - asked
+    theirs = other.content - asked
     is_alike = not (own and theirs) or 2 * len(own & theirs) >= min(len(own), len(theirs))
     return is_alike and not _differ(one, other)
 

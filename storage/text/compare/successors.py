@@ -109,7 +109,8 @@ class OldStatement:
     """The best hit for a question, to be compared with later ones."""
 
     def __init__(self, text: str, question: Question) -> None:
-        self._text, self._question = text[:READ], question
+        self._text = text[:READ]
+        self._question = question
 
     def is_replaced_by(self, text: str, *, is_close: bool, is_sure: bool) -> bool:
         """Whether a later text of the same speaker replaces it.
@@ -156,7 +157,8 @@ class OldStatement:
     @property
     def _asks_for_value(self) -> bool:
         """Whether the old statement says little besides the question's words and a value."""
-        old, question = self._sentence, self._question
+        old = self._sentence
+        question = self._question
         asked = _topic_words(question.text, question.language)
         return len(_topic_words(old, question.language) - asked) <= 1 + bool(self._subjects)
 
@@ -164,8 +166,10 @@ class OldStatement:
         return [each for each in self._subjects if MENTIONS[each].search(plain(sentence))]
 
     def _has_same_person(self, new: Statement) -> bool:
-        question, words = self._question, new.words
-        asked, terms = words_of(question.text), text_terms(new.text).weights
+        question = self._question
+        words = new.words
+        asked = words_of(question.text)
+        terms = text_terms(new.text).weights
         first = next((each for each in words if each not in NEUTRAL), "")
         if names := question.marked():
             is_personal = not phrase_set(question.language.first_person).isdisjoint(asked)
@@ -204,8 +208,10 @@ class OldStatement:
 
     def _has_next_value(self, new: Statement, is_close: bool) -> bool:
         """Whether a sentence has another value of the same kind, and no other topic."""
-        old, question = self._sentence, self._question
-        before, after = _value(old), _value(new.text)
+        old = self._sentence
+        question = self._question
+        before = _value(old)
+        after = _value(new.text)
         if not (before and after) or before[0] != after[0] or after[1] <= before[1]:
             return False
         if not (new.has(question.language.changes) or _TO_VALUE.search(new.text)):
@@ -253,7 +259,9 @@ def _value_kind(text: str, question: Question) -> set[str]:
 def is_about_another(old: Statement, new: Statement, question: Question) -> bool:
     """Whether the new text qualifies a word of the question otherwise: "work phone", not "home
     phone"."""
-    asked, before, after = words_of(question.topic), old.words, new.words
+    asked = words_of(question.topic)
+    before = old.words
+    after = new.words
     content = {forms[0] for forms in question.words}
     for first, second in pairwise(asked):
         if first in content and second in content and first in before and first not in after:

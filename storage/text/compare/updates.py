@@ -28,7 +28,9 @@ _CHANGED_TO: Final = re.compile(rf"\b(?:{_VERBS})\b(?:[^,.]{{0,50}} to)? [$€£
 
 def has_same_pattern(new: Statement, old: Statement, language: Language) -> bool:
     """Whether two short statements share so many words that they are versions of one."""
-    shared, before, after = len(old.stems & new.stems), len(old.stems), len(new.stems)
+    shared = len(old.stems & new.stems)
+    before = len(old.stems)
+    after = len(new.stems)
     if new.has(language.changes):  # it may say more, and repeat less
         repeats = 2 * shared >= before or (shared > 1 and 3 * shared >= before)
         return repeats and 5 * shared >= after
@@ -54,7 +56,8 @@ class KeySentence(NamedTuple):
 def key_sentence(text: str, question: Question) -> KeySentence:
     """Only a sentence in the first person counts; a long text of another kind is a document."""
     personal = phrase_set(question.language.first_person)
-    topic, found = question.topic_words, KeySentence("", frozenset())
+    topic = question.topic_words
+    found = KeySentence("", frozenset())
     for sentence in split_sentences(text[:READ]):
         lower = sentence.lower()
         asked = frozenset(forms[0] for forms in topic if any(each in lower for each in forms))
@@ -71,7 +74,8 @@ def has_new_value(old: KeySentence, new: KeySentence, question: Question) -> boo
     shared = old.asked & new.asked
     if len(shared) < 2:
         return False
-    before, after = _values(old.text, question), _values(new.text, question)
+    before = _values(old.text, question)
+    after = _values(new.text, question)
     kinds = {kind for kind, _ in after - before} & {kind for kind, _ in before - after}
     if question.text[:8].lower() == "how many":
         kinds -= {"money", "date"}
@@ -97,7 +101,8 @@ def _values(text: str, question: Question) -> set[tuple[str, str]]:
     counted = question.terms
     values = {("name", each) for each in INNER_NAME.findall(text) if each not in question.text}
     for match in AMOUNT.finditer(text):
-        before, after = text[max(match.start() - 10, 0) : match.start()], text[match.end() :][:30]
+        before = text[max(match.start() - 10, 0) : match.start()]
+        after = text[match.end() :][:30]
         units = (stem(each, "english") for each in words_of(after)[:2])
         kind = next((each for each in units if each in counted), "number")
         if before.endswith(("$", "€", "£")):

@@ -51,7 +51,8 @@ def _visible(message: Any) -> dict[str, Any]:
         return {}
     if isinstance(message.get("fragments"), list):
         return _of_fragments(message)
-    author, content = message.get("author"), message.get("content")
+    author = message.get("author")
+    content = message.get("content")
     role = author.get("role") if isinstance(author, dict) else None
     metadata = message.get("metadata")
     is_hidden = isinstance(metadata, dict) and metadata.get("is_visually_hidden_from_conversation")

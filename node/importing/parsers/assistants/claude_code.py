@@ -38,7 +38,8 @@ class Transcript:
         self._turns.enter(line.get("cwd"))
         found = self._turns.turn(claude_code_message(line), line.get("timestamp"), at)
         if isinstance(found, Piece):
-            session, key = line.get("sessionId"), line.get("uuid")
+            session = line.get("sessionId")
+            key = line.get("uuid")
             agent = f"/{line['agentId']}" if line.get("agentId") else ""
             conversation = f"claude-code:{session}{agent}" if session else None
             found = replace(found, conversation=conversation, key=str(key) if key else None)

@@ -27,7 +27,8 @@ def _read(activity: Any, file: SourceFile) -> Iterator[ReadResult]:
     if not _is_of_gemini(activity):
         file.note(_OTHERS)
         return
-    title, time = str(activity["title"]), activity.get("time")
+    title = str(activity["title"])
+    time = activity.get("time")
     answer = "\n\n".join(
         part.text
         for each in activity.get("safeHtmlItem") or ()

@@ -49,7 +49,8 @@ def shown(value: Any, form: str) -> str:
         if len(text) == len(places) and "/" not in digits:
             text = re.sub("[0#]", "{}", digits).format(*text)
     if value < 0 and not is_signed:  # the format has its own sign: a minus, brackets or a word
-        before, after = re.sub("[-−(]", "", before), re.sub("[-−)]", "", after)
+        before = re.sub("[-−(]", "", before)
+        after = re.sub("[-−)]", "", after)
         if re.findall(r"\w+", after) not in ([], re.findall(r"\w+", _parts(_sections(form)[0])[2])):
             return f"{before}{text}{after}"
     elif before.endswith("(") and ")" in digits and ")" not in text:

@@ -54,7 +54,8 @@ class Numbering:
             next(filter(None, (setting(each, f"pPr/numPr/{key}") for each in owners)), "0")
             for key in ("numId", "ilvl")
         )
-        depth, kind = int(level), setting(self._lists.get(name), "abstractNumId")
+        depth = int(level)
+        kind = setting(self._lists.get(name), "abstractNumId")
         if kind not in self._kinds:
             return depth, "" if name == "0" else "-"
         levels = {

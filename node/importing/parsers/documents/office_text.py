@@ -114,7 +114,8 @@ class OfficeText:
         if name == "fldSimple" or (
             name == "fldChar" and setting(element, "", "fldCharType") == "end"
         ):
-            text, self._target = linked(text, self._target), ""
+            text = linked(text, self._target)
+            self._target = ""
         if name == "hyperlink":
             return linked(text, self.links.get(element.get(_LINK), ""))
         return f"\n{text}" if name == "txbxContent" else text
@@ -123,7 +124,8 @@ class OfficeText:
         """The depth in a list, the list marker and the text."""
         is_gone = setting(element, "pPr/rPr/del") is not None
         depth, marker = self.numbering.next(element) if self.numbering and not is_gone else (0, "")
-        outer, self._style = self._style, setting(element, "pPr/pStyle")
+        outer = self._style
+        self._style = setting(element, "pPr/pStyle")
         text = joined([self(child) for child in element]).strip()
         self._style = outer
         for mark in element.iter("{*}commentRangeStart", "{*}commentReference"):
@@ -164,11 +166,13 @@ class OfficeText:
 
     def _equation(self, element: Any, name: str, parts: list[str]) -> str:
         """An equation on one line, with brackets wherever its layout groups something."""
-        text, filled = "".join(parts), [part for part in parts if part]
+        text = "".join(parts)
+        filled = [part for part in parts if part]
         if name in _EQUATIONS:
             return text and _EQUATIONS[name].format(_grouped(text))
         if name == "d":
-            start, end = _own(element, "dPr/begChr", "("), _own(element, "dPr/endChr", ")")
+            start = _own(element, "dPr/begChr", "(")
+            end = _own(element, "dPr/endChr", ")")
             return start + _own(element, "dPr/sepChr", "|").join(filled) + end
         if name == "rad" and filled:
             return f"root({', '.join(filled)})" if filled[1:] else f"√{_grouped(text)} "

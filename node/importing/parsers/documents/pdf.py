@@ -84,7 +84,8 @@ def _pages(file: SourceFile) -> tuple[list[list[Line]], list[str]]:
     ):
         if len(document) > MAX_PAGES:
             raise TextError(f"has more than the limit of {MAX_PAGES:,} pages")
-        pages, remarks = [], []
+        pages = []
+        remarks = []
         form = stack.enter_context(_form_of(document))
         for number in range(len(document)):
             with closing(document[number]) as page, closing(page.get_textpage()) as layer:

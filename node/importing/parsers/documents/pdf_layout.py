@@ -33,7 +33,8 @@ def drop_margins(pages: Sequence[list[Line]], file: SourceFile) -> None:
     """Remove page numbers and the lines that head or end most pages; those head the text once."""
 
     def keys(page: list[Line], at: int, number: int) -> Iterator[tuple[str, int | None]]:
-        line, text = page[at], _text(page[at])[:300]
+        line = page[at]
+        text = _text(page[at])[:300]
         # Browsers print their own header and footer last, and close to the text.
         is_added = at >= len(page) - 2 > 2 and not 30 < line[0].base <= page[0][0].base
         is_apart = is_added or not any(_is_near(line, x, 2) for x in page if x is not line)
@@ -90,7 +91,9 @@ def outline_of(lines: Sequence[Line], words: set[str], file: SourceFile, at: str
         text = _BROKEN.sub(mend, _CONTROLS.sub("", text)).replace(HYPHEN, "-")
         return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
-    outline, prose, start = Outline(), list[str](), 0
+    outline = Outline()
+    prose = list[str]()
+    start = 0
     while start < len(lines):
         rows = lines[start : _end_of_table(lines, start)]
         start += len(rows)
@@ -112,14 +115,17 @@ def outline_of(lines: Sequence[Line], words: set[str], file: SourceFile, at: str
 
 def _end_of_table(lines: Sequence[Line], start: int) -> int:
     """The index after the rows that begin at `start`, with the lines of their wrapped cells."""
-    end, full, lowest = start + 1, lines[start], lines[start]
+    end = start + 1
+    full = lines[start]
+    lowest = lines[start]
     for at in range(start + 1, len(lines)) if _is_row(full) or _goes_on(lines, start) else ():
         line = lines[at]
         is_beside = lowest[0].base <= line[0].base <= lines[start][0].base + 2 * line[0].size
         if at > end + 12 or not (is_beside or _is_near(lowest, line, 4)):
             break
         if _is_row(line):
-            end, full = at + 1, max(full, line, key=len)
+            end = at + 1
+            full = max(full, line, key=len)
         elif sum(_overlap(line[0], span) for span in full) > 1:
             break  # a sentence across the columns
         elif line[0].left > full[0].right and (is_beside or _is_near(lowest, line, 1.6)):
@@ -190,7 +196,8 @@ def join_sentences(pages: Sequence[list[Line]]) -> None:
     for page, following in pairwise(pages):
         if not page or not following or _is_row(page[-1]) or _is_row(following[0]):
             continue
-        last, first = _text(page[-1]), _text(following[0])
+        last = _text(page[-1])
+        first = _text(following[0])
         is_open = last[-1].isalnum() or last[-1] in f",-{HYPHEN}"
         if is_open and (first[0].islower() or (len(last) > 50 and last[-1].islower())):
             for count, line in enumerate(following[:6]):

@@ -59,26 +59,38 @@ class _Rules:
 
 def lines_of(page: Any, layer: Any) -> list[Line]:
     """The lines of a page, in the order in which the page draws them."""
-    count, text, rules = layer.count_chars(), layer.get_text_range(), _Rules(page)
+    count = layer.count_chars()
+    text = layer.get_text_range()
+    rules = _Rules(page)
     if len(text) != count:  # the indexes must be those of the characters
         codes = (raw.FPDFText_GetUnicode(layer, at) for at in range(count))
         text = "".join(HYPHEN if code == 2 else chr(min(code, 0x10FFFF)) for code in codes)
     lines: list[Line] = [[]]
-    box, x, y = raw.FS_RECTF(), ctypes.c_double(), ctypes.c_double()
-    last, struck_until = Span("", 0, 0, 0, 0), -inf
-    stop, is_broken, handle = 0, False, layer.raw
+    box = raw.FS_RECTF()
+    x = ctypes.c_double()
+    y = ctypes.c_double()
+    last = Span("", 0, 0, 0, 0)
+    struck_until = -inf
+    stop = 0
+    is_broken = False
+    handle = layer.raw
     for found in _TOKEN.finditer(text):
-        own, at, line = found[0], found.start(), lines[-1]
+        own = found[0]
+        at = found.start()
+        line = lines[-1]
         if own == "\n":
             is_broken = True
             continue
         raw.FPDFText_GetLooseCharBox(handle, at, box)
         raw.FPDFText_GetCharOrigin(handle, at, x, y)
-        left, size = box.left, max(box.top - box.bottom, 0.1)
+        left = box.left
+        size = max(box.top - box.bottom, 0.1)
         if len(own) > 1:
             raw.FPDFText_GetLooseCharBox(handle, found.end() - 1, box)
         word = Span(own, left, box.right, y.value, size)
-        gap, rise, em = left - last.right, abs(word.base - last.base), max(size, last.size)
+        gap = left - last.right
+        rise = abs(word.base - last.base)
+        em = max(size, last.size)
         is_upright = not 0.1 < raw.FPDFText_GetCharAngle(handle, at) < 6.2
         is_beside = rise < 0.6 * em and gap > -0.5 * em
         is_new = not is_beside and (is_broken or (is_upright and rise >= 0.9 * em))
@@ -98,14 +110,17 @@ def lines_of(page: Any, layer: Any) -> list[Line]:
             line[-1] = Span(
                 line[-1].text + joint + word.text, line[-1].left, word.right, *line[-1][3:]
             )
-        last, stop, is_broken = word, found.end(), False
+        last = word
+        stop = found.end()
+        is_broken = False
     return [[*map(_with_joined_strikes, line)] for line in lines if line]
 
 
 def _mark(last: Span, word: Span) -> str | None:
     """What must stand between two words so that they do not become one number."""
     em = max(last.size, word.size)
-    gap, rise = (word.left - last.right) / em, (word.base - last.base) / em
+    gap = (word.left - last.right) / em
+    rise = (word.base - last.base) / em
     is_digits = last.text[-1].isdigit() and word.text[0].isdigit()
     if abs(rise) > 0.15 and gap < 0.15 and word.size < 0.9 * last.size:
         is_power = rise > 0 and (word.text[0].isdigit() or word.text in "-−")

@@ -41,7 +41,8 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         for wrapper in slide.element.findall(".//{*}AlternateContent"):  # around equations
             for shape in wrapper.findall("{*}Choice/{*}sp"):
                 wrapper.addprevious(shape)
-        outline, title = Outline(), slide.shapes.title
+        outline = Outline()
+        title = slide.shapes.title
         links = {key: each.target_ref for key, each in slide.part.rels.items() if each.is_external}
         text = OfficeText(file, links)
         if title is not None:

@@ -68,7 +68,9 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
 
 def _note(element: Any, text: OfficeText) -> str:
     """A footnote with its number, or a comment with its author and the text that it is about."""
-    own, name, number = text(element).strip(), name_of(element), element.get(qn("w:id"))
+    own = text(element).strip()
+    name = name_of(element)
+    number = element.get(qn("w:id"))
     if own and name == "comment":
         about = shortened(text.commented.get(number, ""))
         return f"{element.get(qn('w:author')) or 'Comment'}{about and f' on “{about}”'}: {own}"
@@ -117,11 +119,13 @@ def _cells(table: Any, text: OfficeText) -> list[list[Cell]]:
         column = int(setting(row, "trPr/gridBefore") or 0)
         rows.append([Cell("", column)] if column else [])
         for cell in _inner(row, "tc"):
-            own, width = text(cell), int(setting(cell, "tcPr/gridSpan") or 1)
+            own = text(cell)
+            width = int(setting(cell, "tcPr/gridSpan") or 1)
             if setting(cell, "tcPr/vMerge") in ("", "continue") and not own.strip():
                 own = shortened(above.get(column, ""))
             rows[-1].append(Cell(own, width))
-            above[column], column = own, column + width
+            above[column] = own
+            column = column + width
     return rows
 
 

@@ -95,7 +95,8 @@ class _Layout:
         self.merged: dict[int, list[tuple[int, int, int]]] = {}  # by top row: left, right, bottom
         path = sheet._worksheet_path
         with ZipFile(file.path) as archive:
-            data, related = archive.read(path), get_rels_path(path)
+            data = archive.read(path)
+            related = get_rels_path(path)
             relations = get_dependents(archive, related) if related in archive.namelist() else ()
         targets = {each.id: each.Target for each in relations}
         self.links = {  # by column and row

@@ -15,11 +15,18 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar
 
 from mnemesh.client.arguments import (
+    Lifetime,
     MemoryRef,
     Moment,
 )
 from mnemesh.client.client import Client
-from mnemesh.client.item_calls import Labels
+from mnemesh.client.drafts import (
+    DraftLike,
+    ItemLike,
+    KeyLike,
+    Labels,
+)
+from mnemesh.client.recall_filters import FiltersLike
 from mnemesh.client.results import (
     Answer,
     Deleted,
@@ -32,25 +39,15 @@ from mnemesh.client.results import (
 from mnemesh.client.wire.values import (
     DEFAULT_VISIBILITY,
     HistoryEntry,
-    ItemDraft,
     ItemRecord,
-    MemoryDraft,
     MemoryRecord,
     Outcome,
-    RecallFilters,
 )
 
 if TYPE_CHECKING:
     from mnemesh import types
 
 T = TypeVar("T")
-
-
-def _drained(given: Iterable[T]) -> Iterable[T]:
-    """Read an iterable in the caller's thread, to which a generator or a cursor may be tied."""
-    if isinstance(given, Sequence):  # also a str, which the asynchronous method refuses
-        return given
-    return list(given)
 
 
 class BlockingCalls(ABC):
@@ -73,7 +70,7 @@ class BlockingCalls(ABC):
         who: str | None = None,
         importance: float = 0.5,
         pinned: bool = False,
-        visibility: str = DEFAULT_VISIBILITY,
+        visibility: str | None = DEFAULT_VISIBILITY,
         scope: str | None = None,
         source_type: str | None = None,
         source_id: str | None = None,
@@ -81,7 +78,7 @@ class BlockingCalls(ABC):
         sequence: str | None = None,
         position: int | None = None,
         idempotency_key: str | None = None,
-        ttl_s: float | None = None,
+        ttl_s: Lifetime | None = None,
         created_at: Moment | None = None,
         replaces: MemoryRef | Iterable[MemoryRef] = (),
         vector: Any = None,
@@ -97,8 +94,10 @@ class BlockingCalls(ABC):
         `metadata` an object of JSON values, `scope` a label within which duplicates are detected,
         `who` the speaker, `sequence` the name of an ordered series such as a conversation.
 
-        `user_id`: the end user that it belongs to; see `for_user`. Its `visibility` is then
-        `private` by default, else `global`.
+        `user_id`: the end user that it belongs to; see `for_user`.
+
+        `visibility`: if you leave it out, the memory of an end user is `private`, and any other is
+        `global`. To share a user's memory with other agents and nodes, pass `"global"` yourself.
 
         `created_at`: when it became true. `replaces`: ids of the agent's memories that stop being
         true then; a recall finds them only with `as_of` or `superseded`.
@@ -138,10 +137,13 @@ class BlockingCalls(ABC):
         )
 
     def remember_batch(
-        self, drafts: Iterable[MemoryDraft | str], *, user_id: str | None = None, **unknown: Never
+        self, drafts: Iterable[DraftLike], *, user_id: str | None = None, **unknown: Never
     ) -> Sequence[Outcome]:
-        """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome."""
-        drafts = _drained(drafts)
+        """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome.
+
+        Each is a text, a MemoryDraft, or a dict with the arguments of `remember` other than `facts`
+        and `hints`. A value of the wrong type raises InvalidArgument, and nothing is stored.
+        """
         return self._call(lambda client: client.remember_batch(drafts, user_id=user_id, **unknown))
 
     def remember_messages(
@@ -152,9 +154,9 @@ class BlockingCalls(ABC):
         position: int | None = None,
         project: str | None = None,
         tags: str | Iterable[str] = (),
-        visibility: str = DEFAULT_VISIBILITY,
+        visibility: str | None = DEFAULT_VISIBILITY,
         metadata: Mapping[str, Any] | None = None,
-        ttl_s: float | None = None,
+        ttl_s: Lifetime | None = None,
         user_id: str | None = None,
         **unknown: Never,
     ) -> StoredConversation:
@@ -165,8 +167,8 @@ class BlockingCalls(ABC):
         `sequence`, `position`: the conversation's name and the index of the first message. To
         append, pass `sequence` and `next_position` of the last result. A message at an occupied
         position replaces the stored one.
+        `visibility`: if you leave it out, `private` for an end user and `global` otherwise.
         """
-        messages = _drained(messages)
         return self._call(
             lambda client: client.remember_messages(
                 messages,
@@ -190,7 +192,7 @@ class BlockingCalls(ABC):
         limit: int = 10,
         fast: bool = False,
         superseded: bool = False,
-        filters: RecallFilters | None = None,
+        filters: FiltersLike | None = None,
         deadline_ms: int | None = None,
         reach: Literal["local", "auto", "mesh"] | None = None,
         around: int = 0,
@@ -205,7 +207,8 @@ class BlockingCalls(ABC):
         """Search memories by text or vector, best match first.
 
         `limit`: 1 to 50 hits. `fast`: search by vector alone. `superseded`:
-        include memories that newer ones replace. `filters`: from `mnemesh.client.filters`.
+        include memories that newer ones replace.
+        `filters`: a dict such as `{"tags": "ops"}`, with the arguments of `mnemesh.filters`.
         `deadline_ms`: 1 to 60000; returns the hits found by then, and `Answer.degraded` names the
         missing searches. `reach`: `local`; `mesh` also asks the project's other nodes, which
         `Answer.mesh` names; `auto` does so when local hits score low; None uses the node's setting.
@@ -237,21 +240,20 @@ class BlockingCalls(ABC):
         )
 
     def get(
-        self, memory_id: str | bytes, *, user_id: str | None = None, **unknown: Never
+        self, memory_id: MemoryRef, *, user_id: str | None = None, **unknown: Never
     ) -> MemoryRecord:
         """One memory. Raises Refused with code `not_found`."""
         return self._call(lambda client: client.get(memory_id, user_id=user_id, **unknown))
 
     def get_many(
-        self, memory_ids: Iterable[str | bytes], *, user_id: str | None = None, **unknown: Never
+        self, memory_ids: Iterable[MemoryRef], *, user_id: str | None = None, **unknown: Never
     ) -> FoundMany:
-        """Up to 200 memories by id; those that the agent cannot read are in `missing`."""
-        memory_ids = _drained(memory_ids)
+        """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`."""
         return self._call(lambda client: client.get_many(memory_ids, user_id=user_id, **unknown))
 
     def list(
         self,
-        filters: RecallFilters | None = None,
+        filters: FiltersLike | None = None,
         *,
         limit: int = 50,
         cursor: str | None = None,
@@ -262,8 +264,7 @@ class BlockingCalls(ABC):
     ) -> ListedPage:
         """Memories that the agent may read, newest first; those of a `sequence` in its order.
 
-        `filters`: from `mnemesh.client.filters`. `limit`: 1 to 200. `cursor`: from the
-        previous page.
+        `filters`: as for `recall`. `limit`: 1 to 200. `cursor`: from the previous page.
         """
         return self._call(
             lambda client: client.list(
@@ -279,7 +280,7 @@ class BlockingCalls(ABC):
 
     def modify(
         self,
-        memory_id: str | bytes,
+        memory_id: MemoryRef,
         *,
         content: str | None = None,
         type: str | None = None,
@@ -318,7 +319,10 @@ class BlockingCalls(ABC):
         )
 
     def delete(
-        self, *memory_ids: str | bytes, reason: str | None = None, user_id: str | None = None
+        self,
+        *memory_ids: MemoryRef | Iterable[MemoryRef],
+        reason: str | None = None,
+        user_id: str | None = None,
     ) -> Deleted:
         """Soft-delete memories; `recover` can restore them within `retention.soft_deleted_ttl`.
 
@@ -327,19 +331,62 @@ class BlockingCalls(ABC):
         return self._call(lambda client: client.delete(*memory_ids, reason=reason, user_id=user_id))
 
     def recover(
-        self, memory_id: str | bytes, *, user_id: str | None = None, **unknown: Never
+        self, memory_id: MemoryRef, *, user_id: str | None = None, **unknown: Never
     ) -> MemoryRecord:
         """Restore a deleted memory and return it."""
         return self._call(lambda client: client.recover(memory_id, user_id=user_id, **unknown))
 
     def forget(
-        self, *memory_ids: str | bytes, reason: str | None = None, user_id: str | None = None
+        self,
+        *memory_ids: MemoryRef | Iterable[MemoryRef],
+        reason: str | None = None,
+        user_id: str | None = None,
     ) -> Forgotten:
         """Delete memories permanently, on this node and on every peer."""
         return self._call(lambda client: client.forget(*memory_ids, reason=reason, user_id=user_id))
 
+    def erase_user(
+        self,
+        user_id: str | None = None,
+        *,
+        basis: str | None = None,
+        by: str | None = None,
+        request_date: Moment | None = None,
+        request_id: str | None = None,
+        project: str | None = None,
+        all_agents: bool = False,
+        dry_run: bool = False,
+        wait: bool = True,
+        **unknown: Never,
+    ) -> types.ErasureInfo:
+        """Erase everything that this agent stores for a user, on all nodes.
+
+        The result's `state` is `closed` once every node has confirmed the erasure.
+
+        `user_id`: a client from `for_user` needs none.
+        `basis`, `by`, `request_date`, `request_id`: the legal basis, such as `gdpr-17-1-a`, and the
+        request that the erasure answers.
+        `project`, `all_agents`: erase the user for all agents of that project, or of this node.
+        `dry_run`: only count what would be erased. `wait=False` returns once the erasure has begun.
+        `api.erase_user` has further options.
+        """
+        return self._call(
+            lambda client: client.erase_user(
+                user_id,
+                basis=basis,
+                by=by,
+                request_date=request_date,
+                request_id=request_id,
+                project=project,
+                all_agents=all_agents,
+                dry_run=dry_run,
+                wait=wait,
+                **unknown,
+            )
+        )
+
     def history(
-        self, memory_id: str | bytes, *, user_id: str | None = None, **unknown: Never
+        self, memory_id: MemoryRef, *, user_id: str | None = None, **unknown: Never
     ) -> Sequence[HistoryEntry]:
         """The events of a memory, oldest first, also of a forgotten one."""
         return self._call(lambda client: client.history(memory_id, user_id=user_id, **unknown))
@@ -355,7 +402,7 @@ class BlockingCalls(ABC):
         value: Mapping[str, Any],
         *,
         index: Iterable[str] | None = None,
-        ttl_s: float | None = None,
+        ttl_s: Lifetime | None = None,
         visibility: str = "private",
         **unknown: Never,
     ) -> None:
@@ -372,13 +419,13 @@ class BlockingCalls(ABC):
         )
 
     def put_items(
-        self, items: Iterable[ItemDraft], *, visibility: str = "private", **unknown: Never
+        self, items: Iterable[ItemLike], *, visibility: str = "private", **unknown: Never
     ) -> None:
-        """`put_item` for several items, each built with `item_draft`.
+        """`put_item` for several items, each a dict such as `{"namespace", "key", "value"}`.
 
-        Up to 500 are sent at once. After an error some may be stored.
+        An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
+        once. After an error some may be stored.
         """
-        items = _drained(items)
         return self._call(lambda client: client.put_items(items, visibility=visibility, **unknown))
 
     def get_item(
@@ -390,18 +437,16 @@ class BlockingCalls(ABC):
         )
 
     def get_items(
-        self, keys: Iterable[tuple[Labels, str]], *, refresh_ttl: bool = True, **unknown: Never
+        self, keys: Iterable[KeyLike], *, refresh_ttl: bool = True, **unknown: Never
     ) -> Sequence[ItemRecord]:
         """`get_item` for several, in the order of their keys; missing ones are left out."""
-        keys = _drained(keys)
         return self._call(lambda client: client.get_items(keys, refresh_ttl=refresh_ttl, **unknown))
 
-    def delete_items(self, keys: Iterable[tuple[Labels, str]]) -> int:
+    def delete_items(self, keys: Iterable[KeyLike]) -> int:
         """Delete items by namespace and key; returns how many existed.
 
         They are deleted as memories are, see `delete`.
         """
-        keys = _drained(keys)
         return self._call(lambda client: client.delete_items(keys))
 
     def search_items(
@@ -471,7 +516,7 @@ class BlockingCalls(ABC):
         now: datetime | str | None = None,
         sections: Iterable[Literal["constraints", "profile", "memories", "summary", "recent"]] = (),
         include_general: bool = True,
-        filters: RecallFilters | None = None,
+        filters: FiltersLike | None = None,
         as_of: Moment | None = None,
         exclude: Iterable[str] = (),
         **unknown: Never,
@@ -557,7 +602,6 @@ class BlockingCalls(ABC):
         the first one; without it, the node compares the texts. `scrub` removes credentials and
         `<private>` text, as the hooks do.
         """
-        messages = _drained(messages)
         return self._call(
             lambda client: client.append_turns(
                 session,

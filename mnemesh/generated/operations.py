@@ -5,11 +5,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from datetime import datetime
+from datetime import date, datetime, timedelta
 from typing import Any, Literal
 
 import mnemesh.types
 from mnemesh import types
+from mnemesh.client.wire.values import ItemDraft, MemoryDraft, RecallFilters
 
 
 class Api:
@@ -120,7 +121,7 @@ class Api:
             "other",
             "retention",
         ],
-        received: datetime | str | None = None,
+        received: datetime | date | str | None = None,
         identity_checked: bool | None = None,
     ) -> types.RequestInfo:
         """Register a data subject request; the answer is due a month after it was received.
@@ -228,7 +229,7 @@ class Api:
         tags: Sequence[str] | None = None,
         visibility: Literal["global", "private", "archived"] | None = None,
         metadata: Mapping[str, Any] | None = None,
-        ttl_seconds: int | None = None,
+        ttl_seconds: timedelta | int | None = None,
         scrub: bool | None = None,
         imported: bool | None = None,
     ) -> types.AppendedTurns:
@@ -315,7 +316,7 @@ class Api:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
     ) -> types.AspectList:
         """The aspects of the entity in the query string.
 
@@ -336,7 +337,7 @@ class Api:
         group: str,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
     ) -> types.ClaimList:
         """The claims of a group.
 
@@ -432,7 +433,7 @@ class Api:
         aspect: str,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
     ) -> types.GroupList:
         """The groups of claims in an aspect.
 
@@ -458,7 +459,7 @@ class Api:
         aspect: str,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         group: str | None = None,
         claim: str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
@@ -590,7 +591,7 @@ class Api:
         id: int,
         *,
         identity_checked: bool | None = None,
-        due_date: datetime | str | None = None,
+        due_date: datetime | date | str | None = None,
         extension_reason: str | None = None,
         decision: Literal["granted", "partly", "refused"] | None = None,
         refusal_ground: Literal[
@@ -679,7 +680,7 @@ class Api:
         claim: str,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
         status: Literal["active", "superseded", "deleted", "all"] | None = None,
         limit: int | None = None,
@@ -719,7 +720,7 @@ class Api:
         version: int,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ClaimInfo:
         """One value of a claim by its number.
@@ -753,7 +754,7 @@ class Api:
         claim: str,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ValuePage:
         """All values of a claim with their evidence, the newest first.
@@ -848,11 +849,11 @@ class Api:
         sections: Sequence[Literal["constraints", "profile", "memories", "summary", "recent"]]
         | None = None,
         reach: Literal["local", "auto", "mesh"] | None = None,
-        now: datetime | str | None = None,
+        now: datetime | date | str | None = None,
         folder: str | None = None,
         deadline_ms: int | None = None,
-        filters: types.HitFilters | None = None,
-        as_of: datetime | str | None = None,
+        filters: RecallFilters | types.HitFilters | None = None,
+        as_of: datetime | date | str | None = None,
         repository: str | None = None,
         exclude: Sequence[str] | None = None,
     ) -> types.PromptContext:
@@ -920,7 +921,7 @@ class Api:
         id: str | None = None,
         ids: Sequence[str] | None = None,
         query: str | None = None,
-        filters: types.OwnFilters | None = None,
+        filters: RecallFilters | types.OwnFilters | None = None,
         dry_run: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
@@ -1075,7 +1076,7 @@ class Api:
         user_id: str | None = None,
         summary: str | None = None,
         entities: Sequence[str] | None = None,
-        captured_at: datetime | str | None = None,
+        captured_at: datetime | date | str | None = None,
     ) -> types.SessionInfo:
         """End a session; without a summary it gets an extractive one.
 
@@ -1104,7 +1105,7 @@ class Api:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
-        since: datetime | str | None = None,
+        since: datetime | date | str | None = None,
         min_comparisons: int | None = None,
         limit: int | None = None,
     ) -> types.HealthList:
@@ -1143,7 +1144,7 @@ class Api:
         ]
         | None = None,
         by: str | None = None,
-        request_date: datetime | str | None = None,
+        request_date: datetime | date | str | None = None,
         request_id: str | None = None,
         subject_request: int | None = None,
         dry_run: bool | None = None,
@@ -1190,14 +1191,14 @@ class Api:
         ]
         | None = None,
         by: str | None = None,
-        request_date: datetime | str | None = None,
+        request_date: datetime | date | str | None = None,
         request_id: str | None = None,
         subject_request: int | None = None,
         dry_run: bool | None = None,
         memories: Sequence[str] | None = None,
         elsewhere: Sequence[types.MemoriesElsewhere] | None = None,
         not_searched: Sequence[str] | None = None,
-        filters: types.OwnFilters | None = None,
+        filters: RecallFilters | types.OwnFilters | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         partial: bool | None = None,
@@ -1267,7 +1268,7 @@ class Api:
         ]
         | None = None,
         by: str | None = None,
-        request_date: datetime | str | None = None,
+        request_date: datetime | date | str | None = None,
         request_id: str | None = None,
         subject_request: int | None = None,
         dry_run: bool | None = None,
@@ -1396,7 +1397,7 @@ class Api:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         aspect: str | None = None,
         max_tokens: int | None = None,
     ) -> types.ExpandedEntity:
@@ -1429,7 +1430,7 @@ class Api:
         user_id: str | None = None,
         session: str | None = None,
         time_range: Literal["last_week", "last_month"] | None = None,
-        since: datetime | str | None = None,
+        since: datetime | date | str | None = None,
         max_results: int | None = None,
     ) -> types.EntitySessions:
         """The summaries of the sessions that were about an entity.
@@ -1463,7 +1464,7 @@ class Api:
         claim: str,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ClaimExplanation:
         """All that is known about a claim: values, evidence, contradictions, and assertions.
@@ -1623,7 +1624,7 @@ class Api:
         id: str | None = None,
         ids: Sequence[str] | None = None,
         query: str | None = None,
-        filters: types.OwnFilters | None = None,
+        filters: RecallFilters | types.OwnFilters | None = None,
         dry_run: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
@@ -1815,14 +1816,12 @@ class Api:
             is_read=False,
         )
 
-    async def get_model(self) -> types.node__admin__operations__model__ModelState:
+    async def get_model(self) -> types.EmbeddingModelState:
         """The embedding model, and the progress of a switch.
 
         HTTP: `GET /api/model`. Access: diagnostics.
         """
-        return await self._invoke(
-            "get_model", mnemesh.types.node__admin__operations__model__ModelState, {}, is_read=True
-        )
+        return await self._invoke("get_model", mnemesh.types.EmbeddingModelState, {}, is_read=True)
 
     async def get_proposal(
         self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
@@ -1940,7 +1939,7 @@ class Api:
         agent_id: str | None = None,
         project: str | None = None,
         by: str | None = None,
-        review_date: datetime | str | None = None,
+        review_date: datetime | date | str | None = None,
     ) -> types.HoldInfo:
         """Protect a user's present and future memories from deletion until the hold is released.
 
@@ -1974,7 +1973,7 @@ class Api:
         )
 
     async def issue_ticket(
-        self, name: str, *, ttl_seconds: int | None = None, uses: int | None = None
+        self, name: str, *, ttl_seconds: timedelta | int | None = None, uses: int | None = None
     ) -> types.NewTicket:
         """Issue a ticket with which another node joins a project.
 
@@ -2137,8 +2136,8 @@ class Api:
         type: Sequence[str] | None = None,
         tags: Sequence[str] | None = None,
         who: Sequence[str] | None = None,
-        since: datetime | str | None = None,
-        until: datetime | str | None = None,
+        since: datetime | date | str | None = None,
+        until: datetime | date | str | None = None,
         importance_min: float | None = None,
         pinned: bool | None = None,
         visibility: Literal["global", "private", "archived"] | None = None,
@@ -2149,7 +2148,7 @@ class Api:
         metadata: Mapping[str, Any] | None = None,
         agent: Sequence[str] | None = None,
         kind: Sequence[Literal["beacon", "cell", "l1", "l2"]] | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         include_general: bool | None = None,
@@ -2228,7 +2227,7 @@ class Api:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
     ) -> types.AspectList:
         """The aspects of an entity.
 
@@ -2310,7 +2309,7 @@ class Api:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         group: str | None = None,
         claim: str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
@@ -2548,7 +2547,7 @@ class Api:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         direction: Literal["incoming", "outgoing", "both"] | None = None,
     ) -> types.LinkList:
         """The links of an entity, the strongest first.
@@ -2756,8 +2755,8 @@ class Api:
         type: Sequence[str] | None = None,
         tags: Sequence[str] | None = None,
         who: Sequence[str] | None = None,
-        since: datetime | str | None = None,
-        until: datetime | str | None = None,
+        since: datetime | date | str | None = None,
+        until: datetime | date | str | None = None,
         importance_min: float | None = None,
         pinned: bool | None = None,
         visibility: Literal["global", "private", "archived"] | None = None,
@@ -2830,7 +2829,7 @@ class Api:
         self,
         *,
         id: str | None = None,
-        filters: types.OwnFilters | None = None,
+        filters: RecallFilters | types.OwnFilters | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         if_version: str | None = None,
@@ -2913,7 +2912,7 @@ class Api:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         aspect: str | None = None,
         group: str | None = None,
         depth: int | None = None,
@@ -2982,7 +2981,7 @@ class Api:
         scope: types.ScopeInput | None = None,
         memories: Sequence[str] | None = None,
         by: str | None = None,
-        review_date: datetime | str | None = None,
+        review_date: datetime | date | str | None = None,
     ) -> types.HoldInfo:
         """Protect an agent, a project or some memories from deletion until the hold is released.
 
@@ -3037,8 +3036,8 @@ class Api:
         agent_id: str | None = None,
         user_id: str | None = None,
         max_tokens: int | None = None,
-        as_of: datetime | str | None = None,
-        now: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
+        now: datetime | date | str | None = None,
         repository: str | None = None,
     ) -> types.UserProfile:
         """What is known about a user whatever the prompt, as a text and as data.
@@ -3154,7 +3153,7 @@ class Api:
 
     async def put_items(
         self,
-        items: Sequence[types.ItemInput],
+        items: Sequence[types.ItemInput | ItemDraft],
         *,
         visibility: Literal["global", "private", "archived"] | None = None,
         agent_id: str | None = None,
@@ -3193,15 +3192,15 @@ class Api:
         about: str | None = None,
         project: str | None = None,
         scope: str | None = None,
-        as_of: datetime | str | None = None,
-        now: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
+        now: datetime | date | str | None = None,
         limit: int | None = None,
         around: int | None = None,
         include_superseded: bool | None = None,
         fast: bool | None = None,
         explain: bool | None = None,
         deadline_ms: int | None = None,
-        filters: types.HitFilters | None = None,
+        filters: RecallFilters | types.HitFilters | None = None,
         vector: Sequence[float] | None = None,
         reach: Literal["local", "auto", "mesh"] | None = None,
         entities: Sequence[str] | None = None,
@@ -3218,7 +3217,7 @@ class Api:
         The `reach` mesh asks members of the agent's project, too; auto does so if the local hits
         are weak. `entities` are ids in the knowledge graph, and `folder` is where the agent works:
         what is known about them is searched instead of what the query names. With `around` each hit
-        has the memories up to so many positions before and after it in its sequence. `as_of`
+        has the memories up to that many positions before and after it in its sequence. `as_of`
         answers from what was true at that time. `now` is the moment and time zone from which
         "yesterday" counts. `repository` leaves out what belongs to other code repositories, and
         conversations that belong to none unless `include_unassigned`.
@@ -3265,7 +3264,7 @@ class Api:
         user_id: str | None = None,
         all_users: bool | None = None,
         no_hits: bool | None = None,
-        since: datetime | str | None = None,
+        since: datetime | date | str | None = None,
         limit: int | None = None,
         offset: int | None = None,
     ) -> types.RecallLogPage:
@@ -3401,9 +3400,9 @@ class Api:
         sequence: str | None = None,
         position: int | None = None,
         idempotency_key: str | None = None,
-        ttl_seconds: int | None = None,
-        expires_at: datetime | str | None = None,
-        created_at: datetime | str | None = None,
+        ttl_seconds: timedelta | int | None = None,
+        expires_at: datetime | date | str | None = None,
+        created_at: datetime | date | str | None = None,
         replaces: Sequence[str] | None = None,
         vector: Sequence[float] | None = None,
         chunks: Sequence[str] | None = None,
@@ -3457,7 +3456,7 @@ class Api:
 
     async def remember_batch(
         self,
-        memories: Sequence[types.MemoryInput],
+        memories: Sequence[types.MemoryInput | MemoryDraft | str],
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
@@ -3741,8 +3740,8 @@ class Api:
         type: Sequence[str] | None = None,
         tags: Sequence[str] | None = None,
         who: Sequence[str] | None = None,
-        since: datetime | str | None = None,
-        until: datetime | str | None = None,
+        since: datetime | date | str | None = None,
+        until: datetime | date | str | None = None,
         importance_min: float | None = None,
         pinned: bool | None = None,
         visibility: Literal["global", "private", "archived"] | None = None,
@@ -3753,7 +3752,7 @@ class Api:
         metadata: Mapping[str, Any] | None = None,
         agent: Sequence[str] | None = None,
         kind: Sequence[Literal["beacon", "cell", "l1", "l2"]] | None = None,
-        as_of: datetime | str | None = None,
+        as_of: datetime | date | str | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         include_general: bool | None = None,
@@ -3766,7 +3765,7 @@ class Api:
         explain: bool | None = None,
         deadline_ms: int | None = None,
         reach: Literal["local", "auto", "mesh"] | None = None,
-        now: datetime | str | None = None,
+        now: datetime | date | str | None = None,
         around: int | None = None,
     ) -> types.Recalled:
         """Answer a question in the query string from memory.
@@ -3966,7 +3965,7 @@ class Api:
         agent_id: str | None = None,
         user_id: str | None = None,
         harness: str | None = None,
-        captured_at: datetime | str | None = None,
+        captured_at: datetime | date | str | None = None,
     ) -> types.SessionInfo:
         """Start a session, or reopen the one with this key.
 
@@ -4093,7 +4092,7 @@ class Api:
 
     async def use_model(
         self, model: str, *, query_prefix: str | None = None, document_prefix: str | None = None
-    ) -> types.node__admin__operations__model__ModelState:
+    ) -> types.EmbeddingModelState:
         """Embed all memories with another model in the background, and then switch to it.
 
         A model's name, or its folder on the node's machine, and the prefixes that it needs.
@@ -4102,7 +4101,7 @@ class Api:
         """
         return await self._invoke(
             "use_model",
-            mnemesh.types.node__admin__operations__model__ModelState,
+            mnemesh.types.EmbeddingModelState,
             {"model": model, "query_prefix": query_prefix, "document_prefix": document_prefix},
             is_read=False,
         )

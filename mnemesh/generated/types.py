@@ -8,7 +8,7 @@ field that the node left out is None. Arguments are TypedDicts: pass plain dicts
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import date, datetime
 from typing import Any, Literal, Required, TypedDict
 
 from msgspec import field
@@ -704,6 +704,13 @@ class DuplicateName(Record, frozen=True, kw_only=True):
     types: list[str]
 
 
+class EmbeddingModelState(Record, frozen=True, kw_only=True):
+    """The embedding model in use, and the switch to another one."""
+
+    model: str
+    switch: SwitchInfo | None
+
+
 class EntityHealth(Record, frozen=True, kw_only=True):
     """A session is a win if a prompt matched a memory about the entity that a context contained.
 
@@ -1282,8 +1289,8 @@ class HitFilters(TypedDict, total=False):
     type: Sequence[str]
     tags: Sequence[str]
     who: Sequence[str]
-    since: datetime | str
-    until: datetime | str
+    since: datetime | date | str
+    until: datetime | date | str
     importance_min: float
     pinned: bool
     visibility: Literal["global", "private", "archived"]
@@ -1294,7 +1301,7 @@ class HitFilters(TypedDict, total=False):
     metadata: Mapping[str, Any]
     agent: Sequence[str]
     kind: Sequence[Literal["beacon", "cell", "l1", "l2"]]
-    as_of: datetime | str
+    as_of: datetime | date | str
 
 
 class HitInfo(Record, frozen=True, kw_only=True):
@@ -1398,8 +1405,8 @@ class ImportLine(TypedDict, total=False):
     position: int
     idempotency_key: str
     ttl_seconds: int
-    expires_at: datetime | str
-    created_at: datetime | str
+    expires_at: datetime | date | str
+    created_at: datetime | date | str
     replaces: Sequence[str]
     vector: Sequence[float]
     format: int
@@ -1409,7 +1416,7 @@ class ImportLine(TypedDict, total=False):
     source_visibility: Literal["global", "private", "archived"]
     dated: bool
     superseded_by: str
-    superseded_at: datetime | str
+    superseded_at: datetime | date | str
     version: str
     session: ImportedSession
     hints: Sequence[str]
@@ -1449,9 +1456,9 @@ class ImportedSession(TypedDict, total=False):
     """The `session` of an exported line."""
 
     harness: str
-    started_at: datetime | str
-    active_at: datetime | str
-    ended_at: datetime | str
+    started_at: datetime | date | str
+    active_at: datetime | date | str
+    ended_at: datetime | date | str
 
 
 class InclusionPath(Record, frozen=True, kw_only=True):
@@ -1546,6 +1553,21 @@ class KeyInput(TypedDict, total=False):
 
     namespace: Required[Sequence[str]]
     key: Required[str]
+
+
+class LanguageModelState(Record, frozen=True, kw_only=True):
+    """The language model: its waiting jobs, which `jobs` includes, and today's tokens.
+
+    The facts of all its answers so far were accepted, replaced by their quotation, or dropped.
+    """
+
+    model: str | None
+    waiting: int
+    tokens_today: int = field(name="tokensToday")
+    daily_tokens: int = field(name="dailyTokens")
+    facts_accepted: int = field(name="factsAccepted")
+    facts_quoted: int = field(name="factsQuoted")
+    facts_dropped: int = field(name="factsDropped")
 
 
 class LastWalk(Record, frozen=True, kw_only=True):
@@ -1877,8 +1899,8 @@ class MemoryInput(TypedDict, total=False):
     position: int
     idempotency_key: str
     ttl_seconds: int
-    expires_at: datetime | str
-    created_at: datetime | str
+    expires_at: datetime | date | str
+    created_at: datetime | date | str
     replaces: Sequence[str]
     vector: Sequence[float]
 
@@ -1988,7 +2010,7 @@ class MessageInput(TypedDict, total=False):
     role: Required[str]
     content: str
     name: str
-    created_at: datetime | str
+    created_at: datetime | date | str
 
 
 class NamedNode(Record, frozen=True, kw_only=True):
@@ -2136,8 +2158,8 @@ class OwnFilters(TypedDict, total=False):
     type: Sequence[str]
     tags: Sequence[str]
     who: Sequence[str]
-    since: datetime | str
-    until: datetime | str
+    since: datetime | date | str
+    until: datetime | date | str
     importance_min: float
     pinned: bool
     visibility: Literal["global", "private", "archived"]
@@ -2174,7 +2196,7 @@ class PipelineState(Record, frozen=True, kw_only=True):
     destructive: bool
     jobs: JobCounts
     dead: list[FailedJob]
-    language_model: node__memory__operations__pipeline__ModelState | None
+    language_model: LanguageModelState | None
 
 
 class ProblemInfo(Record, frozen=True, kw_only=True):
@@ -2676,6 +2698,7 @@ class SessionPage(Record, frozen=True, kw_only=True):
     sessions: list[SessionInfo]
     has_more: bool
     next_cursor: str | None = None
+    limit: int | None = None
 
 
 class Sharing(Record, frozen=True, kw_only=True):
@@ -3075,6 +3098,7 @@ class Transcript(Record, frozen=True, kw_only=True):
     turns: list[MemoryInfo]
     contexts: list[ReceivedContext]
     has_more: bool
+    limit: int | None = None
 
 
 class Traversal(Record, frozen=True, kw_only=True):
@@ -3236,23 +3260,6 @@ class Witness(Record, frozen=True, kw_only=True):
     size: int
 
 
-class node__admin__operations__model__ModelState(Record, frozen=True, kw_only=True):
-    """The embedding model in use, and the switch to another one."""
-
-    model: str
-    switch: SwitchInfo | None
-
-
-class node__memory__operations__pipeline__ModelState(Record, frozen=True, kw_only=True):
-    """The language model: its waiting jobs, which `jobs` includes, and today's tokens.
-
-    The facts of all its answers so far were accepted, replaced by their quotation, or dropped.
-    """
-
-    model: str | None
-    waiting: int
-    tokens_today: int = field(name="tokensToday")
-    daily_tokens: int = field(name="dailyTokens")
-    facts_accepted: int = field(name="factsAccepted")
-    facts_quoted: int = field(name="factsQuoted")
-    facts_dropped: int = field(name="factsDropped")
+# The names of earlier releases.
+node__admin__operations__model__ModelState = EmbeddingModelState
+node__memory__operations__pipeline__ModelState = LanguageModelState

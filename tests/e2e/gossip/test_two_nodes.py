@@ -45,7 +45,7 @@ OARS = "Rowing boats and their oars lie in the harbour, for rowing"
 ARRIVAL_S = 60.0
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def pair() -> Iterator[tuple[Node, Node]]:
     """Two nodes in one project, with an agent each that cares for food."""
     with programs("1", "2") as (one, two):
@@ -146,16 +146,16 @@ def test_an_erased_agent_leaves_proof_and_nothing_else(pair: tuple[Node, Node]) 
     assert code == 2, report
     assert {item["kind"] for item in report["pending"]} <= TOLERATED
     removed = counts((folder / "certificate.json").read_bytes())
-    assert removed["pg.memories"] >= len(texts), removed  # and those of other tests
+    assert removed["pg.memories"] >= len(texts), removed
 
     again = one.command("erase", "agent", agent_id, "--yes", "--json")
     assert again.returncode in (0, 2), again.stderr
     assert json.loads(again.stdout)["removed_now"] == 0
 
     for node in pair:
-        assert rows_with(node, [], [*texts, CHICKEN, FERRY]) == []
+        assert rows_with(node, [], texts) == []
         assert rows_with(node, [raw(agent_id)], beside=("tombstones", "outbox", "holders")) == []
-        assert files_with(node, [raw(agent_id)], [*texts, CHICKEN, FERRY]) == []
+        assert files_with(node, [raw(agent_id)], texts) == []
     assert hits(two, "dan", BREAD) == []
 
 

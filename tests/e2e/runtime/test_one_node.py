@@ -35,7 +35,7 @@ pytestmark = pytest.mark.e2e
 STOP_S = 3.0
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def node() -> Iterator[Node]:
     """A running node of the agent `default`."""
     with programs("1") as (made,):

@@ -139,7 +139,8 @@ async def browse(served: Edge, walk: Callable[[Page], None], key: str = "") -> N
         with opened(served.url, key) as page:
             walk(page)
 
-    await trio.to_thread.run_sync(use)
+    # Some calls to the browser have no timeout, so the fixture's deadline must end the wait.
+    await trio.to_thread.run_sync(use, abandon_on_cancel=True)
 
 
 async def harbour(served: Edge) -> None:

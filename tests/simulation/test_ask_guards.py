@@ -239,14 +239,14 @@ GUARDS = [
     ),
     Guard(
         ranking.rank_checked,
-        "if not (wrong or gone & first)",
+        "if not (invalid or stale & deciding)",
         "if True",
         simulated.test_forgotten_and_forged_memories_are_in_no_answer,
     ),
     Guard(
         ranking.rank_checked,
-        "wrong |= gone | await",
-        "wrong |= await",
+        "invalid |= stale | await",
+        "invalid |= await",
         simulated.test_forgotten_and_forged_memories_are_in_no_answer,
     ),
 ]

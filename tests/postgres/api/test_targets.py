@@ -515,7 +515,7 @@ BY_TOOL: Final[dict[str, tuple[dict[str, Any], dict[str, str]]]] = {
     "context": ({"query": "x"}, {}),
     "profile": ({}, {}),
     "save_conversation": ({"session": "x", "messages": [{"role": "user", "content": "x"}]}, {}),
-    "list_memories": ({}, {}),
+    "list_memories": ({}, {"project": PROJECTS}),
     "update_memory": ({"id": "0" * 32, "pinned": True}, {"id": MEMORIES}),
     "forget": ({"ids": ["0" * 32]}, {"ids": MEMORIES}),
     "knowledge": ({}, {}),

@@ -209,7 +209,7 @@ async def test_a_question_names_the_same_speakers_in_ram_and_cold(world: World, 
     async def named() -> list[frozenset[str]]:
         asked = [f"What did {who} say about the budget?" for who in (*names, "I")]
         found = [await world.recall(ann, each, filters=untagged) for each in asked]
-        return [each.search.question.speakers for each in found]
+        return [each.prepared.question.speakers for each in found]
 
     in_ram = await named()
     assert in_ram == [*({who} for who in names), USERS]

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from rich.text import Text
 
 PLAIN_WIDTH: Final = 120  # columns, if the width is unknown
+MIN_WRAP_WIDTH: Final = 24  # columns
 MEMORY_HEADS: Final = ("id", "created", "agent", "type", "text")
 """The columns of `memory_rows`."""
 _UNITS: Final = ((86_400 * 365, "y"), (86_400, "d"), (3_600, "h"), (60, "m"))
@@ -58,7 +59,7 @@ def print_json(value: Any) -> None:
 def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print a table whose last column takes the remaining width; `none` without rows.
 
-    Nothing is truncated: if a column or a word does not fit, each row is printed as a block.
+    Nothing is truncated: if the last column has too little room, each row is printed as a block.
     A file or a pipe has no width unless $COLUMNS is set, and gets one line for each row.
     """
     from rich import box  # 70 ms, which commands without a table do not spend
@@ -78,7 +79,7 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
         return
     room = terminal_width() - 3 * len(heads) - 1  # without lines and spaces between columns
     room -= sum(max(map(_longest_line, column)) for column in columns[:-1])
-    if room < max(map(_longest_word, columns[-1])):
+    if room < _readable_width(columns[-1]):
         _print_blocks(heads, cells)
         return
     shown = Table(box=box.SIMPLE_HEAD, pad_edge=False)
@@ -110,6 +111,13 @@ def _print_unwrapped(columns: Sequence[Sequence[Text]]) -> None:
     lines.insert(1, rule)
     body = "".join(f" {line}\n" for line in lines)
     sys.stdout.write(f"\n{body}\n")
+
+
+def _readable_width(column: Sequence[Text]) -> int:
+    """The least width at which a column breaks no word and is not wrapped into a narrow strip."""
+    longest_word = max(map(_longest_word, column))
+    longest_line = max(map(_longest_line, column))
+    return max(longest_word, min(longest_line, MIN_WRAP_WIDTH))
 
 
 def _longest_line(cell: Text) -> int:

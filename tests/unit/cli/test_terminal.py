@@ -47,6 +47,16 @@ def test_a_row_without_room_becomes_lines() -> None:
     )
 
 
+def test_a_text_is_not_wrapped_into_a_narrow_strip() -> None:
+    heads = ["id", "created", "agent", "type", "text"]
+    first_cells = ["e" * 36, "2y ago", "default", "fact"]
+    assert "text     Fixed the kiln door\n" in printed(
+        80, heads, [[*first_cells, "Fixed the kiln door"]]
+    )
+    assert "fact   Kiln" in printed(80, heads, [[*first_cells, "Kiln"]])
+    assert "fact   Fixed the" in printed(120, heads, [[*first_cells, "Fixed the kiln door " * 9]])
+
+
 @pytest.mark.parametrize("charset", ["ascii", "latin-1", "utf-8"])
 def test_no_encoding_of_the_terminal_makes_a_command_fail(charset: str) -> None:
     text = "Grüße 漢字 \N{GRINNING FACE} \udce9"

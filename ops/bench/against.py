@@ -23,7 +23,7 @@ from typing import Any, Final
 from rich.console import Console
 
 from ops.bench import laptop, quality_tasks
-from ops.bench.bench_node import NEW_SEARCH, cpu_s
+from ops.bench.bench_node import NEW_SEARCH, cpu_s, has_chosen_index
 from ops.bench.real_corpus import RealCorpus
 from ops.bench.releases import LAST_RELEASE, export
 from ops.bench.result import Result, Timing, Turns
@@ -31,7 +31,6 @@ from ops.bench.text_tasks import TextTask, changed_words, docstrings, ndcg, rank
 from ops.bench.users.population import User, questions
 from ops.corpus import real_texts
 from ops.mesh.nodes import ROOT, Node
-from storage.hot.index_choice import FEW_RESIDENTS
 
 SIZE: Final = 1_784
 MOST_TIME: Final = 1.1
@@ -138,8 +137,7 @@ def _wait_until_tuned(sides: Sequence[Side]) -> None:
         time.sleep(5)
         is_idle = sum(cpu_s(side.node) for side in sides) - before < 0.25
         own, other = (side.node.api.get("/api/status") for side in sides)
-        is_tuned = "in a trial" in own["hot"]["index_reason"] or own["resident"] <= FEW_RESIDENTS
-        if is_idle and is_tuned and not (own["cold"] or other["cold"]):
+        if is_idle and has_chosen_index(own) and not (own["cold"] or other["cold"]):
             return
     raise SystemExit(f"the nodes were still busy after {SETTLE_S:.0f} seconds")
 

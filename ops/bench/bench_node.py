@@ -6,7 +6,7 @@ import os
 import resource
 import shutil
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
@@ -19,6 +19,7 @@ from ops.bench.result import Result
 from ops.mesh.mesh_run import NotInTime
 from ops.mesh.nodes import Node, NodeFailed, await_exit, processes_below
 from storage.errors import MnemeshError
+from storage.hot.index_choice import FEW_RESIDENTS
 
 START_S: Final = 180.0
 NEW_SEARCH: Final = {"index": "prefer_graph"}
@@ -75,6 +76,12 @@ def start(nodes: Sequence[Node]) -> None:
         node.spawn()
     with ThreadPoolExecutor(len(nodes) or 1) as pool:
         list(pool.map(lambda node: node.wait_ready(START_S), nodes))
+
+
+def has_chosen_index(status: Mapping[str, Any]) -> bool:
+    """Whether a node with this status has run the trial of its graph, or is too small for one."""
+    reason = status["hot"]["index_reason"]
+    return "in a trial" in reason or f"at most {FEW_RESIDENTS:,} memories" in reason
 
 
 def cpu_s(node: Node) -> float:

@@ -133,6 +133,8 @@ def _tiers(stack: ExitStack, node: Node, size: int, cold: Sequence[int]) -> dict
     nodes[cold[-1]] = node
     for percent, each in nodes.items():
         own.start_with(each, size - size * percent // 100 if percent else None)
+    for each in nodes.values():
+        own.await_settled(each)
     return {f"{key} % cold": own.contender(each).hybrid[own.NAME] for key, each in nodes.items()}
 
 

@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import subprocess
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeAlias
 
 from mnemesh.client import Client, MemoryDraft
-from ops.bench.bench_node import cpu_s
+from ops.bench.bench_node import cpu_s, has_chosen_index
 from ops.bench.million.asking import await_full, await_pause, await_resident
 from ops.bench.peers.contender import Answers, Contender, Material, Search, with_cpu
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.real_corpus import TOP
 from ops.bench.request_load import RECALL, over_http
 from ops.bench.result import Timing
+from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import Node
 
 NAME: Final = "mnemesh"
 OVER_HTTP: Final = "mnemesh over HTTP"
 BATCH: Final = 250
+TRIAL_S: Final = 600.0
 
 Options: TypeAlias = Callable[[str], dict[str, Any]]
 """The options of the recall of a question."""
@@ -73,6 +76,16 @@ def start_with(node: Node, residents: int | None) -> None:
         await_full(node, residents)
     else:
         await_resident(node)
+
+
+def await_settled(node: Node) -> None:
+    """Wait for the trial of the graph, which takes a core for a while after a start."""
+
+    def is_tuned() -> bool:
+        time.sleep(1)
+        return has_chosen_index(node.api.get("/api/status"))
+
+    wait_until(is_tuned, TRIAL_S, "the trial of the graph")
     await_pause(node)
 
 

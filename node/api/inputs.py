@@ -58,6 +58,7 @@ _TIME_RANGE: Final = "a time from 1970 to 8999"
 _VISIBILITIES: Final = {each.value: each for each in Visibility}
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _WITH_ZONE: Final = re.compile(r"([^\[]+)\[([^\[\]]+)\]")
+_ARRAY_START: Final = re.compile(r'\[\s*"')
 _WHOLE: Final = re.compile(r"[+-]?[0-9]{1,20}")
 
 
@@ -201,8 +202,18 @@ def _split(value: object) -> object:
     return tuple(value) if isinstance(value, list) else value
 
 
+def _read_array(value: object) -> object:
+    """Parse a JSON array of strings, by which a query string can carry a name with a comma."""
+    if not isinstance(value, str) or _ARRAY_START.match(value) is None:
+        return value
+    try:
+        return json.loads(value)
+    except (ValueError, RecursionError):
+        return value  # a name that only starts like an array
+
+
 def _split_names(value: object) -> object:
-    found = _split(value)
+    found = _split(_read_array(value))
     if isinstance(found, tuple) and len(found) > MAX_VALUES:
         raise field_error(f"has more than {MAX_VALUES} values")
     return found
@@ -410,7 +421,7 @@ Names: TypeAlias = Annotated[
     BeforeValidator(_split_names),
     described(minItems=1, maxItems=MAX_VALUES),
 ]
-"""A list, or comma-separated text, of up to 32 names."""
+"""Up to 32 names: a list, comma-separated text, or the JSON text of a list."""
 IdText: TypeAlias = Annotated[StorableText, Field(min_length=1, max_length=64)]
 Id: TypeAlias = Annotated[
     MemoryId, converted(Annotated[IdText, described(pattern=f"^({ID_FORM})$")], _read_id)

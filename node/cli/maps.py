@@ -41,10 +41,9 @@ def memory_map(
       mnemesh map harbour --tag travel
     """
     dimensions = 3 if is_solid else 2
+    conditions = query_filters(node, agent, filters)
     with Console(stderr=True).status("computing the map"):
-        answer = _ready(
-            node, dimensions=dimensions, agent_id=agent, q=text or None, **query_filters(filters)
-        )
+        answer = _ready(node, dimensions=dimensions, agent_id=agent, q=text or None, **conditions)
     if as_json:
         print_json(answer)
         return

@@ -218,7 +218,7 @@ def list_memories(
         limit=limit,
         cursor=cursor,
         offset=offset,
-        **query_filters(filters),
+        **query_filters(node, agent or by, filters),
     )
     if as_json:
         print_json(page)

@@ -191,7 +191,7 @@ TOOLS: Final = (
             **FILTERS,
             "now": _text("For 'yesterday': the user's time with offset, or zone (Asia/Tokyo)"),
             "everywhere": {"type": "boolean", "description": "Also search other repositories"},
-            "include_superseded": {"type": "boolean", "default": False},
+            "include_superseded": {"type": "boolean"},
             "reach": {
                 "type": "string",
                 "enum": ["local", "auto", "mesh"],
@@ -208,6 +208,7 @@ TOOLS: Final = (
         {
             "query": _text("The task or question"),
             "max_tokens": _number(50, 32_000, 1_000),
+            "filters": _object("As in recall"),
         },
     ),
     ToolDescription(
@@ -217,7 +218,7 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "save_conversation",
-        "Store chat messages verbatim; those that the session has already are skipped.",
+        "Store chat messages verbatim; known ones are skipped.",
         {
             "session": _text("A name for this conversation"),
             "messages": _list(_texts("role", "content"), 500),
@@ -235,11 +236,7 @@ TOOLS: Final = (
         "Read one memory with all its fields.",
         {
             "id": _ID,
-            "history": {
-                "type": "boolean",
-                "default": False,
-                "description": "Include its history",
-            },
+            "history": {"type": "boolean", "description": "Include its history"},
             "cursor": _CURSOR,
         },
         ("id",),

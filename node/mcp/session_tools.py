@@ -6,6 +6,8 @@ from typing import Any
 
 from mnemesh.scrub import scrub
 from node.api.results import as_json
+from node.mcp.arguments import read_arguments
+from node.mcp.catalog import FILTERS
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.sessions.operations.context import PromptContext, UserProfile, context, profile
 from node.sessions.operations.sessions import AppendedTurns, append_turns, end_session
@@ -14,6 +16,9 @@ from node.sessions.outcome_text import outcome_text
 
 async def show_context(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """The text of a context, without its parts, which would repeat it."""
+    if isinstance(given.get("filters"), dict):
+        # The tool's schema does not repeat the filters, to keep the list of tools short.
+        given["filters"] = read_arguments(given["filters"], {"properties": FILTERS}, "filters.")
     found: PromptContext = await call.run(context, given)
     fields = {"text": found.text, "tokens": found.tokens, "omitted": found.omitted}
     return ToolAnswer(fields, found.text or "Nothing is stored that fits.")

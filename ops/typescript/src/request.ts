@@ -72,10 +72,8 @@ export function request(route: Route, fields: Fields): Request {
 }
 
 function urlText(name: string, value: unknown): string {
-  if (Array.isArray(value)) {
-    if (value.some((each) => String(each).includes(","))) {
-      throw new InvalidArgument(`${name}: this operation cannot take an entry with a comma`);
-    }
+  // A list is sent with commas between its entries, or as JSON if an entry has a comma itself.
+  if (Array.isArray(value) && !value.some((each) => String(each).includes(","))) {
     return value.map((each) => urlText(name, each)).join(",");
   }
   const text = typeof value === "string" ? value : json(name, value);

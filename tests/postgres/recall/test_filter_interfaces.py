@@ -19,7 +19,7 @@ from node.search.operations.recall import HitFilters, OwnFilters
 from ops.clients import typescript
 from storage.filters import NO_FILTERS, Filters, arguments
 from storage.rows.memory import memory_lists
-from tests.postgres.cli.test_cli_node import done
+from tests.postgres.cli.test_cli_node import done, run
 from tests.support.a2a_calls import task
 from tests.support.mcp_calls import tool
 from tests.support.port import Port, port
@@ -122,6 +122,7 @@ async def test_every_interface_passes_on_every_filter(
             "A2A recall": lambda: task(served, "recall", body),
             "MCP recall": lambda: tool(served, "recall", {"query": "soup", **AS_JSON}),
             "MCP list": lambda: tool(served, "list_memories", AS_JSON),
+            "MCP context": lambda: tool(served, "context", body),
             "Python recall": lambda: client.recall("soup", filters=filters),
             "Python list": lambda: client.list(filters),
             "Python context": lambda: client.context("soup", filters=filters),
@@ -134,6 +135,46 @@ async def test_every_interface_passes_on_every_filter(
             received.clear()
             answer = await call()
             assert expected in received, (interface, answer)
+
+
+async def test_a_context_takes_filters_as_models_write_them(served: Edge) -> None:
+    await done(served, "remember", "The soup needs salt", "--tag", "kitchen")
+    await done(served, "remember", "The soup costs four euros")
+    loose = json.dumps({"tags": "kitchen", "who": "", "since": None, "pinned": "false"})
+    found = await tool(served, "context", {"query": "soup", "filters": loose})
+    assert "salt" in found["text"]
+    assert "euros" not in found["text"]
+    refused = await tool(served, "context", {"query": "soup", "filters": {"colour": "red"}})
+    assert "colour" in refused["error"]
+
+
+@pytest.mark.parametrize("option", ["--who", "--tag", "--type"])
+async def test_a_value_with_a_comma_selects_the_same_in_every_command(
+    served: Edge, option: str
+) -> None:
+    condition = (option, "smith, ann")
+    wanted = await done(served, "remember", "The soup needs salt", *condition)
+    other = await done(served, "remember", "The soup costs four euros", option, "ann")
+    for command in (["list"], ["recall", "soup"]):
+        printed = json.dumps(await done(served, *command, *condition))
+        assert wanted["id"] in printed, command
+        assert other["id"] not in printed, command
+    await done(served, "forget", "--yes", *condition)
+    assert [each["id"] for each in (await done(served, "list"))["memories"]] == [other["id"]]
+
+
+async def test_a_list_still_splits_a_value_that_no_memory_has(served: Edge) -> None:
+    for kind in ("fact", "task", "decision"):
+        await done(served, "remember", f"A {kind} about soup", "--type", kind)
+    result = await run(served, "list", "--type", "fact,task", "--json")
+    assert {each["type"] for each in json.loads(result.stdout)["memories"]} == {"fact", "task"}
+    assert "Repeat the option" in result.stderr
+
+
+async def test_a_name_may_start_like_a_json_array(served: Edge) -> None:
+    wanted = await done(served, "remember", "The soup needs salt", "--who", '["chef')
+    listed = await done(served, "list", "--who", '["chef')
+    assert [each["id"] for each in listed["memories"]] == [wanted["id"]]
 
 
 async def test_other_nodes_get_every_filter(expected: Filters) -> None:

@@ -64,10 +64,12 @@ test("a session takes a whole history with a large photo, once", async () => {
 test("lines, lists, objects and texts travel in the form of their route", async () => {
   await memory.api.putAgent({ name: "archive" });
   const archive = new Mnemesh({ agent: "archive" });
-  const lines = [{ content: "One\ntwo", tags: ["a", "b"], metadata: { page: 1 } }, { content: "Three" }];
+  const lines = [{ content: "One\ntwo", tags: ["a", "b"], metadata: { page: 1 } }, { content: "Three", tags: ["a,b"] }];
   await archive.api.importMemories({ lines });
   const { memories } = await archive.api.list({ tags: ["a", "b"], metadata: { page: 1 }, type: [], cursor: null });
   assert.deepEqual(memories.map((each) => each.content), ["One\ntwo"]);
+  const withComma = await archive.api.list({ tags: ["a,b"] });
+  assert.deepEqual(withComma.memories.map((each) => each.content), ["Three"]);
   assert.equal((await archive.api.exportMemories()).length, 2);
   assert.match(await memory.api.metrics(), /^# HELP/);
   const erasure = await archive.eraseUser("nobody", { all_agents: true });
@@ -80,7 +82,6 @@ test("a value that would be changed on its way is refused", async () => {
   await assert.rejects(memory.remember("a", { importance: NaN }), /importance: NaN/);
   await assert.rejects(memory.remember("a", { created_at: new Date("soon") }), /created_at: the date is invalid/);
   await assert.rejects(memory.profile({ user_id: "\ud800" }), /user_id: the text is not valid Unicode/);
-  await assert.rejects(memory.api.list({ tags: ["a,b"] }), /tags: .* comma/);
   await assert.rejects(memory.api.getAgent({ name: ".." }), /name: expected/);
   await assert.rejects(memory.recall("a", { userId: "ann" } as object), /unknown field: userId/);
   await assert.rejects(new Mnemesh({ token: "wrong" }).recall("a"), { status: 401 });

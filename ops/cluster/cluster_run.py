@@ -22,7 +22,7 @@ from ops.chaos.plan import key_of
 from ops.cluster.agents import HOME, PROJECT, WRITER, Agents
 from ops.cluster.deployment import HOST, Cluster, Served
 from ops.cluster.faults import FAULTS, Outage, Scene
-from ops.cluster.processes import Stuck, until
+from ops.cluster.processes import WAIT_S, Stuck, until
 from ops.mesh.api import Api
 from ops.mesh.findings import Findings
 from storage.model import parse_id
@@ -30,6 +30,8 @@ from storage.model import parse_id
 TAKEOVER_S: Final = 10.0
 NEW_LEADER_S: Final = 5.0
 RECALL_GAP_S: Final = 2.0
+LEAST_LOADED_PER_S: Final = 250
+"""Memories that a node loads on a slow machine, while all other nodes and readers load them too."""
 """The longest time without an answer that still counts as recalls going on."""
 SHOWN: Final = 10
 
@@ -77,7 +79,11 @@ def start(cluster: Cluster, memories: int, say: Say) -> list[str]:
         each.process.start()
     cluster.await_whole()
     active = Api(until(lambda: cluster.node("active"), "an active node").url, cluster.token)
-    until(lambda: active.get("/api/status")["resident"] >= memories, "the memories to be in RAM")
+
+    def is_loaded() -> bool:
+        return bool(active.get("/api/status")["resident"] >= memories)
+
+    until(is_loaded, "the memories to be in RAM", WAIT_S + memories / LEAST_LOADED_PER_S)
     return [" ".join(text.split()[:12]) for text in texts[:: max(memories // 200, 1)]]
 
 

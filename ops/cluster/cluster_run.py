@@ -30,9 +30,9 @@ from storage.model import parse_id
 TAKEOVER_S: Final = 10.0
 NEW_LEADER_S: Final = 5.0
 RECALL_GAP_S: Final = 2.0
+"""The longest time without an answer that still counts as recalls going on."""
 LEAST_LOADED_PER_S: Final = 250
 """Memories that a node loads on a slow machine, while all other nodes and readers load them too."""
-"""The longest time without an answer that still counts as recalls going on."""
 SHOWN: Final = 10
 
 Say = Callable[[str], None]

@@ -152,6 +152,7 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
         "summary": "We talked",
         "everywhere": True,
         "scrub": True,
+        "filters": {"who": "eve"},
     }
     claim = {"entity": "the harbour", "aspect": "trade", "claim_key": "goods", "value": "salt"}
     link = {"source_entity": "the harbour", "link_type": "uses", "target_entity": "the quay"}

@@ -173,7 +173,8 @@ async def test_an_unknown_agent_is_an_error_with_similar_names(served: Edge) -> 
         assert (answer.status_code, "similar" in answer.text) == (403, False)
 
 
-async def test_list_by_shows_what_an_agent_wrote(served: Edge) -> None:
+async def test_list_by_shows_what_an_agent_wrote(served: Edge, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "120")  # wide enough for a table
     for name in ("ann", "bob"):
         await served.world.agent(name, ReadPolicy.SHARED)
         await done(served, "remember", f"written by {name}", "--agent", name)

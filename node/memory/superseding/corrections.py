@@ -52,7 +52,7 @@ async def settle(context: WriteContext) -> None:
 
 async def adopt(context: WriteContext) -> None:
     """Name the memories that came here superseded: by an import, a move or an earlier release."""
-    found = await context.db.read_committed(corrections.unnamed, context.now())
+    found = await context.db.read(corrections.unnamed, context.now())
     for successor, ids in found.items():
         if new := await context.db.transact(replacement.adopt, successor, ids):
             context.residency.corrections.stored([new])
@@ -64,7 +64,7 @@ async def review(context: WriteContext) -> None:
     """Update all marks. Writers wait for one page at most."""
     index = context.residency.corrections
     await adopt(context)
-    named = sorted(index.reload(*await context.db.read_committed(corrections.involved)))
+    named = sorted(index.reload(*await context.db.read(corrections.involved)))
     for start in range(0, len(named), PAGE):
         async with index.lock:
             await _mark(context, named[start : start + PAGE], reloads_all=False)

@@ -11,6 +11,7 @@ import msgspec
 from storage.model import AgentId, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.memory import memories
 from storage.users import UserId
 
 SQL = load("corrections")
@@ -40,6 +41,7 @@ class Verdict(msgspec.Struct, frozen=True):
 
 async def involved(tx: Tx) -> tuple[dict[MemoryId, tuple[MemoryId, ...]], set[MemoryId]]:
     """What each successor names, and the memories that are marked because of one."""
+    await tx.execute(memories.SQL.plan_by_index)
     rows = await tx.fetch(SQL.involved)
     ids = {row["id"]: row["id"] for row in rows}  # many successors name the same memory
     claims = {
@@ -74,6 +76,7 @@ async def mark(tx: Tx, marks: Mapping[MemoryId, Mark]) -> None:
 
 async def unnamed(tx: Tx, now: datetime) -> dict[MemoryId, list[MemoryId]]:
     """The memories that came here superseded, by their live successor; the oldest come first."""
+    await tx.execute(memories.SQL.plan_by_index)
     found: dict[MemoryId, list[MemoryId]] = {}
     for memory_id, successor in await tx.fetch(SQL.unnamed, now=now):
         found.setdefault(successor, []).append(memory_id)

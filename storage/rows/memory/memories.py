@@ -411,6 +411,7 @@ async def load_order(tx: Tx, model: str, now: datetime, limit: int) -> list[Memo
     ids = dict.fromkeys(
         split_ids(await tx.fetchval(SQL.loaded_first, model=model, now=now, limit=limit))
     )
+    await tx.execute(SQL.plan_by_index)
     before = {"created_at": None, "first_hlc": 0, "id": b""}
     while len(ids) < limit:
         size = min(limit, LOAD_ORDER_PAGE)

@@ -44,7 +44,9 @@ WHERE o.id = ANY (:ids::bytea[])
 
 -- name: unnamed
 -- Memories that came here superseded by a live one of their agent, oldest first, with that successor.
-SELECT o.id, o.superseded_by FROM memories o
+-- The subquery has the condition of the index `memories_corrections`, so that no larger index is chosen.
+SELECT o.id, o.superseded_by
+FROM (SELECT * FROM memories WHERE superseded_by IS NOT NULL OR corrects IS NOT NULL OFFSET 0) o
 WHERE o.superseded_by IS NOT NULL AND NOT o.corrected AND NOT o.replaced AND o.kind = 'cell'
   AND coalesce(o.source_type, '') NOT IN ('ontology', 'consolidation', 'store-item')
   AND coalesce(o.source_id, '') NOT LIKE 'abandoned:%'

@@ -124,6 +124,11 @@ ORDER BY m.id FOR UPDATE OF m;
 -- of one isolated agent, but not for those that all agents share.
 SET LOCAL plan_cache_mode = force_custom_plan;
 
+-- name: plan_by_index
+-- Make the rest of this transaction read indexes, in their order, whatever the statistics say. A restored
+-- database has no statistics at first, and columns with personal data never have any.
+SELECT set_config('enable_seqscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true);
+
 -- name: search_vectors
 -- Exact nearest neighbours by inner product among visible rows.
 WITH near AS MATERIALIZED (
@@ -180,7 +185,7 @@ SELECT coalesce(string_agg(f.id, ''::bytea), ''::bytea) FROM (
 
 -- name: loaded_next
 -- The ids of the `limit` newest unexpired live rows with vectors before a position, concatenated,
--- and the position of the last.
+-- and the position of the last. The last row is chosen first, or the sort would copy all ids into each row.
 WITH page AS MATERIALIZED (
     SELECT m.id, m.created_at, m.first_hlc FROM live_rows m
     WHERE (m.created_at, m.first_hlc) <= (coalesce(:created_at::timestamptz, 'infinity'), :first_hlc::bigint)
@@ -191,7 +196,7 @@ WITH page AS MATERIALIZED (
     ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit
 )
 SELECT created_at, first_hlc, id, (SELECT string_agg(id, ''::bytea) FROM page) AS ids
-FROM page ORDER BY created_at, first_hlc, id LIMIT 1;
+FROM (SELECT * FROM page ORDER BY created_at, first_hlc, id LIMIT 1) AS oldest;
 
 -- name: has_other_vectors
 -- Whether an unexpired live row has a vector of another model and none of this one.

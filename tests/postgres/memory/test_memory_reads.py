@@ -20,7 +20,7 @@ from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database, Tx
-from storage.rows.memory import memories, memory_lists
+from storage.rows.memory import corrections, memories, memory_lists
 from storage.rows.search import cold_rows, full_text
 from storage.text.terms import bigrams
 from tests.support.memory import World, lit, statement
@@ -529,3 +529,28 @@ async def test_a_page_of_rows_without_statistics_reads_few_of_them(
 
     returned, read = await world.db.read(fetched)
     assert (returned, read < 200) == (9, True)
+
+
+@pytest.mark.parametrize("is_analysed", [False, True])
+@pytest.mark.slow
+async def test_loading_and_reviewing_do_not_read_the_whole_table(
+    world: World, is_analysed: bool
+) -> None:
+    agent = await world.agent("a1")
+    now = world.now[0]
+    model = world.context.residency.model
+    await remember_batch(world.context, [Draft(f"note {n}", agent.id) for n in range(200)])
+    await world.change("UPDATE memories SET visibility = 'private'")
+    if is_analysed:
+        await world.change("ANALYZE memories")
+
+    async def rows_read(tx: Tx, query, *arguments) -> int:
+        before = await tx.fetchval(statement(FETCHED))
+        await query(tx, *arguments)
+        return await tx.fetchval(statement(FETCHED)) - before
+
+    for_loading = await world.db.read(rows_read, memories.load_order, model, now, 60)
+    for_marks = await world.db.read(rows_read, corrections.involved)
+    for_names = await world.db.read(rows_read, corrections.unnamed, now)
+    assert (for_marks, for_names) == (0, 0)
+    assert 60 <= for_loading < 100

@@ -56,6 +56,19 @@ DELETE FROM public.memory_jobs WHERE target_id IN (SELECT id FROM public.{_ERASE
 DROP TABLE public.{_ERASED}
 """
 """As an erasure does, deletes the searches and jobs of others that name an erased memory."""
+_DELETIONS: Final = "deleted_memories"
+"""A backup that has this table records the changes of memories by their transaction ids."""
+_BEGIN_STAMPING: Final = """
+CREATE TRIGGER stamp_restored BEFORE INSERT ON public.memories
+FOR EACH ROW EXECUTE FUNCTION public.stamp_change()
+"""
+"""Gives the memories the transaction id of the restore. The ids of the former server would pass for
+new changes once this server reaches them, and each memory would be indexed a second time."""
+_END_STAMPING: Final = f"""
+DROP TRIGGER stamp_restored ON public.memories;
+DELETE FROM public.{_DELETIONS}
+"""
+"""No index needs the former server's deletions, since a restored node rebuilds its indexes."""
 
 
 class Table(msgspec.Struct, frozen=True):
@@ -148,7 +161,7 @@ async def load_dump(target: Target, file: Path, *, is_newer: bool) -> LeftOut:
                 else:
                     async for _ in _copied_rows(data):
                         pass
-        await connection.execute(f"{script.after}\n; COMMIT")
+        await _commit(connection, script)
     return LeftOut(script.left_out)
 
 
@@ -184,7 +197,7 @@ async def load_tables(target: Target, reader: SealedReader, *, is_newer: bool) -
         while changed:  # rows of one owner can refer to an erased owner's, or to a summary
             changed = any([_count(await connection.execute(x)) for x in removals])
         await _set_sequences(connection, outline.after)
-        await connection.execute(f"{script.after}\n; COMMIT")
+        await _commit(connection, script)
     return left_out
 
 
@@ -200,7 +213,16 @@ async def _begin(
         await connection.execute(script.before)
     except asyncpg.InsufficientPrivilegeError:
         raise dump.DumpFailed(missing_rights(server)) from None
+    if _DELETIONS in script.tables:
+        await connection.execute(_BEGIN_STAMPING)
     return script
+
+
+async def _commit(connection: asyncpg.Connection, script: Script) -> None:
+    """Create the indexes, constraints and triggers, and end the transaction of a restore."""
+    if _DELETIONS in script.tables:
+        await connection.execute(_END_STAMPING)
+    await connection.execute(f"{script.after}\n; COMMIT")
 
 
 async def _set_sequences(connection: asyncpg.Connection, statements: str) -> None:

@@ -87,8 +87,12 @@ def decrypted(folder: Path, path: Path) -> bytes:
 
 
 async def owned_rows(edge: Edge) -> dict[str, set[str]]:
-    """The times at which an erasure closed a scope and ended tokens are those of its repetition."""
+    """The times at which an erasure closed a scope and ended tokens are those of its repetition.
+
+    Transaction ids belong to one server.
+    """
     shown = {
+        "memories": "(to_jsonb(t) - 'changed')::text",
         "scopes": "(to_jsonb(t) - 'erased_hlc')::text",
         "issued_tokens": "concat(to_jsonb(t) - 'revoked_at', revoked_at IS NULL)",
     }
@@ -178,6 +182,26 @@ async def test_a_restore_repeats_every_protection_since_the_backup(site: Site, k
         await site.restore_backup(folder, keyring)
         history.edge = await stack.enter_async_context(site.node())
         assert (await history._granted(), await history._protected()) == (granted, protected)
+
+
+@pytest.mark.parametrize("kind", ["encrypted", "plain"])
+async def test_restored_rows_do_not_pass_for_later_changes(site: Site, kind: str) -> None:
+    keyring = with_keyring(site)
+    async with site.node() as edge:
+        assert (await edge.post("/api/memory/remember", {"content": "tea at five"})).is_success
+        # As on a server that has run many more transactions than the one that restores.
+        site.sql(
+            "UPDATE memories SET changed = '900000000', seen_count = seen_count + 1",
+            "INSERT INTO deleted_memories SELECT '800000000', id_key(id), now() FROM memories",
+        )
+        folder = await site.back_up(edge, plain=kind == "plain")
+
+    await site.restore_backup(folder, keyring)
+
+    async with site.node() as edge:
+        are_past = "SELECT bool_and(changed < '800000000') FROM memories"
+        assert await edge.world.value(are_past) is True
+        assert await edge.world.value("SELECT count(*) FROM deleted_memories") == 0
 
 
 async def test_a_restore_without_a_keyring_passes_only_on_the_operators_word(site: Site) -> None:

@@ -89,6 +89,8 @@ class RollbackHistory:
         answer = await self.edge.request(
             method, path, **{"json" if method == "POST" else "params": given}
         )
+        if answer.is_client_error and answer.json()["error"].startswith("it was erased"):
+            raise Interrupted
         assert answer.status_code in (200, 201, 202, 404, 409, 410), (route, answer.text)
         if answer.is_error:
             raise Interrupted

@@ -19,6 +19,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 CONCLUSIVE_MATCHES: Final = 3
@@ -83,11 +84,25 @@ class _Match(NamedTuple):
     equal: int = 0  # messages that were recognised, unlike those in gaps
     fate: Fate = "unmatched"  # of the last message
     previous: _Match | None = None
+    has_live_turn: bool = False
+    skips_live_turns: bool = False
 
     def then(self, position: int, fate: Fate) -> _Match:
         """Extend the match by one message, which is placed at `position`."""
-        equal = self.equal if fate == "erased" else self.equal + 1
-        return _Match(self.length + 1, position + 1, equal, fate, self)
+        return _Match(
+            length=self.length + 1,
+            position=position + 1,
+            equal=self.equal if fate == "erased" else self.equal + 1,
+            fate=fate,
+            previous=self,
+            has_live_turn=self.has_live_turn or fate == "known",
+            skips_live_turns=self.skips_live_turns,
+        )
+
+    @property
+    def rank(self) -> tuple[int, bool, int, int]:
+        """Of equally long matches, prefer an unbroken one, and then the one that abandons least."""
+        return self.length, not self.skips_live_turns, self.position, self.equal
 
     def fates(self) -> list[Fate]:
         found: list[Fate] = []
@@ -136,14 +151,33 @@ class _Alignment:
         """The match of messages that begin at `first`, and the position of the others."""
         match = self._longest_match(_Match(0, first))
         if match.length < self._last_exchange:
-            # A caller that has dropped removed turns may count positions without them.
-            removed_count = self._stored.end - len(self._live)
-            shifted = self._places_of(0, first + 1, first + removed_count + 1)
-            for start in shifted[:MAX_ALTERNATIVES]:
-                other = self._longest_match(_Match(0, start))
+            for start in islice(self._shifted_starts(first), MAX_ALTERNATIVES):
+                other = self._longest_match(start)
+                may_be_chance = start.fate == "erased" and other.equal < EXCHANGE_TURNS
+                if may_be_chance and self._live_turns_after(other):
+                    continue
                 if other.length >= self._last_exchange:
                     return other, other.position
         return match, match.position
+
+    def _shifted_starts(self, first: int) -> Iterator[_Match]:
+        """Where the list may begin, if removals have made the caller's position wrong."""
+        end = self._stored.end
+        # A caller that has dropped removed turns may count positions without them.
+        removed_count = end - len(self._live)
+        for position in self._places_of(0, first + 1, first + removed_count + 1):
+            yield _Match(0, position)
+        erased_ms = self._stored.erased_ms
+        if erased_ms is None:
+            return
+        # The positions of erased messages may have been given to the turns since the erasure.
+        first_live = self._next_live(0)
+        for erased_count in range(1, self._last_exchange):
+            said_ms = self._given[erased_count - 1].said_ms
+            if said_ms is not None and said_ms > erased_ms:
+                return
+            for position in self._places_of(erased_count, 0, first_live + 1)[:1]:
+                yield _Match(erased_count, position, fate="erased")
 
     def by_content(self) -> tuple[_Match, int]:
         """The same for messages without a position."""
@@ -153,8 +187,20 @@ class _Alignment:
             match = self._longest_match(start)
             if match.equal and self._is_more_than_chance(start, match):
                 found.append((match, match.position if self._may_abandon(start, match) else end))
-        # Of equally long matches, take the one that abandons least.
-        return max(found, key=lambda each: (each[0].length, each[0].position, each[0].equal))
+        found.sort(key=lambda each: each[0].rank, reverse=True)
+        longest, _ = found[0]
+        return next((each for each in found if self._is_likelier(each[0], longest)), found[0])
+
+    def _is_likelier(self, match: _Match, longest: _Match) -> bool:
+        """Whether a shorter match covers the history, and recognises as much as the longest one.
+
+        Any message fits into a gap, so the longest match may have recognised very little.
+        """
+        return (
+            self._last_exchange <= match.length < longest.length
+            and match.equal >= longest.equal
+            and self._live_turns_after(match) <= self._live_turns_after(longest)
+        )
 
     def _possible_starts(self) -> Iterator[_Match]:
         """Where the list may begin: at the start, in a gap, or with its first known message."""
@@ -215,7 +261,7 @@ class _Alignment:
             else:  # only a repeated call has a last exchange that is stored, and at the end
                 fits = any(not self._live_turns_after(each) for each in following)
             if fits:
-                found.append(step)
+                found.append(step._replace(skips_live_turns=True))
         return found
 
     def _is_more_than_chance(self, start: _Match, match: _Match) -> bool:
@@ -280,12 +326,13 @@ class _Alignment:
             return said_ms <= stored.erased_ms
         if index >= self._last_exchange:
             return False
-        is_placed = bool(match.length) or self._has_position
         if stored.erased_ms is not None:
             before = stored.turns.get(match.position - 1)
-            continues = is_placed and not self._live_turns_after(match)
+            # The caller may have dropped a forgotten turn, and kept an erased one with its text.
+            is_anchored = match.has_live_turn if match.length else self._has_position
+            continues = is_anchored and not self._live_turns_after(match)
             return not (continues and before is not None and before.follows_erasure)
-        if is_placed:
+        if match.length or self._has_position:
             return self._is_gap(match.position + index - match.length)
         # The list may be a window that begins in the last gap, or the whole history.
         ends_with_gap = self._is_gap(stored.end - 1)

@@ -74,6 +74,7 @@ def test_the_new_messages_follow_the_last_turn(stored: str, given: str, fates: s
         ("abcdefgh", "defgx", "kkkkn", 7),
         ("abcdef", "cdwx", "kknn", 4),
         ("abcdef", "abex", "kknn", 2),  # edited to the words of a later turn
+        ("abcdazez", "azwx", "kknn", 6),  # after a repeated question with a canned answer
         ("a_cdef", "abcdwx", "kekknn", 4),
         ("abc_", "abcde", "kkken", 3),
         ("abCD", "abef", "kknn", 2),
@@ -115,6 +116,32 @@ def test_messages_with_a_position_are_compared_there(first, given, result) -> No
 )
 def test_an_erased_session_takes_only_what_is_certainly_new(stored, given, fates, first) -> None:
     assert compared(stored, given, first, erased_ms=1)[0] == fates
+
+
+@pytest.mark.parametrize(
+    ("stored", "given", "first", "fates"),
+    [
+        # The user repeats the first question after a gap.
+        ("___abcdef", "defax", None, "kkknn"),
+        ("___AZ___cdezgz", "zgzcx", None, "kkknn"),
+        # The canned answer z is among both the erased and the forgotten messages.
+        ("____EZ", "azcdgh", None, "efeenn"),
+        ("____EZ", "azcdgh", 0, "efeenn"),
+        ("___EZ", "zcdgh", None, "feenn"),
+        ("___AZ___CZ", "bczez", None, "effnn"),
+        # A window begins with erased messages, and gives their former position.
+        ("___efgh", "cdefghij", 4, "eekkkknn"),
+        ("__ef", "defgh", 3, "ekknn"),
+        ("____ez", "zezgh", 5, "ekknn"),
+        ("__Ef", "cdfgh", 2, "eeknn"),
+        # Several new exchanges, one of them with a canned answer.
+        ("__Azcd", "ezgh", 6, "nnnn"),
+    ],
+)
+def test_chance_matches_after_an_erasure_neither_lose_nor_revive_turns(
+    stored, given, first, fates
+) -> None:
+    assert compared(stored, given, first, erased_ms=1) == (fates, len(stored))
 
 
 def test_a_forgotten_branch_does_not_return() -> None:

@@ -27,6 +27,7 @@ from erasure import (
     repeated,
     selection,
     supplement,
+    tree_heads,
     users,
 )
 from erasure.certificates import DocumentRefused, ReceivedDocument
@@ -108,6 +109,10 @@ async def accept_notice(ctx: ErasureContext, data: bytes, peer: NodeId) -> str:
             await journal.append_refusal(ctx, peer, "notice", data, str(refusal))
         return f"refused:{refusal}"
     await journal.extend_file(ctx)
+    row = await ctx.db.read_committed(erasures.get, notice.erasure_id)
+    if row is not None and reached(row.state, State.CERTIFIED):
+        # The erasure ended before its notice came, so no witness has seen the receipt's entry.
+        await tree_heads.publish(ctx, notice.erasure_id)
     await supplement.remove_selected_later(ctx, notice.erasure_id)
     ctx.intent_committed()  # wakes the worker that runs erasures
     return verdict

@@ -740,9 +740,13 @@ async def test_a_fence_without_a_notice_ends_in_an_erasure_too(
         assert await peer.one("SELECT count(*) FROM memories") == 0
 
         await carry(origin, peer)
-        await drive_all(peer)
         assert await carry(peer, origin, OutboxTopic.DOCUMENT) == [("erasure.document", "accepted")]
         assert (await requests.status(origin.ctx, done.erasure_id or "")).state == "closed"
+
+        await carry(peer, origin, OutboxTopic.HEAD)
+        await carry(origin, peer, OutboxTopic.HEAD)
+        entry_count = await peer.one("SELECT count(*) FROM ledger")
+        assert await peer.db.read(ledger.cosigned_sizes, [origin.id]) == {origin.id: entry_count}
 
 
 @pytest.mark.parametrize("lie", ["forwarded", "scope"])

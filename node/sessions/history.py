@@ -153,7 +153,7 @@ class _Alignment:
         if match.length < self._last_exchange:
             for start in islice(self._shifted_starts(first), MAX_ALTERNATIVES):
                 other = self._longest_match(start)
-                may_be_chance = start.fate == "erased" and other.equal < EXCHANGE_TURNS
+                may_be_chance = start.length > 0 and other.equal < EXCHANGE_TURNS
                 if may_be_chance and self._live_turns_after(other):
                     continue
                 if other.length >= self._last_exchange:
@@ -167,10 +167,26 @@ class _Alignment:
         removed_count = end - len(self._live)
         for position in self._places_of(0, first + 1, first + removed_count + 1):
             yield _Match(0, position)
+        # The positions of removed messages may have been given to later turns.
+        yield from self._starts_after_erased()
+        yield from self._starts_after_forgotten()
+
+    def _starts_after_forgotten(self) -> Iterator[_Match]:
+        """Where the list may go on, if it begins with forgotten messages."""
+        removed = self._removed_from(0)
+        for forgotten_count in range(1, self._last_exchange):
+            message = self._given[forgotten_count - 1]
+            same_texts = removed.get(message.text, ())
+            if not any(_repeats(message, turn, is_history=True) for turn in same_texts):
+                return
+            for position in self._places_of(forgotten_count, 0, self._stored.end)[-1:]:
+                yield _Match(forgotten_count, position, fate="forgotten")
+
+    def _starts_after_erased(self) -> Iterator[_Match]:
+        """Where the list may go on, if it begins with messages from before an erasure."""
         erased_ms = self._stored.erased_ms
         if erased_ms is None:
             return
-        # The positions of erased messages may have been given to the turns since the erasure.
         first_live = self._next_live(0)
         for erased_count in range(1, self._last_exchange):
             said_ms = self._given[erased_count - 1].said_ms

@@ -144,6 +144,11 @@ def test_chance_matches_after_an_erasure_neither_lose_nor_revive_turns(
     assert compared(stored, given, first, erased_ms=1) == (fates, len(stored))
 
 
+def test_a_window_may_begin_with_a_forgotten_turn_whose_position_was_reused() -> None:
+    forgotten = [StoredTurn(b"z", is_removed=True)]
+    assert compared("abcd", "zcdef", 3, removed_elsewhere=forgotten) == ("fkknn", 4)
+
+
 def test_a_forgotten_branch_does_not_return() -> None:
     branch = [StoredTurn(text, is_removed=True) for text in (b"c", b"d")]
     assert compared("abwx", "abcd", removed_elsewhere=branch) == ("kkff", 4)

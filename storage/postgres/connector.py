@@ -98,6 +98,24 @@ def place_of(target: Target) -> str:
     return ", ".join(map(str, servers(target))) or "database.dsn"
 
 
+class _Connection(asyncpg.Connection):  # type: ignore[misc]
+    """A connection that any thread may drop while it is still open.
+
+    asyncpg closes such a connection in whichever thread collects the garbage. uvloop's sockets are
+    not thread-safe, so that can crash the process.
+    """
+
+    __slots__ = ()
+
+    def __del__(self) -> None:
+        if self.is_closed():
+            return
+        try:
+            self._loop.call_soon_threadsafe(super().__del__)
+        except RuntimeError:  # the loop is closed, so no other thread uses the socket
+            super().__del__()
+
+
 async def dial(
     target: Target, settings: DatabaseSettings, accept: Accept | None = None, **session: Any
 ) -> asyncpg.Connection:
@@ -113,6 +131,7 @@ async def dial(
     except ValueError:
         raise NotConnected(_UNUSABLE, is_transient=False) from None
     arguments = {"timeout": settings.connect_timeout, **given, **_WRITABLE, **session}
+    arguments["connection_class"] = _Connection
     tries = [asyncio.ensure_future(_dial(each, arguments, accept)) for each in places]
     waiting = set(tries)
     chosen = None
@@ -121,12 +140,11 @@ async def dial(
             done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             chosen = next((each for each in tries if each in done and not each.exception()), None)
     finally:
-        for each in waiting:
-            each.cancel()
-        await asyncio.gather(*tries, return_exceptions=True)
+        # Nothing is awaited here, because a cancellation would lose the chosen connection.
         for each in tries:
-            if each is not chosen and not each.cancelled() and not each.exception():
-                each.result().terminate()
+            if each is not chosen:
+                each.cancel()
+                each.add_done_callback(_close_unused)
     if chosen is not None:
         return chosen.result()
     faults = []
@@ -137,6 +155,11 @@ async def dial(
             faults.append(fault)
     reason = "; ".join(fault.reason for fault in faults)
     raise NotConnected(reason, is_transient=any(fault.is_transient for fault in faults))
+
+
+def _close_unused(attempt: asyncio.Task[asyncpg.Connection]) -> None:
+    if not attempt.cancelled() and attempt.exception() is None:
+        attempt.result().terminate()
 
 
 async def _dial(

@@ -51,6 +51,7 @@ class Membership:
     outbox_due: Notifier
     on_removal: Callable[[NodeId], None]  # a node is no longer a member of any project
     _announced: dict[ProjectId, bytes] = field(default_factory=dict, init=False)  # list digests
+    _releasing: trio.Lock = field(default_factory=trio.Lock, init=False)
 
     async def admit(self) -> None:
         """Update member rows, pinned certificates, liveness and links from the access lists.
@@ -125,7 +126,10 @@ class Membership:
             await channel.aclose(REDIAL_REASON)
 
     async def release_retired(self) -> None:
-        """Stop waiting for removed nodes: for their acks and erasure receipts. Idempotent."""
+        """Stop waiting for removed nodes: for their acks and erasure receipts. Idempotent.
+
+        Calls take turns, so that none returns while another is still closing an erasure.
+        """
         replica = self.replica
         for project in replica.access.current.projects.values():
             for node_id in project.acl.retired:
@@ -133,7 +137,9 @@ class Membership:
                     project.project_id, MemberRemoved(node_id), replica.now()
                 )
         gone = retired(replica)
-        if gone:
+        if not gone:
+            return
+        async with self._releasing:
             await replica.db.transact(outbox.release, gone, replica.node.wall())
             for node_id in await replica.db.read(erasures.awaited_nodes, gone):
                 await receipts.release_recipient(replica.erasure, node_id)

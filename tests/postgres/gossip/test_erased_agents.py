@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from erasure import driver, requests
+from erasure import driver, issue, requests
 from erasure.requests import EraseRequest
 from gossip.wire.messages import Cards
 from node.api.results import as_json
@@ -68,6 +68,36 @@ async def test_an_erasure_waits_for_every_member_until_it_is_revoked(town: Town)
     status = as_json(erasure_info(await requests.status(a.mesh.replica.erasure, erasure_id)))
     assert status["state"] == "closed"
     assert await waiting_for() == []
+
+
+async def test_a_revocation_waits_for_a_closure_that_began_in_the_background(town, monkeypatch):
+    a, b = [await town.node(name) for name in "ab"]
+    project = await town.join("p", a, b)
+    writer = await a.agent("writer", ROSES, project)
+    await a.linked(b)
+    await b.stop()
+    erasure_id = await _erase(a, writer)
+    is_closing = trio.Event()
+    close_if_due = issue.close_if_due
+    purge_homeless = a.mesh.cards.purge_homeless
+
+    async def close_slowly(ctx, erasure_id):
+        is_closing.set()
+        await trio.sleep(0.5)
+        return await close_if_due(ctx, erasure_id)
+
+    async def let_the_background_task_overtake():
+        with trio.fail_after(60):
+            await is_closing.wait()
+        await purge_homeless()
+
+    monkeypatch.setattr(issue, "close_if_due", close_slowly)
+    monkeypatch.setattr(a.mesh.cards, "purge_homeless", let_the_background_task_overtake)
+
+    await a.projects.revoke("p", b.id.hex())
+
+    status = await requests.status(a.mesh.replica.erasure, erasure_id)
+    assert status.state == "closed"
 
 
 async def _erase_a_selected_memory(

@@ -146,8 +146,8 @@ async def test_a_late_member_gets_what_is_no_longer_announced_and_only_once(town
     ids = await a.remember_many(writer, [f"{WORDS} number {n}" for n in range(5)])
     for memory_id in ids:
         await stored(a, memory_id, b.id)
-    for node in (a, b):
-        await node.change("DELETE FROM diffs")
+    await b.stop()  # or b could pass the copies on, and only b would know that c has them
+    await a.change("DELETE FROM diffs")
 
     c = await town.node("c")
     await town.admit("p", a, c)
@@ -164,6 +164,28 @@ async def test_a_late_member_gets_what_is_no_longer_announced_and_only_once(town
     await a.linked(c)
     await until(lambda: _complete(c), "a full session was held")
     assert await a.value("SELECT count(*) FROM diffs") == 0
+
+
+@pytest.mark.slow
+async def test_a_deletion_reaches_a_copy_that_its_author_does_not_know_of(town: Town) -> None:
+    a, b, writer, project = await pair(town)
+    memory = await a.remember(writer, WORDS)
+    await stored(a, memory.id, b.id)
+    c = await town.node("c")
+    await town.admit("p", a, c)
+    await c.linked(a, b)
+    await a.stop()
+    await c.agent("florist", ROSES, project)
+    await stored(b, memory.id, c.id)
+    assert await c.has(memory.id)
+    await b.stop()
+    await a.start()
+    assert await a.holders(memory.id) == {b.id: "stored"}
+
+    await a.forget(writer, memory.id)
+
+    await until(lambda: c.tombstoned(memory.id), "the tombstone arrives without b")
+    assert await c.live() == set()
 
 
 @pytest.mark.slow

@@ -22,6 +22,7 @@ import trio
 from gossip import service
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_repair import DiffPuller, Pulled
+from gossip.drivers.links import Links
 from gossip.drivers.transport import dial
 from gossip.gossip_context import GossipContext
 from gossip.settings import (
@@ -65,6 +66,18 @@ FAST = GossipSettings(
     limits=LimitSettings(repair_per_min=6_000, peer_bytes_per_s=1 << 26, profiles_per_min=60),
 )
 SLOW_REPAIR = replace(FAST, repair=replace(FAST.repair, period_s=600.0))
+
+running_dials: list[set[NodeId | None]] = []
+"""The two nodes of each dial that has neither succeeded nor failed yet."""
+
+
+async def tracked_dial(address: str, links: Links, peer: NodeId | None) -> PeerChannel:
+    pair = {links.pinned.identity.node_id, peer}
+    running_dials.append(pair)
+    try:
+        return await dial(address, links, peer)
+    finally:
+        running_dials.remove(pair)
 
 
 class OtherEmbedder(FakeEmbedder):
@@ -338,13 +351,15 @@ class MeshNode(Opened):
     async def linked(self, *others: MeshNode) -> None:
         """Wait for exactly one link to each of the others, with profiles exchanged.
 
-        All take and send content by then, and know it of each other.
+        All take and send content by then, and know it of each other. No dial is still under
+        way, since its link could replace the first one and cause messages to be sent again.
         """
 
         async def done() -> bool:
             return all(
                 len(self.mesh.links.live(other.id)) == 1
                 and len(other.mesh.links.live(self.id)) == 1
+                and {self.id, other.id} not in running_dials
                 and all(
                     to.mesh.replica.profiles.get(of.id, project)
                     == of.mesh.replica.own_profile(project)
@@ -454,6 +469,7 @@ async def town(
 ) -> AsyncIterator[Town]:
     """Room for nodes; a test has two minutes. Their clocks are not those of the kernel."""
     monkeypatch.setattr(clock, "largest_error_ms", lambda: None)
+    monkeypatch.setattr("gossip.drivers.dialer.dial", tracked_dial)
     with trio.fail_after(120):
         made = Town(asyncio_thread, postgres_server, warm_databases, tmp_path, nursery)
         yield made

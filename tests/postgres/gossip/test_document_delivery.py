@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 import trio
 
-from gossip.drivers import dialer
 from gossip.drivers.outbox_sync import Deletions
 from gossip.settings import MembershipSettings
 from storage.rows.mesh import outbox
@@ -21,15 +20,6 @@ PATIENT = replace(FAST, membership=MembershipSettings(suspect_s=60, dead_s=60))
 @pytest.mark.parametrize("verdicts", [["accepted"], ["refused:unknown_erasure", "accepted"]])
 async def test_a_slow_peer_gets_a_document_again_only_after_a_refusal(town, monkeypatch, verdicts):
     a, b = [await town.node(name, settings=PATIENT) for name in "ab"]
-    dial = dialer.dial
-
-    async def dial_only_from_a(address, links, peer):
-        """A second link could replace the first, and a new link rightly repeats the documents."""
-        if links is b.mesh.links:
-            await trio.sleep_forever()
-        return await dial(address, links, peer)
-
-    monkeypatch.setattr(dialer, "dial", dial_only_from_a)
     await town.join("p", a, b)
     await a.linked(b)
     received, has_time = [], trio.Event()

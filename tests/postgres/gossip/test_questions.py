@@ -210,9 +210,12 @@ async def test_digests_move_only_for_a_question_and_only_after_a_change(
     memory = await there.remember(docker, WORDS)
     may_dial, dial = trio.Event(), trio.open_tcp_stream
 
-    async def held_dial(*args: Any) -> trio.SocketStream:
+    async def held_dial(host: str, port: int) -> trio.SocketStream:
+        """Only `here` gets through, since a question is sent again when its link is replaced."""
+        if f"{host}:{port}" == here.settings.listen:
+            await trio.sleep_forever()
         await may_dial.wait()
-        return await dial(*args)
+        return await dial(host, port)
 
     monkeypatch.setattr(trio, "open_tcp_stream", held_dial)
     await here.stop()

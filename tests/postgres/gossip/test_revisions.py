@@ -66,6 +66,8 @@ async def equal(a: MeshNode, b: MeshNode, memory_id: MemoryId) -> None:
     assert wanted is not None
 
     async def same() -> bool:
+        if b.context.residency.has_cold:  # a new version stays cold if its link ends at the commit
+            await b.context.residency.reload(b.db, [memory_id])
         resident = b.context.residency.graph.get(memory_id)
         shown = resident and (resident.content, resident.tags, resident.version)
         return await state(b, memory_id) == wanted == shown

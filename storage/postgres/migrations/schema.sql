@@ -680,7 +680,7 @@ CREATE VIEW public.live_rows AS
      LEFT JOIN public.memory_accesses a ON (((a.memory_id)::bytea = (m.id)::bytea)))
   WHERE ((m.deleted_at IS NULL) AND (NOT (EXISTS ( SELECT
            FROM public.tombstones t
-          WHERE ((t.memory_id)::bytea = (m.id)::bytea)))) AND (NOT (EXISTS ( SELECT
+          WHERE (((t.memory_id)::bytea = (m.id)::bytea) AND ((t.memory_id)::bytea <= (m.id)::bytea))))) AND (NOT (EXISTS ( SELECT
            FROM public.scopes s
           WHERE ((s.kind = 'agent'::text) AND ((s.ext_id)::bytea = (m.agent_id)::bytea) AND (s.closed_epoch >= m.agent_epoch))))) AND (NOT (EXISTS ( SELECT
            FROM public.scopes s

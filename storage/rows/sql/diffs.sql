@@ -28,7 +28,7 @@ FROM diffs d
 WHERE d.project_id = :project_id AND d.drop_after < 'infinity'
   AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
   AND (:with_users OR NOT EXISTS (SELECT FROM memories u WHERE u.id = d.memory_id AND u.user_id IS NOT NULL))
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id)
 ORDER BY d.hlc, d.diff_id
 LIMIT :limit;
 
@@ -40,7 +40,7 @@ FROM diffs d
 WHERE d.project_id = :project_id
   AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
   AND (:with_users OR NOT EXISTS (SELECT FROM memories u WHERE u.id = d.memory_id AND u.user_id IS NOT NULL))
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id)
   AND (d.drop_after < 'infinity'
        OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
            AND EXISTS (SELECT FROM live_rows m

@@ -210,7 +210,7 @@ SELECT EXISTS (
 -- Add to the recall counts of those memories that exist and have no tombstone.
 INSERT INTO memory_accesses (memory_id, n)
 SELECT m.id, a.n FROM unnest(:ids::bytea[], :counts::bigint[]) AS a (id, n) JOIN memories m ON m.id = a.id
-WHERE NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
+WHERE NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
 FOR KEY SHARE OF m
 ON CONFLICT (memory_id) DO UPDATE SET n = memory_accesses.n + excluded.n;
 

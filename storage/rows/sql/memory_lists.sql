@@ -82,7 +82,7 @@ SELECT m.id FROM memories m
 WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
   AND user_visible(m.user_id, :user_id::text, :user_id::text IS NULL, :all_users)
   AND (:with_deleted::boolean OR m.deleted_at IS NULL) AND (:with_restricted::boolean OR m.restricted_at IS NULL)
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
   AND {filters}
 ORDER BY m.id LIMIT :limit;
 
@@ -91,7 +91,7 @@ ORDER BY m.id LIMIT :limit;
 -- a tombstone are left out: they exist only for a legal hold.
 SELECT id FROM memories m
 WHERE agent_id = :agent_id AND kind = 'cell' AND id::bytea > :after::bytea AND restricted_at IS NULL
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
   AND (NOT :readable::boolean OR (visibility <> 'archived' AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id)))
 ORDER BY id LIMIT :limit;
 

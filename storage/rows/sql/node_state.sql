@@ -37,7 +37,7 @@ SELECT greatest(
 SELECT EXISTS (
     SELECT FROM unnest(:ids::bytea[]) AS asked (id)
     WHERE NOT EXISTS (SELECT FROM memories m WHERE m.id = asked.id)
-      AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = asked.id)
+      AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = asked.id AND t.memory_id <= asked.id)
       AND NOT EXISTS (SELECT FROM withdrawals w WHERE w.memory_id = asked.id)
 );
 

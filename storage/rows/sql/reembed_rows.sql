@@ -43,7 +43,7 @@ SELECT count(*) AS rows, coalesce(sum(length(m.content)), 0) AS characters
 FROM (SELECT memory_id FROM embeddings GROUP BY memory_id
       HAVING bool_or(model = :old_model) AND NOT bool_or(model = :new_model)) e
 JOIN memories m ON m.id = e.memory_id
-WHERE NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.cause = 'erase')
+WHERE NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id AND t.cause = 'erase')
   AND NOT EXISTS (SELECT FROM scopes s
                   WHERE s.kind = 'agent' AND s.ext_id = m.agent_id AND s.closed_epoch >= m.agent_epoch)
   AND NOT EXISTS (SELECT FROM scopes s
@@ -58,7 +58,7 @@ FROM (SELECT memory_id FROM embeddings WHERE memory_id > :after GROUP BY memory_
 CROSS JOIN LATERAL (
     SELECT m.id, m.content FROM memories m
     WHERE m.id = e.memory_id
-      AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.cause = 'erase')
+      AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id AND t.cause = 'erase')
       AND NOT EXISTS (SELECT FROM scopes s
                       WHERE s.kind = 'agent' AND s.ext_id = m.agent_id AND s.closed_epoch >= m.agent_epoch)
       AND NOT EXISTS (SELECT FROM scopes s

@@ -27,7 +27,7 @@ SELECT string_agg(m.id, ''::bytea) AS live, string_agg(m.id, ''::bytea) FILTER (
        OR age(m.xmin) <= (SELECT age((:xid::bigint & 4294967295)::text::xid))) AS written
 FROM memories m
 WHERE m.id = ANY (:ids::bytea[]) AND m.deleted_at IS NULL AND (m.expires_at IS NULL OR m.expires_at > :now)
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
   AND NOT EXISTS (SELECT FROM scopes s
                   WHERE s.kind = 'agent' AND s.ext_id = m.agent_id AND s.closed_epoch >= m.agent_epoch)
   AND NOT EXISTS (SELECT FROM scopes s

@@ -47,12 +47,12 @@ WHERE m.id = e.memory_id AND m.id = ANY (:ids::bytea[]) AND m.deleted_at < :befo
 -- name: delete_holders_without_tombstone
 -- Delete the copy records of memories without a tombstone: they expired, so peers are not notified.
 DELETE FROM holders h WHERE h.memory_id = ANY (:ids::bytea[])
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = h.memory_id);
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = h.memory_id AND t.memory_id <= h.memory_id);
 
 -- name: delete_deliveries_without_tombstone
 -- Delete the deliveries of memories without a tombstone.
 DELETE FROM deliveries d WHERE d.memory_id = ANY (:ids::bytea[])
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id);
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id);
 
 -- name: delete_history
 -- Delete old events that are not exempt, whether their memory exists or not. Events with marks
@@ -201,13 +201,13 @@ WITH due AS MATERIALIZED (
       AND NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
       AND (d.recipient_kind = 'agent' OR EXISTS (
            SELECT FROM holders h WHERE h.memory_id = d.memory_id AND h.peer_id = d.recipient))
-      AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
+      AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id)
     ORDER BY d.seq LIMIT :limit FOR UPDATE OF d SKIP LOCKED
 )
 DELETE FROM deliveries d USING due
 WHERE d.seq = due.seq
   AND NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id);
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id);
 
 -- name: delete_marks
 -- Delete marks whose diff and deliveries are deleted.

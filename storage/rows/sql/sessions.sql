@@ -189,7 +189,8 @@ INSERT INTO session_memories (context_id, rank, memory_id, section, matched)
 SELECT c.id, u.rank, u.memory_id, u.section, u.matched
 FROM context c, unnest(:ids::bytea[], :sections::text[], :matched::boolean[])
                 WITH ORDINALITY AS u (memory_id, section, matched, rank)
-WHERE u.memory_id IN (SELECT id FROM stored) AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = u.memory_id);
+WHERE u.memory_id IN (SELECT id FROM stored)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = u.memory_id AND t.memory_id <= u.memory_id);
 
 -- name: contexts
 -- The last contexts of a session in a range of positions, each with its memories in order.

@@ -88,6 +88,8 @@ class ColdTier:
         self._pending: deque[MemoryId] = deque()
         self._done = 0
         """Counts the ids taken from `_pending`."""
+        self._skipped_until = 0
+        """The value of `_done` at which the rows that searches left to the graph are indexed."""
         self._imported = 0
         """Rows of imports that were committed since the last poll."""
         self._polled_writes = -1
@@ -154,12 +156,19 @@ class ColdTier:
         return self.is_built
 
     def _count_needed(self, only_cold: bool) -> int:
-        """How many of the pending rows must be indexed before a search."""
+        """How many of the pending rows must be indexed before a search; notes the others."""
         if only_cold and self._pending and self._residency is not None:
             is_resident = self._residency.graph.searcher.is_resident
             if all(map(is_resident, self._pending)):
+                self._skipped_until = self._done + len(self._pending)
                 return 0
         return len(self._pending)
+
+    def skipped_residents(self) -> list[MemoryId]:
+        """The memories that `catch_up` has not indexed, because they were in the hot graph."""
+        if self._skipped_until <= self._done:
+            return []
+        return list(islice(self._pending, self._skipped_until - self._done))
 
     def _has_rows_to_mark(self) -> bool:
         """Whether a search would take long to tell the cold rows from the residents."""

@@ -43,7 +43,7 @@ MAX_READ_PER_CANDIDATE: Final = 150
 
 
 class IndexFailed(Exception):
-    """The cold index is damaged, or filters that it does not know reject nearly all of its rows."""
+    """The cold index is damaged or behind, or filters unknown to it reject nearly all its rows."""
 
 
 class _TooSlowInline(Exception):
@@ -104,6 +104,8 @@ class Finder:
         self._checks_records = self._is_filtered and needs_records(prepared.filters)
         """Whether each candidate is checked, and not only the finalists."""
         self._is_abandoned = False
+        self._only_in_graph: Sequence[MemoryId] = ()
+        """New memories that the cold index lacked when the search began."""
         self._unread: set[MemoryId] = set()
         self._assume_one_in = 1
         """One in this many unread rows is assumed to pass. A higher number reads more rows."""
@@ -120,7 +122,19 @@ class Finder:
             seconds, only_cold=not lacks_words, writes=self.prepared.writes
         )
         self.uses_residents = not (self.uses_index and lacks_words)
+        self._only_in_graph = self.context.cold.skipped_residents()
         return self.uses_index
+
+    def may_have_missed_evicted(self) -> bool:
+        """Whether a new memory has left the hot graph, so that neither index may have had it."""
+        if not (self.uses_index and self._only_in_graph):
+            return False
+        return not all(map(self.context.residency.graph.searcher.is_resident, self._only_in_graph))
+
+    async def index_new_memories(self, seconds: float) -> bool:
+        """Wait until the cold index has the new residents too; False if it is not usable."""
+        self._only_in_graph = ()
+        return await self.context.cold.try_catch_up(seconds, writes=self.prepared.writes)
 
     def leave_index(self) -> None:
         """Search only the residents from now on."""
@@ -148,6 +162,10 @@ class Finder:
             attempt = await self._run_inline_or_in_thread(call)
             if attempt is None:
                 return None
+            if self.may_have_missed_evicted():
+                if not await self.index_new_memories(self.stages.seconds_left / 2):
+                    raise IndexFailed
+                continue
             found, finalists, has_unread_rows = attempt
             if self._unread:
                 if len(self.cold) + len(self._unread) > MAX_READ_PER_CANDIDATE * self._wanted:

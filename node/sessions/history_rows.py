@@ -152,9 +152,14 @@ class CandidateReader:
 
     async def _columns_of_all_tiers(self) -> Columns:
         context = self._context
-        if await self._finder.use_index(context.settings.recall_deadline_s):
+        deadline_s = context.settings.recall_deadline_s
+        if await self._finder.use_index(deadline_s):
             try:
-                return self._columns({})
+                columns = self._columns({})
+                if not self._finder.may_have_missed_evicted():
+                    return columns
+                if await self._finder.index_new_memories(deadline_s):
+                    return self._columns({})
             except (Damaged, IndexError) as error:
                 if not self._finder.uses_index:
                     raise

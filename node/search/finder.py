@@ -104,6 +104,8 @@ class Finder:
         self._checks_records = self._is_filtered and needs_records(prepared.filters)
         """Whether each candidate is checked, and not only the finalists."""
         self._is_abandoned = False
+        self._began_without_cold = False
+        """Whether the cold index was left out because every memory was in the hot graph."""
         self._only_in_graph: Sequence[MemoryId] = ()
         """New memories that the cold index lacked when the search began."""
         self._unread: set[MemoryId] = set()
@@ -117,6 +119,7 @@ class Finder:
         has_words = residency.has_words and not self.prepared.viewer.users.all_users
         lacks_words = with_words and bool(self.prepared.question.words) and not has_words
         if not (residency.has_cold or lacks_words):
+            self._began_without_cold = True
             return True
         self.uses_index = await self.context.cold.try_catch_up(
             seconds, only_cold=not lacks_words, writes=self.prepared.writes
@@ -126,15 +129,19 @@ class Finder:
         return self.uses_index
 
     def may_have_missed_evicted(self) -> bool:
-        """Whether a new memory has left the hot graph, so that neither index may have had it."""
+        """Whether a memory has left the hot graph that the search could find only there."""
+        if self._began_without_cold:
+            return self.context.residency.has_cold
         if not (self.uses_index and self._only_in_graph):
             return False
         return not all(map(self.context.residency.graph.searcher.is_resident, self._only_in_graph))
 
     async def index_new_memories(self, seconds: float) -> bool:
-        """Wait until the cold index has the new residents too; False if it is not usable."""
+        """Use the cold index once it has the new residents too; False if it is not usable."""
+        self._began_without_cold = False
         self._only_in_graph = ()
-        return await self.context.cold.try_catch_up(seconds, writes=self.prepared.writes)
+        self.uses_index = await self.context.cold.try_catch_up(seconds, writes=self.prepared.writes)
+        return self.uses_index
 
     def leave_index(self) -> None:
         """Search only the residents from now on."""

@@ -9,13 +9,14 @@ from node.sessions.history_rows import CandidateReader
 from storage.filters import NO_FILTERS
 
 
-@pytest.fixture
-async def agent_and_memory(world, monkeypatch):
-    """The memory is evicted as soon as a search has found the cold index to be current."""
+@pytest.fixture(params=["first eviction", "later eviction"])
+async def agent_and_memory(request, world, monkeypatch):
+    """The memory is evicted as soon as a search has chosen its indexes."""
     residency = world.context.residency
     agent = await world.agent("a1")
     old = await world.store(agent, "the ferry leaves at noon")
-    residency.evict([old.id])
+    if request.param == "later eviction":
+        residency.evict([old.id])
     await world.context.cold.tick()
     new = await world.store(agent, "the kettle is blue", pinned=True)
     use_index = Finder.use_index

@@ -86,12 +86,15 @@ class PresenceExchange:
         """A pong was stamped somewhere in its round trip, so it only bounds the clock offset."""
         now = self.replica.now()
         known = self.members.peers[channel.peer_id]
-        least = pong.wall_ms - now.wall_ms
-        most = least + max(0, min(now.mono_ms - pong.seq, MAX_TRIP_MS))
-        before = (known.clock_ahead_s or 0) * 1_000
-        known.clock_ahead_s = round(
-            (0 if least <= 0 <= most else min(max(before, least), most)) / 1e3
-        )
+        round_trip_ms = max(0, min(now.mono_ms - pong.seq, MAX_TRIP_MS))
+        min_ahead_ms = pong.wall_ms - now.wall_ms
+        max_ahead_ms = min_ahead_ms + round_trip_ms
+        if min_ahead_ms <= 0 <= max_ahead_ms:  # the clocks may agree
+            known.clock_ahead_s = 0
+        else:
+            previous_ms = (known.clock_ahead_s or 0) * 1_000
+            ahead_ms = min(max(previous_ms, min_ahead_ms), max_ahead_ms)
+            known.clock_ahead_s = round(ahead_ms / 1_000)
         if not speaks_overlay(channel):  # others send every change in a `LinkState`
             known.quarantined = pong.quarantined
 

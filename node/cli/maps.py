@@ -43,7 +43,9 @@ def memory_map(
     dimensions = 3 if is_solid else 2
     conditions = query_filters(node, agent, filters)
     with Console(stderr=True).status("computing the map"):
-        answer = _ready(node, dimensions=dimensions, agent_id=agent, q=text or None, **conditions)
+        answer = _wait_for_map(
+            node, dimensions=dimensions, agent_id=agent, q=text or None, **conditions
+        )
     if as_json:
         print_json(answer)
         return
@@ -57,8 +59,8 @@ def memory_map(
     )
 
 
-def _ready(node: Node, **wanted: Any) -> Any:
-    while (answer := node.call(Api.map_memories, **wanted))["status"] != "ready":
+def _wait_for_map(node: Node, **arguments: Any) -> Any:
+    while (answer := node.call(Api.map_memories, **arguments))["status"] != "ready":
         time.sleep(PAUSE_S)
     return answer
 

@@ -106,9 +106,9 @@ class ShadowIndex:
             vectors: list[NDArray[np.float32]] = []
             for at in range(0, len(part), READ_ROWS):
                 with lock:
-                    some, theirs = read(part[at : at + READ_ROWS])
-                live += some
-                vectors.append(theirs)
+                    live_labels, live_vectors = read(part[at : at + READ_ROWS])
+                live += live_labels
+                vectors.append(live_vectors)
             self.index.add(live, np.concatenate(vectors), spare_threads(self._threads))
             built = np.asarray(live, np.int64)
             rows = built & ROW_MASK

@@ -1,7 +1,8 @@
 """Measures searches of the hot graph on its own vectors: their recall, and their time.
 
-A probe lies on the way from one resident to another. The truth is a comparison of all int8 codes.
-For worker threads; the lock is held for one search at a time, and no vector is kept beyond that.
+Each test query, or probe, is a weighted sum of two stored vectors. Its true neighbours are found by
+comparing it with all int8 codes. A trial runs in a worker thread. It holds the graph's lock for one
+search at a time, and keeps no vector beyond that.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ WANTED: Final = 10
 COMPARED_ROWS: Final = 4_096
 """Codes compared per lock acquisition."""
 TIE: Final = 1e-4
+"""Cosines that differ by less than this count as equal."""
 MIXTURE: Final = np.array([1, 0.4], np.float32)
 """The weights of the two residents in a probe, at which it is about as hard as a new text. A
 stored vector is too easy, and the point halfway between two takes a graph three times as long."""
@@ -51,48 +53,53 @@ class Trial:
             count = 0
         self._probes = np.random.default_rng(state.settings.seed).choice(labels, (count, 2))
         rows = labels & ROW_MASK
-        self._least = [self._tenth(rows, each) - TIE for each in self._probes]
+        self._min_cosines = [self._tenth_best_cosine(rows, each) - TIE for each in self._probes]
 
     def measure(self, *searches: Search) -> list[Measured]:
         """Run the searches in turns, so that a change in the machine's load affects them alike."""
-        done: list[list[Measured]] = [[] for _ in searches]
-        for labels, least in zip(self._probes, self._least, strict=True):
-            for search, results in zip(searches, done, strict=True):
+        results_by_search: list[list[Measured]] = [[] for _ in searches]
+        for labels, min_cosine in zip(self._probes, self._min_cosines, strict=True):
+            for search, results in zip(searches, results_by_search, strict=True):
                 self._check()
                 pause()
                 with self._state.lock:
                     if self._state.rows.are_live(labels).all():
-                        results.append(self._run(search, self._vector(labels), least))
-        return [
-            Measured(fmean(x.recall for x in each), median(x.seconds for x in each))
-            if each
-            else Measured(0.0, 0.0)
-            for each in done
-        ]
+                        probe = self._probe_vector(labels)
+                        results.append(self._run(search, probe, min_cosine))
+        return [_summary(results) for results in results_by_search]
 
-    def _run(self, search: Search, probe: NDArray[np.float32], least: float) -> Measured:
-        """Needs the lock."""
+    def _run(self, search: Search, probe: NDArray[np.float32], min_cosine: float) -> Measured:
+        """Time one search, and count its hits that reach `min_cosine`. Needs the lock."""
         begun = time.thread_time()
         found = search(probe)
         seconds = time.thread_time() - begun
         cosines = self._state.rows.cosines(probe, found & ROW_MASK)
-        return Measured(int(np.count_nonzero(cosines >= least)) / WANTED, seconds)
+        return Measured(int(np.count_nonzero(cosines >= min_cosine)) / WANTED, seconds)
 
-    def _vector(self, labels: Labels) -> NDArray[np.float32]:
-        """Needs the lock."""
+    def _probe_vector(self, labels: Labels) -> NDArray[np.float32]:
+        """The weighted sum of two residents' vectors, at unit length. Needs the lock."""
         codes = self._state.rows.codes
         rows = labels & ROW_MASK
         mixed: NDArray[np.float32] = (MIXTURE * codes.scales[rows]) @ codes.codes[rows]
         return mixed / np.float32(max(float(np.linalg.norm(mixed)), TIE))
 
-    def _tenth(self, rows: NDArray[np.int64], labels: Labels) -> float:
+    def _tenth_best_cosine(self, rows: NDArray[np.int64], labels: Labels) -> float:
         self._check()
         pause()
         cosines = []
         with self._state.lock:
-            probe = self._vector(labels)
+            probe = self._probe_vector(labels)
         for start in range(0, len(rows), COMPARED_ROWS):
             with self._state.lock:
                 part = rows[start : start + COMPARED_ROWS]
                 cosines.append(self._state.rows.cosines(probe, part))
         return float(np.partition(np.concatenate(cosines), -WANTED)[-WANTED])
+
+
+def _summary(results: list[Measured]) -> Measured:
+    """The mean recall and the median time; both are zero without results."""
+    if not results:
+        return Measured(0.0, 0.0)
+    recall = fmean(each.recall for each in results)
+    seconds = median(each.seconds for each in results)
+    return Measured(recall, seconds)

@@ -36,17 +36,17 @@ async def compare(context: IndexContext) -> Found:
     after = b""
     try:
         while ids := await db.read_committed(cold_rows.ids_after, after, PAGE_ROWS):
-            read, entries = await db.read_committed(
+            read_count, entries = await db.read_committed(
                 cold_rows.entries, ids, cold.index.model, PAGE_CHARACTERS
             )
             if not await cold.catch_up():
                 return {}
             await trio.to_thread.run_sync(_compare_page, cold.index, entries, found)
             stored.append(keys_of_ids(each.id for each in entries))
-            after = ids[read - 1]
+            after = ids[read_count - 1]
         if not await cold.catch_up():
             return {}
-        surplus = await trio.to_thread.run_sync(_others, cold.index, np.concatenate(stored))
+        surplus = await trio.to_thread.run_sync(_ids_except, cold.index, np.concatenate(stored))
     except Damaged as error:
         cold.report_damage(error)
         return {}
@@ -58,19 +58,19 @@ def _compare_page(index: ColdIndex, entries: Sequence[Entry], found: Found) -> N
     """Index the entries once more, and compare the result with the rows of the segments."""
     if not entries:
         return
-    wanted = segment_of(entries, index.dimension, TextTotals())
-    is_missing = np.ones(wanted.size, np.bool_)
+    expected = segment_of(entries, index.dimension, TextTotals())
+    is_missing = np.ones(expected.size, np.bool_)
     for segment in index.readable():
-        places, rows = segment.find(wanted.keys)
+        places, rows = segment.find(expected.keys)
         is_missing[places] = False
         if len(rows):
-            differs = (_facts(wanted, places) != _facts(segment, rows)).any(axis=1)
-            differs |= (wanted.codes[places] != segment.codes[rows]).any(axis=1)
-            found[OUTDATED].update(wanted.memory_ids(places[differs]))
-    found[MISSING].update(wanted.memory_ids(np.flatnonzero(is_missing)))
+            differs = (_fingerprints(expected, places) != _fingerprints(segment, rows)).any(axis=1)
+            differs |= (expected.codes[places] != segment.codes[rows]).any(axis=1)
+            found[OUTDATED].update(expected.memory_ids(places[differs]))
+    found[MISSING].update(expected.memory_ids(np.flatnonzero(is_missing)))
 
 
-def _facts(segment: Segment, rows: NDArray[np.intp]) -> NDArray[np.int64]:
+def _fingerprints(segment: Segment, rows: NDArray[np.intp]) -> NDArray[np.int64]:
     """For each row its access class, its columns, and a sum of its words and labels."""
     at, lengths = segment.forward(rows)
     terms = segment.terms[segment.offsets.searchsorted(segment.places[at], side="right") - 1]
@@ -80,7 +80,7 @@ def _facts(segment: Segment, rows: NDArray[np.intp]) -> NDArray[np.int64]:
     return np.column_stack((owners, *columns, sums))
 
 
-def _others(index: ColdIndex, keys: NDArray[np.int64]) -> list[MemoryId]:
+def _ids_except(index: ColdIndex, keys: NDArray[np.int64]) -> list[MemoryId]:
     """The memories in the index that have none of these keys."""
     return [
         memory_id

@@ -11,7 +11,7 @@ from node.knowledge.sourced_facts import speaker_of
 from storage.model import Memory
 
 MAX_CHARACTERS: Final = 4_000
-"""Of the texts in one request."""
+"""The maximum total length of the texts in one request."""
 
 
 class Passage(NamedTuple):
@@ -24,8 +24,11 @@ class Passage(NamedTuple):
 
     @property
     def line(self) -> str:
+        """The passage as the model reads it, such as "2026-03-01 user: I like tea"."""
+        date = f"{self.memory.created_at:%Y-%m-%d}"
         speaker = speaker_of(self.memory) or self.memory.who
-        return f"{self.memory.created_at:%Y-%m-%d}{f' {speaker}' if speaker else ''}: {self.text}"
+        label = f"{date} {speaker}" if speaker else date
+        return f"{label}: {self.text}"
 
 
 def passage_of(memory: Memory, start: int = 0, size: int = MAX_CHARACTERS) -> Passage:

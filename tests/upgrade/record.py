@@ -6,7 +6,8 @@ every kind of data; from 0.3 on, a third one joins by ticket. The results go to 
 - `workspaces.tar.xz`: the workspaces with their databases as SQL, the release's example
   configuration, and what it wrote on request: an export, evidence and a backup; from 0.4 on,
   also the keyring and an encrypted backup.
-- `answers.json`: requests with the release's answers, and the ids of what was stored.
+- `answers.json`: requests with the release's answers, and the ids of what was stored; from 0.6 on,
+  also what each member held and had delivered.
 - `surface.txt`: see `surface.py`.
 
 Record each new release once and commit the folder. The archive knows no address but a former
@@ -46,11 +47,17 @@ from tests.upgrade.replay import (
     PROMPTS,
     RELEASES,
     REMOVED_TOWN,
+    REPORTS,
     SECOND,
     SHOP,
+    SIXTH,
     SPOOLED,
+    TEAM,
+    TEAM_NOTES,
     TRAVELLER,
+    TWICE_STORED,
     Caller,
+    deliveries_of,
     exchanges,
     since,
 )
@@ -371,6 +378,45 @@ def store_changed_sessions(a: Released) -> None:
     a.post("/api/sessions/forget", session="forgotten whole", **TRAVELLER)
 
 
+def store_sixth_kinds(a: Released, b: Released, c: Released) -> None:
+    """Store a team's edits, rules and corrections, a graph, and turns with superseded copies."""
+
+    def wait_for_all(memory: str, text: str) -> None:
+        def has_text(node: Released) -> bool:
+            asked = {"agent_id": TEAM[node.workspace.name]}
+            return text in node.http.get(f"/api/memory/{memory}", params=asked).text
+
+        until(lambda: all(map(has_text, (a, b, c))))
+
+    draft = "A dinner recipe: steam the leeks"
+    edited = b.remember("bob", draft)
+    wait_for_all(edited, draft)
+    b.post("/api/memory/modify", agent_id="bob", id=edited, content=TEAM_NOTES["edited"])
+    wait_for_all(edited, TEAM_NOTES["edited"])
+    rule = c.remember("cleo", TEAM_NOTES["rule"], type="constraint", pinned=True)
+    wait_for_all(rule, TEAM_NOTES["rule"])
+    outdated = b.remember("bob", TEAM_NOTES["outdated"])
+    wait_for_all(outdated, TEAM_NOTES["outdated"])
+    current = c.remember("cleo", TEAM_NOTES["current"], replaces=[outdated])
+    wait_for_all(current, TEAM_NOTES["current"])
+
+    c.post("/api/agents", name="reporter")
+    reports = [{"content": f"Oven {n % 7} finished batch {n} on time"} for n in range(REPORTS)]
+    c.post("/api/memory/remember/batch", agent_id="reporter", memories=reports)
+    until(lambda: "was accurate" in c.get("/api/status")["hot"]["index_reason"])
+
+    first, second = TWICE_STORED
+    for remark in ("Please hurry.", "There is no hurry."):
+        messages = [*exchanges(first), {"role": "user", "content": remark}, *exchanges(second)]
+        a.post("/api/sessions/append", session="stored twice", messages=messages, **TRAVELLER)
+
+
+def record_member(node: Released) -> dict[str, Any]:
+    """What the node's agent of the team reads, and what has been delivered to that agent."""
+    agent = TEAM[node.workspace.name]
+    return {"texts": node.texts_by_id(agent), "deliveries": deliveries_of(node.workspace, agent)}
+
+
 def submit_prompt(a: Released, session: str, prompt: str, repository: str | None = None) -> None:
     """Run the release's hook for a prompt; from 0.4 on, in a clone of `repository`."""
     event = {"hook_event_name": "UserPromptSubmit", "session_id": session, "prompt": prompt}
@@ -548,6 +594,8 @@ def record(commit: str, venv: Path, root: Path) -> None:
             ids |= store_third_kinds(*nodes)
         if commit in since(FIFTH):
             store_changed_sessions(a)  # before the encrypted backup
+        if commit in since(SIXTH):
+            store_sixth_kinds(*nodes)
         if has_keyring:
             ids |= store_fourth_kinds(a, b)
         a.post("/api/memory/recall", agent_id="ann", query="trout")
@@ -566,6 +614,10 @@ def record(commit: str, venv: Path, root: Path) -> None:
             if not any(node.sql(f"SELECT FROM {table} LIMIT 1") for node in (a, b)):
                 print(f"empty: {table}")
 
+        members = {}
+        if commit in since(SIXTH):
+            members = {node.workspace.name: record_member(node) for node in nodes}
+
         # The archive is taken before the requests that write.
         for node in reversed(nodes):
             node.stop()
@@ -582,7 +634,7 @@ def record(commit: str, venv: Path, root: Path) -> None:
 
         a.configure(network={"port": a.port})
         a.start()
-        answers = {"ids": ids} | record_answers(a, ids, commit)
+        answers = {"ids": ids, "members": members} | record_answers(a, ids, commit)
         text = json.dumps(answers, ensure_ascii=False, indent=1).replace(str(root), "/srv/mnemesh")
         (target / "answers.json").write_text(text + "\n")
         facts = a.surface(with_mcp=not is_first)

@@ -10,6 +10,7 @@ from typing import Any
 
 import httpx
 
+from mnemesh import BlockingClient
 from tests.upgrade import surface
 
 RELEASES = Path(__file__).with_name("releases")
@@ -18,7 +19,8 @@ SECOND = "23549ae6"
 THIRD = "d86247df"
 FOURTH = "ad64d274"
 FIFTH = "50ebb5d7"
-COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH)
+SIXTH = "3cc63505"
+COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH)
 SPOOLED = "The deploy key is in the blue folder"
 """A prompt that waits in the spool, from 0.3 on."""
 SHOP, BANK = "example.com/acme/shop", "example.com/acme/bank"
@@ -34,6 +36,19 @@ CHANGED_SESSIONS = {
 """The towns whose exchanges are left in the traveller's sessions, from 0.5 on."""
 REMOVED_TOWN = "Quimper"
 """Each of those sessions also had an exchange about this town."""
+TEAM = {"a": "ann", "b": "bob", "c": "cleo"}
+"""An agent of the project on each node."""
+TEAM_NOTES = {
+    "edited": "A dinner recipe: steam the leeks for eight minutes",
+    "rule": "Never cook dinner with peanuts",
+    "outdated": "For dinner, boil the beans for one hour",
+    "current": "For dinner, boil the beans for two hours",
+}
+"""What all three nodes hold, from 0.6 on. The last note corrects the one before it."""
+REPORTS = 400
+"""Routine reports on the node `c`, from 0.6 on. Its snapshot has their graph."""
+TWICE_STORED = ("Basel", "Bern")
+"""The towns of the session `stored twice`, which has a superseded copy of the second exchange."""
 
 VOLATILE = frozenset({"access_count", "last_accessed", "last_accessed_at", "overdue"})
 """Fields that change by reading or with time."""
@@ -64,6 +79,12 @@ def exchanges(*towns: str) -> list[dict[str, str]]:
     return messages
 
 
+def deliveries_of(workspace: Path, agent: str, after: int = 0) -> list[list[Any]]:
+    """The position and the text of each delivery that a running node keeps for an agent."""
+    with BlockingClient(workspace, agent=agent) as client:
+        return [[each.seq, each.memory.content] for each in client.watch(after=after, idle_s=2)]
+
+
 class Caller:
     """HTTP calls that work with every release."""
 
@@ -81,6 +102,11 @@ class Caller:
 
     def post(self, route: str, **body: Any) -> Any:
         return self.call("POST", route, json=body)
+
+    def texts_by_id(self, agent: str) -> dict[str, str]:
+        """The current memories that an agent reads."""
+        listed = self.get("/api/memories", agent_id=agent, limit=200)["memories"]
+        return {each["id"]: each["content"] for each in listed}
 
     def rpc(self, route: str, method: str, params: Mapping[str, Any]) -> Any:
         message = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}

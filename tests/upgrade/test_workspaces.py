@@ -35,10 +35,14 @@ from tests.upgrade.replay import (
     REMOVED_TOWN,
     SECOND,
     SHOP,
+    SIXTH,
     SPOOLED,
+    TEAM,
+    TEAM_NOTES,
     THIRD,
     TRAVELLER,
     Caller,
+    deliveries_of,
     differences,
     exchanges,
     since,
@@ -330,6 +334,26 @@ def test_sessions_continue_without_their_edited_and_forgotten_turns(upgraded: Up
         assert [each["content"] for each in turns] == [each["content"] for each in expected]
     found = http.post("/api/memory/recall", query=REMOVED_TOWN, **TRAVELLER)["results"]
     assert [each for each in found if REMOVED_TOWN in each["content"]] == []
+
+
+@pytest.mark.parametrize("commit", since(SIXTH))
+@pytest.mark.parametrize("name", TEAM)
+def test_a_member_keeps_its_copies_corrections_and_deliveries(
+    commit: str, name: str, tmp_path: Path
+) -> None:
+    """The member runs alone, so no peer can make up for what the upgrade has lost."""
+    recorded = recorded_answers(commit)["members"][name]
+    agent = TEAM[name]
+    with programs(name) as (node,):
+        install(unpack(commit, tmp_path) / name, node, name=name)
+        node.start()
+        assert caller(node).texts_by_id(agent) == recorded["texts"]
+        assert {TEAM_NOTES["edited"], TEAM_NOTES["rule"]} <= {*recorded["texts"].values()}
+        found = hits(node, agent, "how long do I boil the beans?")
+        assert [each for each in found if "beans" in each] == [TEAM_NOTES["current"]]
+        (position, _), *later = recorded["deliveries"]
+        assert later
+        assert deliveries_of(node.workspace, agent, after=position) == later
 
 
 @contextmanager

@@ -149,6 +149,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
         served += f", because {hot['index_reason']}"
     if hot.get("measured_recall") is not None:
         served += f"; the {hot['index']} finds {hot['measured_recall']:.0%} of the ten nearest"
+        served += " to hard queries"
     if hot.get("graph_searches"):
         served += f"; searches through the graph: {hot['graph_searches']:,}"
     snapshot = "none since startup"

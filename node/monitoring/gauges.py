@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from typing import Final
 
@@ -31,6 +32,8 @@ async def measure(services: Services) -> None:
     metrics.hot.exempt.set(stats.exempt)  # entries that are never evicted
     metrics.hot.dead_slots.set(stats.dead)
     metrics.hot.ceiling.set(stats.ceiling)  # maximum entries
+    recall = residency.graph.serving().recall
+    metrics.hot.graph_recall.set(math.nan if recall is None else recall)
     _advance_to(metrics.hot.searches_total, stats.searches_total)
     _advance_to(metrics.hot.rebuilds_total, stats.rebuilds_total)
     _advance_to(metrics.eviction.reloaded_total, residency.reloaded_total)  # back into the index

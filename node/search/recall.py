@@ -95,7 +95,6 @@ async def recall(
         result = await _recall_by_vector(context, prepared, started)
     else:
         result = await _recall_by_all_signals(context, query, prepared, started, with_reranker)
-        residency.graph.note_recall_seconds(time.perf_counter() - started)
     if cold := [hit.memory for hit in result.hits if hit.tier == "cold"]:
         # A chat's turns stay cold: loading them costs more than the next prompts would save.
         residency.want(each.id for each in cold if not (query.is_for_chat and _is_turn(each)))

@@ -61,6 +61,9 @@ class HotMetrics:
     snapshots_total: Annotated[Counter, "Snapshots", "result"]
     starts_total: Annotated[Counter, "Starts, by the source of the graph", "source"]
     degraded: Annotated[Gauge, "1 while the graph is being filled after a rejected snapshot"]
+    graph_recall: Annotated[
+        Gauge, "Recall at 10 of the hot graph in its last self-test, NaN before one"
+    ]
     measured_recall: Annotated[
         Gauge, "Recall at 10 of the cold index in self-tests, NaN before one"
     ]

@@ -76,7 +76,7 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
     )
     parser.add_argument(
         "--part",
-        help="gossip, ask: run only this part; quality: bundled, minilm or signals;"
+        help="gossip, ask: run only this part; quality: bundled, minilm, signals or graph;"
         " chat: any of pgvector, history, session, tokens, http, returning, reader, minilm and"
         " release, with commas between them;"
         " peers: ambitions, for only the recalls next to pgvector;"

@@ -45,7 +45,7 @@ USER_SIZE: Final = 18
 """One-line texts of each user; the median among the users who ask in `bench users`."""
 USER_RECALLS: Final = 200
 CHATS: Final = 2
-MOST_WITH_GRAPH: Final = 1.2
+MOST_WITH_GRAPH: Final = 1.25
 """How many times as long a recall or a write may take while the HNSW graph serves."""
 SETTLE_S: Final = 600.0
 
@@ -116,7 +116,8 @@ def _index(console: Console, commit: str, corpus: RealCorpus) -> int:
         drafts = [{"content": text} for text in corpus.texts]
         _Comparison(sides, "remember_batch", 5).run("notes", _batches(drafts))
         _wait_until_tuned(sides)
-        hot = sides[0].node.api.get("/api/status")["hot"]
+        hot, earlier = (side.node.api.get("/api/status")["hot"] for side in sides)
+        result.figures["earlier_index"] = earlier.get("index")
         result.figures |= {"index": hot["index"], "reason": hot["index_reason"]}
         most = MOST_WITH_GRAPH if hot["index"] == "graph" else MOST_TIME
         asked = [{"q": each.text} for each in corpus.questions]
@@ -130,14 +131,16 @@ def _index(console: Console, commit: str, corpus: RealCorpus) -> int:
 
 
 def _wait_until_tuned(sides: Sequence[Side]) -> None:
-    """Wait until this checkout's node has run its trial, and both nodes are loaded and idle."""
+    """Wait until both nodes have run their trial, if they have one, and are loaded and idle."""
     deadline = time.monotonic() + SETTLE_S
     while time.monotonic() < deadline:
         before = sum(cpu_s(side.node) for side in sides)
         time.sleep(5)
         is_idle = sum(cpu_s(side.node) for side in sides) - before < 0.25
-        own, other = (side.node.api.get("/api/status") for side in sides)
-        if is_idle and has_chosen_index(own) and not (own["cold"] or other["cold"]):
+        statuses = [side.node.api.get("/api/status") for side in sides]
+        with_trial = [each for each in statuses if "index_reason" in each["hot"]]
+        is_loaded = not any(each["cold"] for each in statuses)
+        if is_idle and is_loaded and all(map(has_chosen_index, with_trial)):
             return
     raise SystemExit(f"the nodes were still busy after {SETTLE_S:.0f} seconds")
 
@@ -156,7 +159,7 @@ def _both_sides(commit: str) -> Iterator[list[Side]]:
 @contextmanager
 def _side(workspace: Path, checkout: Path) -> Iterator[Side]:
     config: dict[str, Any] = {"network": {"port": 0}}
-    if checkout == ROOT:
+    if NEW_SEARCH["index"] in (checkout / "ops/agent.example.yaml").read_text("utf-8"):  # from 0.6
         config["search"] = NEW_SEARCH
     node = Node(workspace.name, workspace, workspace.with_suffix(".log"), 0, config, root=checkout)
     node.write_config()

@@ -21,7 +21,7 @@ from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
 from node.process.workspace import Workspace
 from node.search.ranking.signals import SIGNALS
-from ops.bench import context_quality, conversation_quality, quality_tasks
+from ops.bench import context_quality, conversation_quality, graph_quality, quality_tasks
 from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.quality_tasks import TOP, Corpus, Task
@@ -48,7 +48,7 @@ TARGETS: Final = {
     MINILM: {"prefs": 0.86, "cues": 0.37, "beam": 0.70, "updates": 0.94, "hotpot": 0.89},
 }
 """With the bundled model, other tasks must reach BM25. MiniLM runs only on the tasks named here."""
-PARTS: Final = (BUNDLED, MINILM, "signals")
+PARTS: Final = (BUNDLED, MINILM, "signals", "graph")
 UNRELATED: Final = Path(__file__).with_name("unrelated_prompts.txt")
 PERSONAL: Final = ("prefs", "cues")
 """The tasks whose memories are about one person's life, and so unrelated to those prompts."""
@@ -74,6 +74,13 @@ def run(
     if not tasks:
         console.print("name a folder with *.json.gz files; docs/performance.md has their format")
         return 2
+    abstracts = {
+        task.name: [turn.text for turn in task.corpora[0].turns]
+        for task in tasks
+        if task.name == "cranfield"
+    }
+    if part == "graph":
+        return graph_quality.run(console, abstracts)
     if talks := next((each for each in tasks if each.corpora[0].turns[0].speaker), None):
         tasks += [quality_tasks.mixed(talks), quality_tasks.identifiers(talks)]
     left_out = {*without} if part == "signals" else {*without, "signals"}
@@ -87,6 +94,8 @@ def run(
             embedding = {"provider": "onnx", "model": str(folder)}
             left_out = {"signals", "cold", "contexts"}
             code |= _run_model(MINILM, embedding, named, chats, left_out, console)
+    if part is None:
+        code |= graph_quality.run(console, abstracts)
     return code
 
 

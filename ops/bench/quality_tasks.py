@@ -10,6 +10,7 @@ import gzip
 import importlib
 import math
 import random
+import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -112,7 +113,11 @@ def load(folder: Path) -> list[Task]:
     """A task for each file, judged as MEASURES says, else by R@10 with sessions or by nDCG@10."""
     tasks = []
     for file in sorted(folder.glob("*.json.gz")):
-        corpora = read_corpora(file)
+        try:
+            corpora = read_corpora(file)
+        except msgspec.ValidationError as error:
+            print(f"{file.name} is left out, as it is no list of corpora: {error}", file=sys.stderr)
+            continue
         has_sessions = corpora[0].turns[0].session is not None
         name = file.name.removesuffix(".json.gz")
         usual = recall_at_10 if has_sessions else ndcg_at_10

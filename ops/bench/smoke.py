@@ -27,7 +27,7 @@ DATA: Final = "DATA"
 """Stands for a folder with a generated data set."""
 SMALLEST: Final = {
     "chat": ["--size 200 --without minilm"],
-    "quality": [f"{DATA} --part bundled"],
+    "quality": [f"{DATA} --part bundled", f"{DATA} --part graph"],
     "peers": ["--size 300"],
     "against": [f"{DATA} --size 600", "--part laptop --size 100", "--part index --size 200"],
     "million": ["--size 1000"],

@@ -20,6 +20,7 @@ import math
 import mmap
 from array import array
 from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from typing import Any, Final
 
 import numpy as np
@@ -27,9 +28,9 @@ from numpy.typing import NDArray
 
 from storage import row_table
 from storage.hot.settings import MAX_CEILING
+from storage.hot.sign_bits import SignBits
 from storage.kernels import vectors
 from storage.kernels.tables import Table
-from storage.vectors import signs
 from storage.vectors.codes import quantised
 
 ROW_BITS: Final = (MAX_CEILING - 1).bit_length()  # ceiling: the limit on residents
@@ -37,12 +38,6 @@ ROW_MASK: Final = (1 << ROW_BITS) - 1
 FREE: Final = 0
 """Label of a free row; serial numbers start at 1."""
 
-BLOCK_BYTES: Final = 480 << 10
-"""Size of a temporary array; a larger one needs a new mmap (MAPPED_BYTES in `run.py`)."""
-CENTRE_GROWTH: Final = 3
-LAST_CENTRE: Final = 50_000
-"""The medians of the sign bits are estimated again whenever the rows have tripled, up to this
-many: the first memories may all be about one subject."""
 ROUNDING: Final = 1e-6
 """Error of float32 in a cosine and in a component."""
 
@@ -79,6 +74,10 @@ class Rows:
 
     def __init__(self, dim: int, capacity: int) -> None:
         self.codes = Int8Codes(dim, capacity)
+        self.signs: SignBits | None = None
+        """Without sign bits, a search compares all codes."""
+        self._maintained_signs: list[SignBits] = []
+        """`signs`, and those that a renewal is computing. Each write reaches all of them."""
         self._table: Table | None = None
         self._pages = {name: LazyPages(capacity * x.itemsize) for name, x in COLUMNS.items()}
         self._use_pages()
@@ -93,7 +92,8 @@ class Rows:
     @property
     def nbytes(self) -> int:
         """Allocated bytes."""
-        return self.codes.nbytes + sum(each.nbytes for each in self.columns.values())
+        arrays = [*self.columns.values(), *(each.bits for each in self._maintained_signs)]
+        return self.codes.nbytes + sum(each.nbytes for each in arrays)
 
     def next_free(self, count: int) -> list[int]:
         """The rows that the next `put` of `count` vectors fills; grows the table for them."""
@@ -112,6 +112,8 @@ class Rows:
         added = np.asarray(labels, np.int64)
         rows = added & ROW_MASK
         self.codes.put(rows, units)
+        for signs in self._maintained_signs:
+            signs.encode(rows)
         self.labels[rows] = added
 
     def describe(self, rows: NDArray[np.int64], described: row_table.Described) -> None:
@@ -123,11 +125,10 @@ class Rows:
     def table(self) -> Table:
         """The rows as a search reads them."""
         if self._table is None:
-            codes = self.codes
-            coded: dict[str, NDArray[Any] | None] = {"codes": codes.codes, "scales": codes.scales}
-            self._table = Table(
-                {**self.columns, **coded, "signs": codes.signs, "centre": codes.centre}
-            )
+            arrays = {**self.columns, "codes": self.codes.codes, "scales": self.codes.scales}
+            if self.signs is not None:
+                arrays |= {"signs": self.signs.bits, "centre": self.signs.centre}
+            self._table = Table(arrays)
         return self._table
 
     def cosines(self, unit: NDArray[np.float32], rows: NDArray[np.integer]) -> NDArray[np.float32]:
@@ -144,6 +145,8 @@ class Rows:
     def clear(self, row: int) -> None:
         """Free a row and zero all of it."""
         self.codes.clear(row)
+        for signs in self._maintained_signs:
+            signs.clear(row)
         for column in self.columns.values():
             column[row] = 0
         self._free.append(row)
@@ -164,19 +167,31 @@ class Rows:
         found: NDArray[np.int64] = self.labels.take(rows, mode="clip")
         return found
 
-    def prepare_scan(self) -> None:
-        """Compute the sign bits, unless they are current. A search without them reads all codes."""
-        codes = self.codes
-        if codes.signs is None or CENTRE_GROWTH * codes.centred <= min(
-            self.used - len(self._free), LAST_CENTRE
-        ):
-            codes.add_signs(self.live_labels() & ROW_MASK)
+    def renew_signs(self, centred: NDArray[np.int64], lock: AbstractContextManager[None]) -> None:
+        """Replace the sign bits by new ones around the centre of the labels `centred`.
+
+        It takes `lock` for a block of rows at a time. The old bits serve until the end.
+        """
+        with lock:
+            centred = centred[self.are_live(centred)]
+            new = SignBits(self.codes.vectors, centred & ROW_MASK, self.capacity)
+            self._maintained_signs.append(new)
+            rows = self.live_labels() & ROW_MASK
+        for block in new.blocks_of(rows):
+            with lock:
+                new.encode(block[self.labels[block] != FREE])
+        with lock:
+            if self.signs is not None:
+                self._maintained_signs.remove(self.signs)
+            self.signs = new
             self._table = None
 
     def grow(self, capacity: int) -> None:
         """Make room for `capacity` rows, within a millisecond."""
         self._use({name: np.empty(0, kind) for name, kind in COLUMNS.items()})
         self.codes.grow(capacity)
+        for signs in self._maintained_signs:
+            signs.grow(capacity)
         for name, kind in COLUMNS.items():
             self._pages[name].grow(capacity * kind.itemsize)
         self._use_pages()
@@ -216,44 +231,27 @@ class Int8Codes:
         self.codes: NDArray[np.int8] = _NO_CODES
         self.scales: NDArray[np.float32] = _NO_SCALES
         self._use_pages()
-        self.signs: NDArray[np.uint64] | None = None
-        """The sign bits of each row, of shape (words, capacity); None before `add_signs`."""
-        self.centre = np.zeros(dim, np.float32)
-        self.centred = 0
-        """The number of rows when `centre` was estimated."""
 
     @property
     def nbytes(self) -> int:
         """Allocated bytes; pages of rows that were never used take no memory."""
-        signs_bytes = 0 if self.signs is None else self.signs.nbytes
-        return self.codes.nbytes + self.scales.nbytes + signs_bytes
+        return self.codes.nbytes + self.scales.nbytes
 
-    def add_signs(self, rows: NDArray[np.int64]) -> None:
-        """Compute the sign bits of all used rows, and keep them current from now on."""
-        self.centred = len(rows)
-        sample = rows[:: -(-len(rows) // signs.CENTRE_ROWS)]
-        self.centre = signs.centre_of(self.codes[sample] * self.scales[sample, np.newaxis])
-        self.signs = np.zeros((signs.words_of(self._dim), len(self.scales)), np.uint64)
-        step = max(1, BLOCK_BYTES // (4 * self._dim))
-        for start in range(0, len(rows), step):
-            part = rows[start : start + step]
-            units = self.codes[part] * self.scales[part, np.newaxis]
-            self.signs[:, part] = signs.encode(units, self.centre)
+    def vectors(self, rows: NDArray[np.int64]) -> NDArray[np.float32]:
+        """The decoded vectors of these rows, of shape (n, dim)."""
+        decoded: NDArray[np.float32] = self.codes[rows] * self.scales[rows, np.newaxis]
+        return decoded
 
     def put(self, rows: NDArray[np.intp], units: NDArray[np.float32]) -> None:
         """Encode vectors of shape (n, dim) into these rows; a zero vector has the scale 0."""
         codes, scales = quantised(units)
         self.codes[rows] = codes
         self.scales[rows] = scales
-        if self.signs is not None:
-            self.signs[:, rows] = signs.encode(units, self.centre)
 
     def clear(self, row: int) -> None:
         """Zero a row."""
         self.codes[row] = 0
         self.scales[row] = 0
-        if self.signs is not None:
-            self.signs[:, row] = 0
 
     def matches(self, row: int, vector: NDArray[np.float32]) -> bool:
         """Whether this row holds the code of this vector of shape (dim,)."""
@@ -268,8 +266,6 @@ class Int8Codes:
         self._code_pages.grow(capacity * self._dim)
         self._scale_pages.grow(capacity * _SCALE.itemsize)
         self._use_pages()
-        if self.signs is not None:
-            self.signs = np.pad(self.signs, ((0, 0), (0, capacity - self.signs.shape[1])))
 
     def release(self, start: int, stop: int) -> None:
         """Return the memory of these zeroed rows to the system."""

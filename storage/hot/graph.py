@@ -67,7 +67,6 @@ class HotGraph:
         tuner = Tuner(self._state, rebuilder)
         self.tune = tuner.tune
         self.serving = tuner.serving
-        self.note_recall_seconds = self._state.chooser.recall_seconds.append
         writer = Writer(self._state)
         self.insert = writer.insert
         self.plan_eviction = writer.plan_eviction
@@ -302,8 +301,6 @@ class HotGraph:
             unlinked.add(labels[personal], units[personal])
             if flat is not None:
                 flat.add(labels[~personal].tolist(), units[~personal])
-        if state.needs_signs(len(used) - len(unlinked)):
-            rows.codes.add_signs(used)
         rows.describe(used, image.described)
         residents = Residents(rows)
         residents.restore(image.residents, image.labels)
@@ -319,6 +316,7 @@ class HotGraph:
             state.has_erased_slots = True
             state.moved = None
             state.chooser.verdict = image.verdict
+            state.renew_urgent_signs()
 
     def _image(self) -> Image:
         state = self._state

@@ -5,8 +5,6 @@ General residents are those without a user. A user's own memories are never link
 
 from __future__ import annotations
 
-from collections import deque
-from statistics import median
 from typing import Final, NamedTuple
 
 from storage.hot.settings import HotSettings
@@ -16,21 +14,9 @@ FEW_RESIDENTS: Final = 300
 """Up to this size, a search through the graph would visit nearly every vector anyway."""
 UNTRIED_RESIDENTS: Final = 10_000
 """The size up to which `prefer_graph` links the vectors before a trial has measured the graph."""
-TRIAL_COMPONENTS: Final = 50_000_000
-"""Residents times dimensions from which the graph may beat the scan, so that `auto` tries it."""
 NARROW_SEARCHES: Final = 1_000
 """The graph is dropped after this many consecutive searches that had no use for it. A larger graph
 takes longer to build again, so it waits for as many searches as it has vectors."""
-SHARE_OF_SCAN: Final = 0.85
-"""With `auto`, the graph must stay below this share of the scan's time, as its writes cost more."""
-SHARE_OF_RECALL: Final = 0.2
-"""With `prefer_graph`, the graph may add this share to the time of a default recall."""
-SLOWDOWN_IN_RECALL: Final = 1.7
-"""A search through the graph takes so many times as long in a recall as in a trial, whose searches
-follow each other and so keep the vectors in the processor's cache."""
-QUICK_RECALL_S: Final = 0.002
-"""The time of a default recall with the bundled model, including its request and its answer."""
-TIMED_RECALLS: Final = 100
 
 
 class Verdict(NamedTuple):
@@ -62,8 +48,6 @@ class IndexChooser:
         self.writes_since_trial = 0
         self.narrow_searches = 0
         """Searches by vector since the last one that the graph could have served."""
-        self.recall_seconds: deque[float] = deque(maxlen=TIMED_RECALLS)
-        """The durations of the latest default recalls. Appending needs no lock."""
 
     def choose(self, settings: HotSettings, size: int, expected: int, *, is_linked: bool) -> Choice:
         """The choice for `size` general residents, which a running load raises to `expected`."""
@@ -74,11 +58,9 @@ class IndexChooser:
             still_holds = size < 2 * verdict.size if verdict.ef else size > verdict.size / 2
             if still_holds:
                 return Choice(verdict.ef > 0, verdict.finding)
-        if settings.index == "prefer_graph" and size <= UNTRIED_RESIDENTS:
+        if size <= UNTRIED_RESIDENTS:
             return Choice(True, "it is preferred, and its trial at this size is still to come")
-        if self._is_worth_a_trial(settings, size):
-            return Choice(False, "a graph of this size must first pass a trial")
-        return Choice(False, "search.index is auto, and the scan is faster at this size")
+        return Choice(False, "a graph of this size must first pass a trial")
 
     def _without_trial(self, settings: HotSettings, size: int, *, is_linked: bool) -> Choice | None:
         """The choice, if no trial could change it."""
@@ -92,6 +74,8 @@ class IndexChooser:
             return Choice(False, "every recent search covered only a small part of the memories")
         if settings.index == "auto" and self._dim < MIN_DIMENSION:
             return Choice(True, "the vectors have too few dimensions for a fast scan")
+        if settings.index == "auto":
+            return Choice(False, "search.index is auto, and the scan is faster")
         return None
 
     def verdict_for(self, settings: HotSettings) -> Verdict | None:
@@ -104,8 +88,6 @@ class IndexChooser:
         fixed = self._without_trial(settings, size, is_linked=is_linked)
         if size <= FEW_RESIDENTS or (fixed and not fixed.wants_graph):
             return False
-        if not (is_linked or self._is_worth_a_trial(settings, size)):
-            return False
         verdict = self.verdict_for(settings)
         if verdict is None or size <= verdict.size / 2:
             return True
@@ -113,17 +95,7 @@ class IndexChooser:
         # A graph that failed has to be built again for its next trial, so that comes later.
         return changed >= (verdict.size / 2 if verdict.ef else verdict.size)
 
-    def _is_worth_a_trial(self, settings: HotSettings, size: int) -> bool:
-        return settings.index == "prefer_graph" or size * self._dim >= TRIAL_COMPONENTS
-
     def is_graph_required(self, settings: HotSettings, size: int) -> bool:
         """Whether the graph serves whatever a trial finds, which then only tunes it."""
         fixed = self._without_trial(settings, size, is_linked=True)
         return fixed is not None and fixed.wants_graph
-
-    def allowed_seconds(self, settings: HotSettings, scan_seconds: float) -> float:
-        """How long a search through the graph may take in a trial, given the time of the scan."""
-        if settings.index == "auto":
-            return SHARE_OF_SCAN * scan_seconds
-        recall_seconds = max(median(self.recall_seconds.copy() or [0.0]), QUICK_RECALL_S)
-        return scan_seconds + SHARE_OF_RECALL * recall_seconds / SLOWDOWN_IN_RECALL

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import partial
 from itertools import compress
 from typing import Final, cast
 
@@ -23,14 +24,13 @@ from storage.kernels.vectors import nearest
 from storage.kernels.words import Packed, Postings
 from storage.model import Resident
 from storage.vectors.linked_index import unit_query
+from storage.vectors.signs import MIN_DIMENSION
 
 MAX_K: Final = 1_000
 SPARE: Final = 4
 """Further neighbours whose vectors are compared, since cosines by int8 codes are rounded."""
 TOO_CLOSE: Final = 0.002
 """Cosines by int8 codes that differ by less may be in the wrong order."""
-FETCH_MARGIN: Final = 1.5
-"""Factor by which the graph is asked for more neighbours than the viewer is expected to need."""
 FETCH_LIMIT: Final = 2_048
 """Above this many neighbours a scan is as fast as the graph."""
 NARROW_SHARE: Final = 0.25
@@ -64,8 +64,8 @@ class Searcher:
     ) -> list[Part]:
         """The residents that a viewer sees: the general ones, and those of its user.
 
-        `words` are those of the general residents. The graph supplies their `wanted` neighbours of
-        `unit` unless the search is narrow. `mean_words` is as for `Packed`.
+        `words` are those of the general residents. The graph helps to find `wanted` neighbours of
+        `unit`, unless the search is narrow. `mean_words` is as for `Packed`.
         """
         state = self._state
         parts = []
@@ -83,7 +83,8 @@ class Searcher:
         seen = mask.of(residents.classes)
         if visible := count_seen(seen, residents.classes.counts):
             passing = matching_rows(table, used, indexed, conditions) if conditions else indexed
-            parts.append(self._general(seen, visible, words, unit, wanted, passing))
+            neighbours = None if unit is None else partial(self._near_by_graph, unit, wanted)
+            parts.append(self._general(seen, visible, words, neighbours, passing))
         if isinstance(mask, UserMask) and len(own := residents.rows_of_user(mask.user_id)):
             seen = mask.personal.of(residents.classes)
             passing = indexed
@@ -111,11 +112,13 @@ class Searcher:
         seen: NDArray[np.int8],
         visible: int,
         words: Sequence[Postings],
-        unit: Vector | None,
-        wanted: int,
+        neighbours: Callable[[int], Rows | None] | None,
         rows_passing: Rows | None = None,
     ) -> Part:
-        """The rows of the classes that are `seen`. Filters may have listed all that can pass."""
+        """The rows of the classes that are `seen`. Filters may have listed all that can pass.
+
+        `neighbours` asks the graph, given the number of rows that the search may return.
+        """
         state = self._state
         residents = state.residents
         eligible = visible
@@ -125,11 +128,12 @@ class Searcher:
             if len(rows_passing) <= max(SELECTIVE_ROWS, NARROW_SHARE * state.rows.used):
                 rows = rows_passing
         if rows is None and not self._includes_users(seen):  # users' rows are not linked or listed
-            if unit is not None:
-                near = self._near_by_graph(unit, wanted, eligible)
+            if neighbours is not None:
+                near = neighbours(eligible)
             if visible < NARROW_SHARE * state.rows.used:
                 classes = compress(residents.classes.by_number, seen)
                 rows = residents.rows_of_agents({each.agent_id for each in classes if each})
+        is_scan_exact = eligible <= state.settings.exact_limit or state.dim < MIN_DIMENSION
         return Part(
             state.rows.table,
             state.rows.used,
@@ -140,7 +144,7 @@ class Searcher:
             chosen=self._mask_of(rows_passing),
             near=near,
             records=residents.by_row,
-            is_exact=eligible <= state.settings.exact_limit,
+            is_exact=near is None and is_scan_exact,
         )
 
     def _mask_of(self, rows: Rows | None) -> NDArray[np.bool_] | None:
@@ -155,15 +159,19 @@ class Searcher:
         return any(each.has_user for each in classes if each)
 
     def _near_by_graph(self, unit: Vector, wanted: int, visible: int) -> Rows | None:
-        """Rows among which the viewer should find `wanted` neighbours; None if the scan serves."""
+        """The graph's rows for a search of `wanted` neighbours; None if the scan serves alone.
+
+        The graph supplies at most `ef` that the viewer sees. The short list has the farther ones.
+        """
         state = self._state
         index = state.index
-        count = math.ceil(FETCH_MARGIN * wanted * index.live / visible)
+        ef = state.ef
+        count = math.ceil(min(wanted, ef) * index.live / visible)
         is_narrow = visible < NARROW_SHARE * index.live and state.settings.index != "graph"
         if is_narrow or count > FETCH_LIMIT:
             return None
         state.chooser.narrow_searches = 0
-        labels = index.nearest(unit, count, state.ef) if state.has_usable_graph else None
+        labels = index.nearest(unit, count, ef) if state.has_usable_graph else None
         if labels is None:
             return None
         state.graph_searches += 1
@@ -213,17 +221,17 @@ class Searcher:
             self._state.on_search(seconds)
 
     def general(
-        self, unit: Vector, count: int, among: NDArray[np.int64] | None = None
+        self, unit: Vector, count: int, from_graph: NDArray[np.int64] | None = None
     ) -> NDArray[np.int64]:
         """The labels of the nearest residents without a user, for measuring the index.
 
-        They are found by the scan, or `among` the labels that a graph has returned.
+        The search is the scan, unless it is given the labels that a graph has returned.
         """
         state = self._state
         seen = np.array([bool(x and not x.has_user) for x in state.residents.classes.by_number])
         visible = max(state.residents.general, 1)
-        listed = None if among is None else (among & ROW_MASK).astype(np.int32)
-        part = self._general(seen.view(np.int8), visible, (), None, count, listed)
+        near = None if from_graph is None else (from_graph & ROW_MASK).astype(np.int32)
+        part = self._general(seen.view(np.int8), visible, (), lambda _: near)
         rows = [row for _, row, _ in nearest(Scope([part], _ALWAYS), unit, count)]
         return state.rows.labels.take(np.array(rows, np.intp))
 
@@ -245,7 +253,7 @@ class Searcher:
             if not visible:
                 return []
             seen = np.ones(len(state.residents.classes.by_number), np.int8)
-            part = self._general(seen, visible, (), unit, k + SPARE)
+            part = self._general(seen, visible, (), partial(self._near_by_graph, unit, k + SPARE))
             scope = Scope([part], _ALWAYS, accept=accept and (lambda _, row: accept(records[row])))
             near = nearest(scope, unit, k + SPARE)
             if len(near) == k + SPARE and near[k - 1][2] - near[-1][2] < TOO_CLOSE:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from itertools import compress
 from typing import Final
 
@@ -27,7 +27,6 @@ from storage.model import Resident
 from storage.row_table import Described
 from storage.vectors.flat_index import FlatIndex
 from storage.vectors.linked_index import LabelIndex
-from storage.vectors.signs import MIN_DIMENSION
 
 START_CAPACITY: Final = 1_024
 """Slots of a new index."""
@@ -36,8 +35,12 @@ EF_RESIDENTS: Final = 1_500
 EF_POWER: Final = 2 / 3
 """Exponent of that scaling. With 1/2, recall@10 in a million was 0.957 to 0.970 across builds."""
 MAX_EF: Final = 1_500
-SCAN_RESIDENTS: Final = 4_000
-"""Residents from which a scan picks a short list by sign bits."""
+SIGNED_RESIDENTS: Final = 400
+"""General residents from which the rows have sign bits. No short list is shorter than this."""
+SIGNED_AT_ONCE: Final = 20_000
+"""An insert renews the sign bits of up to this many rows itself, in about 20 ms."""
+CENTRE_GROWTH: Final = 1.5
+"""The sign bits are renewed when the general residents have grown by this factor."""
 LINKED_AT_ONCE: Final = 500
 """An insert links up to this many residents itself, in about 20 ms. More need a rebuild."""
 MOST_MOVED: Final = 20_000
@@ -115,9 +118,20 @@ class HotState:
         self.on_search: Callable[[float], None] | None = None
         self.on_rebuild: Callable[[float], None] | None = None
 
-    def needs_signs(self, residents: int) -> bool:
-        """Whether a scan of so many residents uses their sign bits."""
-        return residents >= SCAN_RESIDENTS and self.dim >= MIN_DIMENSION
+    @property
+    def has_outgrown_signs(self) -> bool:
+        """Whether the sign bits are missing, or their centre is that of far fewer residents."""
+        signs = self.rows.signs
+        centred_rows = 0 if signs is None else signs.centred_rows
+        return self.index.live >= max(SIGNED_RESIDENTS, CENTRE_GROWTH * centred_rows)
+
+    def renew_urgent_signs(self) -> None:
+        """Renew outgrown sign bits now, unless that takes long and can wait for the `Tuner`."""
+        if not self.has_outgrown_signs:
+            return
+        is_search_slow = self.rows.signs is None and self.index.live > self.settings.exact_limit
+        if is_search_slow or self.rows.used <= SIGNED_AT_ONCE:
+            self.rows.renew_signs(self.general_labels(), nullcontext())
 
     @property
     def choice(self) -> Choice:
@@ -199,8 +213,7 @@ class HotState:
         self.residents.add(residents, labels, units, described, heats, now_ms)
         self._note_moved(each.id for each in residents)
         self.chooser.writes_since_trial += len(linked)
-        if self.needs_signs(self.index.live):  # also beside the graph, for narrow searches
-            self.rows.prepare_scan()
+        self.renew_urgent_signs()
         if self.shadow is not None:
             self.shadow.note_added(linked)
         return labels

@@ -126,7 +126,7 @@ class Part:
     rows: If given, the only rows that are looked at. A personal part must have them.
     mask: If given, a row is visible only where it is set.
     chosen: If given, the rows that can pass the query's filters.
-    near: The nearest rows, if the HNSW graph has already found them.
+    near: The rows that the HNSW graph has found. They join the short list.
     records, ids: For the caller, the record of each row, or else the id of each cold row.
     is_personal: The rows are one user's.
     is_exact: All rows are compared by their codes, without a short list by sign bits.

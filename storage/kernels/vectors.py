@@ -1,11 +1,14 @@
 # cython: cdivision=True, auto_pickle=False
 """Finds the rows nearest to a vector: a short list by sign bits, then cosines by int8 codes.
 
-One bit per component says whether it is above that component's median. The Hamming distance between
+One bit per component says whether it is above the centre of the rows. The Hamming distance between
 two such codes estimates their angle (Charikar, "Similarity estimation techniques from rounding
 algorithms", STOC 2002) well enough to pick a short list. Only the components in which the query is
-far from the median are counted. The others are mostly noise: on real text, leaving them out finds
+far from the centre are counted. The others are mostly noise: on real text, leaving them out finds
 as many neighbours with half the short list. The kernels of faiss and SimSIMD cannot do that.
+
+The neighbours from an HNSW graph join the short list, because the two fail in opposite ways. The
+graph misses outliers, to which it keeps few links. Sign bits cannot tell similar texts apart.
 """
 
 import cython
@@ -102,21 +105,20 @@ class Probe:
         while True:
             best: BestFirst = BestFirst(wanted)
             is_complete: cython.bint = True
+            # The first round takes its hits from the top. Later ones need all rows that they trust.
+            covered: cython.Py_ssize_t = listed if listed == wanted else 2 * listed
             for part_index in range(len(scope.parts)):
                 part = scope.parts[part_index]
-                rows.clear()
-                _keep_passing(scope, part, part.near, part.near_count, rows)
-                if cython.cast(cython.Py_ssize_t, rows.size()) >= listed:
+                if not self.short_list(scope, part, covered, rows):
                     is_complete = False
-                else:
-                    is_complete &= self.short_list(scope, part, listed, rows)
+                    _add_graph_neighbours(scope, part, rows)
                 cosines.resize(rows.size())
                 self.compare(part.table, rows.data(), rows.size(), cosines.data())
                 for at in range(rows.size()):
                     best.keys.push_back(
                         sort_key(cosines[at], scope.first_places[part_index] + rows[at])
                     )
-            # Only the better half of a short list is sure to be the nearest of all rows.
+            # Only the better part of a short list is sure to be the nearest of all rows.
             found.clear()
             trusted: cython.size_t = best.keys.size() if is_complete else 2 * listed
             while best.at < trusted and best.advance():
@@ -230,6 +232,23 @@ def _keep_passing(
         if passes(scope, part, row) and (
             part.table.scales == cython.NULL or part.table.scales[row] > 0
         ):
+            rows.push_back(row)
+
+
+@cython.cfunc
+def _add_graph_neighbours(scope: Scope, part: Part, rows: Rows) -> cython.void:
+    """Add to the output `rows` those that the HNSW graph has found, unless they are there."""
+    if not part.near_count:
+        return
+    is_listed = cython.declare(vector[uint8_t])
+    is_listed.resize(part.size)
+    at: cython.size_t
+    for at in range(rows.size()):
+        is_listed[rows[at]] = True
+    passing = cython.declare(vector[cython.int])
+    _keep_passing(scope, part, part.near, part.near_count, passing)
+    for row in passing:
+        if not is_listed[row]:
             rows.push_back(row)
 
 
@@ -404,6 +423,22 @@ def exact_cosines(matrix, rows: list, unit) -> list:
         total: cython.double = 0
         for at in range(width):
             total += cython.cast(cython.double, values[row * width + at]) * other[at]
+        found.append(min(max(cython.cast(cython.float, total), -1.0), 1.0))
+    return found
+
+
+def cosines_of_lists(vectors: list, unit) -> list:
+    """`exact_cosines` for lists of floats, the only form in which hnswlib returns its vectors."""
+    width: cython.Py_ssize_t = len(unit)
+    other = cython.cast(cython.p_const_float, address(unit, 4, width))
+    found = []
+    components: list
+    at: cython.Py_ssize_t
+    for components in vectors:
+        total: cython.double = 0
+        for at in range(width):
+            component: cython.double = components[at]
+            total += component * other[at]
         found.append(min(max(cython.cast(cython.float, total), -1.0), 1.0))
     return found
 

@@ -11,12 +11,15 @@ from pathlib import Path
 from statistics import fmean
 
 import pytest
+import trio
 import yaml
 
 from mnemesh.client import MemoryDraft, open_client
 from node.agentport import listener
+from node.monitoring import gauges
 from node.search.ranking.signals import SIGNALS
 from node.sessions.values import STATEMENT_BONUSES
+from ops.bench import rare_notes
 from tests.guards.quiet_node import SlowClock, dsn_of, quiet_node
 
 pytestmark = pytest.mark.postgres
@@ -37,6 +40,8 @@ CONTEXT_FLOOR = 0.97
 """The share of the prompts whose context has the text that they need."""
 CONTEXT_TOKENS = 300
 """Much less than what a user's conversations take, so that the context has to choose."""
+RARE_NOTES_FLOOR = 30
+"""The rare notes that a recall finds among routine texts. The scan finds as many."""
 
 NOW = datetime(2025, 6, 30, 12, tzinfo=UTC)
 MEMORIES, QUESTIONS = (
@@ -52,19 +57,26 @@ def slow_clock():
 
 
 @pytest.fixture
-async def client(tmp_path, database_target):
-    """A client of a node that holds `MEMORIES`."""
+async def empty_node(tmp_path, database_target):
+    """The services of a new node, and a client."""
     async with quiet_node(tmp_path / "node", dsn_of(database_target)) as (services, listeners):
         port = services.reloader.current.agent_port.settings()
         await listeners.start(listener.serve, services, port)
         async with open_client(tmp_path / "node", connect_timeout_s=60) as client:
-            for day, notes in MEMORIES["notes"].items():
-                created_ms = int(moment(day, 0).timestamp() * 1000)
-                await client.remember_batch(MemoryDraft(n, created_ms=created_ms) for n in notes)
-            for chat in MEMORIES["chats"]:
-                turns = [message(chat["day"], *each) for each in enumerate(chat["turns"])]
-                await client.append_turns(str(chat["day"]), turns, user_id=chat["user"])
-            yield client
+            yield services, client
+
+
+@pytest.fixture
+async def client(empty_node):
+    """A client of a node that holds `MEMORIES`."""
+    _, client = empty_node
+    for day, notes in MEMORIES["notes"].items():
+        created_ms = int(moment(day, 0).timestamp() * 1000)
+        await client.remember_batch(MemoryDraft(n, created_ms=created_ms) for n in notes)
+    for chat in MEMORIES["chats"]:
+        turns = [message(chat["day"], *each) for each in enumerate(chat["turns"])]
+        await client.append_turns(str(chat["day"]), turns, user_id=chat["user"])
+    return client
 
 
 def moment(day, minute):
@@ -153,6 +165,29 @@ async def test_recall_falls_below_a_floor_without_any_one_signal(client, tmp_pat
         if not await is_below_a_floor(client):
             unnoticed.append(signal)
     assert not unnoticed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("store", rare_notes.stores())
+async def test_the_graph_finds_rare_notes(empty_node, store, monkeypatch, slow_clock):
+    monkeypatch.setattr("storage.hot.tuner.MOST_ADDED_S", 1e6)
+    services, client = empty_node
+    graph = services.index.residency.graph
+    texts = rare_notes.stores()[store]
+    drafts = [MemoryDraft(text, source_id=str(number)) for number, text in enumerate(texts)]
+    for start in range(0, len(drafts), 100):
+        await client.remember_batch(drafts[start : start + 100])
+    await trio.to_thread.run_sync(graph.tune)
+
+    found = 0
+    for question, note in rare_notes.NOTES_BY_QUESTION.items():
+        found += note in [hit.content for hit in (await client.recall(question)).hits]
+    print(f"rare notes, {store}: {found}")
+    assert found >= RARE_NOTES_FLOOR
+    assert graph.stats().graph_searches_total >= len(rare_notes.NOTES_BY_QUESTION)
+    await gauges.measure(services)
+    (metric,) = services.metrics.hot.graph_recall.collect()
+    assert metric.samples[0].value == graph.serving().recall >= 0.95
 
 
 def test_each_answer_is_in_the_store_of_the_user_who_asks():

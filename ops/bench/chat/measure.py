@@ -298,7 +298,7 @@ class Benchmark:
         # Each client would warn that this node is older than the installed version.
         logging.getLogger("mnemesh.client").setLevel(logging.ERROR)
         checkout = export(LAST_RELEASE, self.folder / "release")
-        with self._other_service("R", {"network": {"port": 0}}, checkout) as service:
+        with self._other_service("R", self.service.node.config, checkout) as service:
             await service.store(service.past())
             self.rounds[f"release_{WARM_UP.name}"].append(await service.play(WARM_UP))
             ratio = self.result.figures["ram_mib"] / resident_mib(service.node)

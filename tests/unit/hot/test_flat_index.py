@@ -21,7 +21,7 @@ VECTORS /= np.linalg.norm(VECTORS, axis=1, keepdims=True)
 
 @pytest.fixture(autouse=True)
 def linked_from_20_to_100(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 100)
+    monkeypatch.setattr("storage.hot.state.SIGNED_RESIDENTS", 100)
     monkeypatch.setattr("storage.hot.index_choice.FEW_RESIDENTS", 20)
     monkeypatch.setattr("storage.hot.index_choice.UNTRIED_RESIDENTS", 100)
 

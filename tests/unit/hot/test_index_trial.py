@@ -12,6 +12,8 @@ from storage.hot.access_mask import AccessMask
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.hot.snapshot import SnapshotOwner, SnapshotStamp, read_image, write_image
+from storage.hot.trial import Measured, Trial
+from storage.hot.tuner import MOST_ADDED_S
 from storage.model import MemoryKind, Resident, Visibility
 from tests.support.hits import by_vector
 
@@ -47,14 +49,13 @@ def answered_by(graph, memory_id, agent=ANN):
 def allow(monkeypatch):
     """Sets the time that the graph may take, so that no clock decides."""
 
-    def set_share(share):
-        monkeypatch.setattr(index_choice, "SHARE_OF_SCAN", share)
-        monkeypatch.setattr(index_choice, "SHARE_OF_RECALL", share)
+    def set_seconds(seconds):
+        monkeypatch.setattr(tuner, "MOST_ADDED_S", seconds)
 
     monkeypatch.setattr(tuner, "SAMPLE_ROWS", 350)
     monkeypatch.setattr(tuner, "TRIAL_PROBES", 40)
-    set_share(ALWAYS)
-    return set_share
+    set_seconds(ALWAYS)
+    return set_seconds
 
 
 def test_the_graph_serves_beyond_a_few_hundred_and_is_not_kept_below():
@@ -79,10 +80,8 @@ def test_auto_builds_no_graph_where_the_scan_is_faster():
     assert answered_by(graph, ids[0]) == graph.serving().name == "scan"
 
 
-@pytest.mark.parametrize("index", ["prefer_graph", "auto"])
-def test_the_graph_serves_while_it_passes_and_forgets_what_is_erased(monkeypatch, allow, index):
-    monkeypatch.setattr(index_choice, "TRIAL_COMPONENTS", 1)
-    graph = new_graph(index, exact_limit=100)
+def test_the_graph_serves_while_it_passes_and_forgets_what_is_erased(allow):
+    graph = new_graph(exact_limit=100)
     ids = grow(graph, 400)
     graph.tune()
     assert graph.serving()[:2] == ("graph", pytest.approx(1, abs=0.02))
@@ -111,19 +110,25 @@ def test_the_graph_serves_while_it_passes_and_forgets_what_is_erased(monkeypatch
 def test_an_inaccurate_graph_serves_only_if_it_is_forced(monkeypatch, index, serving):
     monkeypatch.setattr(tuner, "EFS", (20,))
     graph = new_graph(index, m=2, ef_construction=2)
-    grow(graph, 600, subjects=128)
+    grow(graph, 3_000, subjects=128)
     graph.tune()
     assert graph.serving().name == serving
     assert ("did not find 98%" in graph.serving().reason) == (serving == "scan")
 
 
-def test_slow_recalls_leave_the_graph_more_time(allow):
-    allow(0.2)
+@pytest.mark.parametrize("scan_ms", [0.1, 5])
+@pytest.mark.parametrize(("added_ms", "serving"), [(0.9, "graph"), (1.1, "scan")])
+def test_the_graph_stays_while_it_adds_at_most_a_millisecond(
+    monkeypatch, allow, scan_ms, added_ms, serving
+):
+    allow(MOST_ADDED_S)
+    graph_ms = scan_ms + added_ms / tuner.SLOWDOWN_IN_RECALL
+    measured = [Measured(1, graph_ms / 1000), Measured(1, scan_ms / 1000)]
+    monkeypatch.setattr(Trial, "measure", lambda *_: measured)
     graph = new_graph()
-    for seconds in (0.017, 0.017, 2.0):
-        graph.note_recall_seconds(seconds)
-    state = graph._state
-    assert state.chooser.allowed_seconds(state.settings, 0.001) == pytest.approx(0.003)
+    grow(graph, 400)
+    graph.tune()
+    assert graph.serving().name == serving
 
 
 def test_a_graph_that_nothing_searches_is_dropped_until_a_search_needs_it():
@@ -149,18 +154,18 @@ def test_a_full_graph_is_rebuilt_before_its_inserts_become_slow():
     assert graph.stats().capacity == 800
 
 
-@pytest.mark.parametrize(("share", "serving"), [(NEVER, "scan"), (ALWAYS, "graph")])
-def test_a_restart_repeats_no_trial(tmp_path, allow, share, serving):
+@pytest.mark.parametrize(("seconds", "serving"), [(NEVER, "scan"), (ALWAYS, "graph")])
+def test_a_restart_repeats_no_trial(tmp_path, allow, seconds, serving):
     saved = new_graph()
     grow(saved, 400)
-    allow(share)
+    allow(seconds)
     saved.tune()
     owner = SnapshotOwner(bytes(16), "m", 128, 1)
     with saved.locked_image() as image:
         write_image(tmp_path / "file", image, owner, SnapshotStamp("system", 1, 0, 0, 0))
     graph = new_graph()
     graph.restore(read_image(tmp_path / "file", owner)[0])
-    allow(-share)
+    allow(-seconds)
     grow(graph, 10)
     graph.tune()
     assert (graph.serving().name, graph.serving().reason) == (serving, saved.serving().reason)

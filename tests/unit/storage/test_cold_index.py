@@ -128,8 +128,7 @@ def test_a_readers_cached_view_serves_no_other_and_follows_removals(index: ColdI
     assert by_words(index, "unique3") == {}
 
 
-def test_a_large_hot_graph_is_scanned(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 1)
+def test_a_large_hot_graph_is_scanned() -> None:
     graph = HotGraph(DIMENSION, HotSettings(exact_limit=0, m=2, ef_construction=2), lambda: 0)
     vectors = np.array([*map(vector, range(2_000))])
     residents = [*map(resident, range(len(vectors)))]
@@ -141,8 +140,8 @@ def test_a_large_hot_graph_is_scanned(monkeypatch: pytest.MonkeyPatch) -> None:
     for query in map(vector, range(9_000, 9_010)):
         best = np.argsort(-(vectors @ query))[:10]
         assert [hit.resident for hit in graph.search(query, 10)] == [residents[at] for at in best]
-    assert graph._state.rows.codes.signs is not None
-    assert not graph._state.rows.codes.signs[:, 5].any()
+    assert graph._state.rows.signs is not None
+    assert not graph._state.rows.signs.bits[:, 5].any()
 
 
 def test_other_users_change_neither_hits_nor_scores(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from storage.cold.entries import Entry, TextTotals, quantised, segment_of
 from storage.hot.columns import Int8Codes
+from storage.hot.sign_bits import SignBits
 from storage.kernels.tables import Part, Scope, count_seen
 from storage.kernels.vectors import Centred, cosines, mean_of_rows, nearest
 from storage.kernels.words import Forward, Lists, Packed
@@ -37,8 +38,10 @@ def units(rng, count, dimension):
 def coded(vectors, **columns):
     codes, rows = Int8Codes(vectors.shape[1], len(vectors)), np.arange(len(vectors))
     codes.put(rows, vectors)
-    codes.add_signs(rows)
-    arrays = {name: getattr(codes, name) for name in ("codes", "scales", "signs", "centre")}
+    signs = SignBits(codes.vectors, rows, len(rows))
+    signs.encode(rows)
+    arrays = {"codes": codes.codes, "scales": codes.scales}
+    arrays |= {"signs": signs.bits, "centre": signs.centre}
     return table_of(len(vectors), **arrays, **columns)
 
 
@@ -139,17 +142,22 @@ def test_a_short_list_has_the_nearest_however_few_rows_pass(rng, dimension, by):
             assert (len({*rows}), passes[rows].all()) == (min(14, passes.sum()), True)
             best = np.argsort(np.where(passes, -(vectors @ query), 2))[:count]
             found += len({*rows} & {*best.tolist()})
-        assert found >= (0.95 if by == "accept" else 0.97) * 20 * count
+        assert found >= 0.97 * 20 * count
 
 
-def test_neighbours_from_the_graph_serve_only_if_enough_of_them_pass(rng):
-    vectors = units(rng, 100, 16)
-    order = np.argsort(-(vectors @ vectors[0])).astype(np.int32)
-    part = Part(coded(vectors), 100, ALL, 100, near=order[50:])
-    assert {row for _, row, _ in nearest(Scope([part], 0), vectors[0], 5)} < {*order[50:].tolist()}
-    assert nearest(Scope([part], 0), vectors[0], 51)[0][1:] == (0, 1)
-    others = Scope([part], 0, accept=lambda _, row: row in order[:50])
-    assert nearest(others, vectors[0], 5)[0][1:] == (0, 1)
+def test_neighbours_from_the_graph_join_the_short_list_once(rng):
+    def found(**given):
+        part = Part(table, len(vectors), ALL, len(vectors), **given)
+        return [row for _, row, _ in nearest(Scope([part], 0), vectors[0], 5)]
+
+    vectors = units(rng, 2_000, 128)
+    table = coded(vectors)
+    best = found()
+    table.arrays["signs"][:, 0] ^= np.uint64(2**64 - 1)
+    assert 0 not in found()
+    near = np.array(best[:2], np.int32)
+    assert found(near=near) == best
+    assert 0 not in found(near=near, mask=np.arange(len(vectors)) > 0)
 
 
 def postings_of(kind, texts, average):

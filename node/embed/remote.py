@@ -36,7 +36,12 @@ from node.embed.embedder import (
     sample,
     unit_rows,
 )
+from node.embed.run_queue import RunQueue
 
+MAX_REQUESTS: Final = 8
+"""Requests that run at once. Further callers wait, and then share a request."""
+SHARED_CHARACTERS: Final = 32_000
+"""The size of a shared request, so that a query does not wait for a large import."""
 RETRIES: Final = 3
 BACKOFF_S: Final = 0.5
 MAX_WAIT_S: Final = 30.0
@@ -57,7 +62,7 @@ _BYTES_PER_ANSWER = 1 << 16  # response size allowed in addition to the vectors
 
 
 class RemoteEmbedder:
-    """Requests vectors in batches; at most two requests run at once, over all calls.
+    """Requests vectors in batches, which concurrent callers share.
 
     Servers limit the texts and tokens of a request, and neither their limits nor their tokenizers
     are known here. So a refused batch is halved, and a refused text is sampled at half its length.
@@ -79,7 +84,7 @@ class RemoteEmbedder:
         self._url = url
         self._model = model
         self._batch_size = batch_size
-        self._limiter = trio.CapacityLimiter(2)
+        self._queue = RunQueue(self._embed_batch, self._may_share, MAX_REQUESTS)
         self._has_answered = False
         self._takes_dimensions = True
         self.dimension = dimension
@@ -89,7 +94,7 @@ class RemoteEmbedder:
         """See `Embedder`."""
         results: list[Vectors | str] = []
         for batch in batches([sample(text) for text in check_texts(texts)], self._batch_size):
-            results += await self._embed_batch(batch)
+            results += await self._queue.embed(batch)
         vectors = np.zeros((len(results), self.dimension), np.float32)
         reasons: dict[int, str] = {}
         for at, result in enumerate(results):
@@ -100,6 +105,9 @@ class RemoteEmbedder:
         if reasons:
             raise TextsRefused(reasons, vectors)
         return vectors
+
+    def _may_share(self, texts: list[str]) -> bool:
+        return len(texts) <= self._batch_size and sum(map(len, texts)) <= SHARED_CHARACTERS
 
     async def _embed_batch(self, batch: list[str]) -> list[Vectors | str]:
         """For each text its vector, or why the server refuses it."""
@@ -147,8 +155,7 @@ class RemoteEmbedder:
         attempt = 0
         while True:
             try:
-                async with self._limiter:
-                    vectors = self._vectors(await self._post(body, len(batch)), len(batch))
+                vectors = self._vectors(await self._post(body, len(batch)), len(batch))
             except _RetryableFailure as busy:
                 if attempt == RETRIES:
                     raise EmbeddingUnavailable(f"the embedding server {busy.why}") from busy

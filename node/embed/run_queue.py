@@ -8,39 +8,44 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from typing import Generic, TypeVar
 
-import numpy as np
 import trio
 
-from node.embed.embedder import EmbeddingFailed, Vectors
+from node.embed.embedder import EmbeddingFailed, EmbeddingUnavailable, Vectors
+
+Rows = TypeVar("Rows", Vectors, list[Vectors | str])
+"""For each text its vector, or else why the model refuses it."""
 
 
 @dataclass(slots=True, eq=False)
-class _Call:
+class _Call(Generic[Rows]):
     texts: list[str]
     queued: trio.CancelScope = field(default_factory=trio.CancelScope)
     """Cancelled when another call takes this one along."""
     ended: trio.Event = field(default_factory=trio.Event)
-    rows: Vectors | None = None
+    rows: Rows | None = None
+    outage: str | None = None
+    """Why the model's server did not answer. A run of its own would only wait as long again."""
 
 
-class RunQueue:
+class RunQueue(Generic[Rows]):
     """Calls `run` in order of arrival, `lanes` at a time; `fits` says which texts may share one."""
 
     def __init__(
         self,
-        run: Callable[[list[str]], Awaitable[Vectors]],
+        run: Callable[[list[str]], Awaitable[Rows]],
         fits: Callable[[list[str]], bool],
         lanes: int,
     ) -> None:
-        self._run = run
+        self._run: Callable[[list[str]], Awaitable[Rows]] = run
         self._fits = fits
         self._lanes = trio.Semaphore(lanes)
-        self._waiting: list[_Call] = []
+        self._waiting: list[_Call[Rows]] = []
 
-    async def embed(self, texts: list[str]) -> Vectors:
+    async def embed(self, texts: list[str]) -> Rows:
         """The rows that `run` gives for these texts; raises what it raises for them alone."""
-        call = _Call(texts)
+        call: _Call[Rows] = _Call(texts)
         self._waiting.append(call)
         try:
             with call.queued:
@@ -53,10 +58,12 @@ class RunQueue:
         await call.ended.wait()
         if call.rows is not None:
             return call.rows
+        if call.outage is not None:
+            raise EmbeddingUnavailable(call.outage)
         async with self._lanes:  # the shared run failed, or its caller was cancelled
             return await self._run(texts)
 
-    async def _lead(self, first: _Call) -> None:
+    async def _lead(self, first: _Call[Rows]) -> None:
         self._waiting.remove(first)
         calls = [first]
         texts = list(first.texts)
@@ -66,9 +73,14 @@ class RunQueue:
             texts += calls[-1].texts
         try:
             rows = await self._run(texts)
-            ends = np.cumsum([len(each.texts) for each in calls])
-            for each, own in zip(calls, np.split(rows, ends[:-1]), strict=True):
-                each.rows = own
+            start = 0
+            for each in calls:
+                each.rows = rows[start : start + len(each.texts)]
+                start += len(each.texts)
+        except EmbeddingUnavailable as error:
+            for each in calls:
+                each.outage = str(error)
+            raise
         except EmbeddingFailed:
             if len(calls) == 1:
                 raise

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import base64
 import ipaddress
+import json
 import ssl
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+import httpx
 import numpy as np
 import pytest
 import trio
@@ -21,7 +23,7 @@ from node.config.load import parse_config
 from node.embed.choose import open_embedder
 from node.embed.embedder import EmbeddingFailed, EmbeddingUnavailable, embed_each
 from storage.errors import StartRefused
-from tests.support.embedding_server import embedding_server, vector_of
+from tests.support.embedding_server import EmbeddingServer, embedding_server, vector_of
 
 NOTES = [f"note {number}" for number in range(70)]
 
@@ -205,3 +207,49 @@ async def test_an_unusable_setting_is_named(
     ):
         await embed_with(base_url=server.url, **{key: value.format(tmp_path)})
     assert "hunter2" not in str(caught.value)
+
+
+async def embed_at_once(texts, answer):
+    """Each caller's result from a server that takes a second, and the requests in each second."""
+    results, sizes = {}, {}
+
+    async def respond(request):
+        body = json.loads(request.content)
+        sizes.setdefault(trio.current_time(), []).append(len(body["input"]))
+        await trio.sleep(1)
+        status, value = answer(body)
+        return httpx.Response(status, json=value)
+
+    async def call(text):
+        try:
+            vectors, errors = await embed_each(embedder, {text: text})
+            results.update(vectors | errors)
+        except EmbeddingUnavailable as error:
+            results[text] = error
+
+    opened = EmbeddingServer(url="http://127.0.0.1").embedder(
+        transport=httpx.MockTransport(respond)
+    )
+    async with opened as embedder, trio.open_nursery() as nursery:
+        for text in texts:
+            nursery.start_soon(call, text)
+    return results, [*sizes.values()]
+
+
+async def test_concurrent_callers_share_requests(autojump_clock) -> None:
+    results, rounds = await embed_at_once(NOTES, EmbeddingServer().answer)
+    assert len(rounds) <= 2
+    assert sum(map(len, rounds)) <= 9
+    for text in NOTES:
+        np.testing.assert_allclose(results[text], vector_of(text, 64), 1e-6)
+
+
+async def test_a_refused_text_does_not_fail_those_who_share_its_request(autojump_clock) -> None:
+    results, _ = await embed_at_once(NOTES, EmbeddingServer(forbidden="note 33").answer)
+    assert [text for text in NOTES if isinstance(results[text], Exception)] == ["note 33"]
+
+
+async def test_those_who_share_a_request_share_its_outage(autojump_clock) -> None:
+    results, rounds = await embed_at_once(NOTES, lambda _: (503, {}))
+    assert {str(results[text]) for text in NOTES} == {"the embedding server answered 503"}
+    assert sum(map(len, rounds)) < len(NOTES)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from mnemesh.scrub import without_context
-from node.importing.parsers.content import first_of, without_citations
+from node.importing.parsers.content import first_of, speaker_of, without_citations
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
     RESTRICTING,
@@ -19,6 +19,7 @@ from node.importing.parsers.record import (
     read_record,
     text_in,
 )
+from node.importing.parsers.sides import Sides
 
 NO_TEXT: Final = "left out: notices, tool calls, attachments and other messages without text"
 _ID: Final = ("id", "uuid", "message_id", "event_id", "ID", "ts")
@@ -49,12 +50,15 @@ def turns(
     """A piece for each message with text; `conversation` is an id that holds across files."""
     about = {"title": title} if title and isinstance(title, str) else {}
     unread: set[str] = set()
+    sides = Sides()
     for number, message in enumerate(messages, 1):
         at = f"[{number}]"
         if not isinstance(message, dict):
             yield Fault(at, "is not a message")
             continue
-        if not without_context(text_in(message)).strip():
+        has_text = bool(without_context(text_in(message)).strip())
+        sides.add(_speaker(message), has_text=has_text)
+        if not has_text:
             file.note(NO_TEXT)
             continue
         known = {name: value for name, value in message.items() if field_name(name) in _READ}
@@ -64,8 +68,16 @@ def turns(
         if isinstance(found, Piece):
             found = replace(found, conversation=conversation, key=None if key is None else str(key))
         yield found
+    sides.report(file)
     if names := sorted(unread - {*_ID, "type"}):
         file.note(f"left out: the message fields {', '.join(names)[:200]}")
+
+
+def _speaker(message: Mapping[str, Any]) -> str | None:
+    try:
+        return speaker_of(first_of(message, ("role", *SPEAKER)))
+    except ValueError:  # `turn` reports this for a message with text
+        return None
 
 
 def branch(parents: Mapping[str, str | None], last: str | None, file: SourceFile) -> list[str]:

@@ -39,7 +39,7 @@ def read_file(file: SourceFile) -> Iterator[ReadResult]:
         yield from _read_large(file)
     else:
         value = parse_json(file.read(MAX_BYTES))
-        file.has_several_users = isinstance(value, list) and open_webui.has_several_users(value)
+        file.has_several_users = open_webui.has_several_users(open_webui.records_in(value))
         yield from read_value(value, file)
 
 

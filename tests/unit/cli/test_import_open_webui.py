@@ -125,3 +125,29 @@ def test_a_damaged_chat_does_not_stop_the_others() -> None:
     found = read([{"chat": None}, record()])
     assert found.texts == ["I like tea.", "Noted."]
     assert "is damaged" in found.errors
+
+
+@pytest.mark.parametrize("wrap", [lambda x: [x], lambda x: {"data": [x]}, lambda x: {"data": x}])
+def test_the_answers_of_qwen_chat_are_read_without_its_reasoning(wrap) -> None:
+    phases = {"think": "They like tea.", "web_search": "Tea is a drink.", "answer": "Tea it is."}
+    parts = [{"phase": phase, "content": text} for phase, text in phases.items()]
+    found = read(wrap(record(content="", content_list=parts)))
+    assert found.texts == ["I like tea.", "Tea it is."]
+    assert "whole side" not in found.notes
+
+
+def test_every_format_says_when_a_whole_side_has_no_text() -> None:
+    asked = {"role": "user", "content": "Is it late?"}
+    unreadable = {"role": "assistant", "reply": "It is."}
+    claude = [{"sender": "human", "prompt": "Late?"}, {"sender": "assistant", "text": "It is."}]
+    events = [{"type": x["role"], "uuid": x["role"], "message": x} for x in (asked, unreadable)]
+    whatsapp = "13/03/2024, 10:00 - Ann: Is it late?\n13/03/2024, 10:01 - Bo: <Media omitted>\n"
+    for found, side in (
+        (read([record("whole"), record(content="", reply="Noted.")]), "the assistant"),
+        (read({"messages": [asked, unreadable]}), "the assistant"),
+        (read([{"chat_messages": claude}]), "the user"),
+        (Read("session.jsonl", "\n".join(map(json.dumps, events))), "the assistant"),
+        (Read("_chat.txt", whatsapp), "all speakers but one"),
+    ):
+        assert f"a whole side of a chat is missing: no text was found for {side}" in found.notes
+    assert "whole side" not in read({"messages": [{"role": "system"}, asked]}).notes

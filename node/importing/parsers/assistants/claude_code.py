@@ -32,6 +32,7 @@ class Transcript:
 
     def __init__(self, file: SourceFile) -> None:
         self._turns = CodingTurns(file)
+        self.sides = self._turns.sides
 
     def read(self, line: dict[str, Any], at: str) -> Iterator[ReadResult]:
         """The message of a line, if it has one."""

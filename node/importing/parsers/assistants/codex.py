@@ -31,6 +31,7 @@ class Transcript:
 
     def __init__(self, file: SourceFile) -> None:
         self._turns = CodingTurns(file)
+        self.sides = self._turns.sides
         self._session: dict[str, Any] = {}
 
     def read(self, line: dict[str, Any], at: str) -> Iterator[ReadResult]:

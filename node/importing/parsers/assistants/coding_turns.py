@@ -14,6 +14,7 @@ from mnemesh.assistants.speakers import Message
 from mnemesh.credentials import REDACTED
 from node.importing.parsers.conversation import turn
 from node.importing.parsers.piece import Fault, Piece, SourceFile
+from node.importing.parsers.sides import Sides
 from storage.filters import REPOSITORY
 
 LEFT_OUT: Final = "left out: tool calls, reasoning, private text and other events"
@@ -29,6 +30,7 @@ class CodingTurns:
         self._folder: str | None = None
         self._repository: str | None = None
         self._is_off = False
+        self.sides = Sides()
 
     def enter(self, folder: object, remote: object = None) -> None:
         """Set the folder of the following turns; `remote` is used if the folder is gone."""
@@ -43,6 +45,7 @@ class CodingTurns:
 
     def turn(self, message: Message | None, time: object, at: str) -> Piece | Fault | None:
         """The piece for the message of a line; None if there is nothing to store."""
+        self.sides.add(message.who if message else None, has_text=bool(message and message.text))
         if message is None or not message.text or self._is_off:
             self._file.note(TURNED_OFF if message and self._is_off else LEFT_OUT, at)
             return None

@@ -1,4 +1,4 @@
-"""Open WebUI: a list of records, each with a conversation under `chat`.
+"""Open WebUI and Qwen Chat: a list of records, each with a conversation under `chat`.
 
 The exports of one chat, of a user's chats and of all users' chats have the same form. In the oldest
 form, the conversation is the record itself. `history` is the tree of all edits and answers, and
@@ -45,7 +45,10 @@ def _owner(record: Mapping[str, Any]) -> str:
     return str(record.get("user_id") or "")
 
 
-def _conversations(value: Any) -> list[Any]:
+def records_in(value: Any) -> list[Any]:
+    """The records of a JSON value; empty if it is in another format."""
+    if isinstance(value, dict) and not fits(value):
+        value = value.get("data")  # Qwen Chat wraps the export of all chats
     return list_if_any(value, fits)
 
 
@@ -123,13 +126,17 @@ def _visible_text(message: Mapping[str, Any], file: SourceFile) -> str:
     if message["role"] == "user":
         return text
     text, hidden_count = _HIDDEN_BLOCK.subn("", text)
-    if not text.strip():  # newer versions keep an answer as a list of items
-        items = message.get("output") or []
-        said = [text_of(item, between="") for item in items if item.get("type") == "message"]
+    if not text.strip():  # newer versions and Qwen Chat keep an answer as a list of items
+        items = message.get("output") or message.get("content_list") or []
+        said = [text_of(item, between="") for item in items if _is_said(item)]
         hidden_count += len(items) - len(said)
         text = "\n\n".join(said)
     file.note("left out: images, reasoning and tool calls within messages", count=hidden_count)
     return text.strip()
 
 
-READER: Final = ExportParser(_conversations, _read)
+def _is_said(item: Mapping[str, Any]) -> bool:
+    return item.get("type") == "message" or item.get("phase") == "answer"
+
+
+READER: Final = ExportParser(records_in, _read)

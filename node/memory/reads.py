@@ -11,10 +11,11 @@ from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, Memory, MemoryId, SortKey
 from storage.postgres.pool import Tx
-from storage.rows.memory import history, memory_lists
+from storage.rows.memory import history, memories, memory_lists
 from storage.rows.memory.history import Event, EventSortKey
 
 MAX_PAGE = 200
+MAX_EVENTS = 1_000
 EXPORT_PAGE = 500
 
 
@@ -80,9 +81,7 @@ async def events(context: IndexContext, agent: AgentProfile, memory_id: MemoryId
 
     Raises NotFound, also for a memory of another agent.
     """
-    found = await context.db.read(history.of_memory, memory_id)
-    if not found or not agent.owns(found[0]):
-        raise NotFound("memory not found")
+    found, _ = await events_page(context, agent, memory_id, limit=MAX_EVENTS)
     return found
 
 
@@ -110,8 +109,11 @@ async def events_page(
         return sorted([*stored, *later], key=lambda each: each.place)[offset:]
 
     found = await context.db.read(read)
-    if found is None:
-        raise NotFound("memory not found")
+    if found is None:  # the events of a memory may all have passed their retention
+        rows = await context.db.read(memories.by_ids, [memory_id])
+        if not any(map(agent.owns, rows)):
+            raise NotFound("memory not found")
+        return [], False
     return found[:limit], len(found) > limit
 
 

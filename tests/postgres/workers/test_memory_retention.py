@@ -774,5 +774,6 @@ async def test_no_live_row_is_ever_touched(world: World) -> None:
         memories.with_vectors, [memory.id for memory in kept], world.context.embedder.model_id
     )
     assert len(stored) == 10
+    assert await reads.events(world.context, agent, kept[0].id) == []
     with pytest.raises(NotFound):
-        await reads.events(world.context, agent, kept[0].id)
+        await reads.events(world.context, await world.agent("stranger"), kept[0].id)

@@ -6,7 +6,7 @@ candidates are never read, which means that their texts are not fetched.
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -17,7 +17,7 @@ from storage.filter_columns import Condition
 from storage.model import MemoryId, Resident, Viewer
 from storage.rows.memory.sessions import Session
 from storage.rows.memory.standing import MOST_STATEMENTS
-from storage.text.question import Words
+from storage.text.question import USERS, Words
 from storage.text.quotes import GAP, MAX_ANSWER_CHARS, closing_question, is_short
 from storage.text.traits import LENGTH
 
@@ -27,6 +27,16 @@ Mask: TypeAlias = NDArray[np.bool_]
 
 NONE: Final = -1
 """The index of a candidate that does not exist."""
+
+
+def _speaker_labels(names: Iterable[str]) -> set[int]:
+    """The labels of some names in their usual cases. A label is a hash of the exact spelling."""
+    cases = (str, str.lower, str.upper, str.capitalize, str.title)
+    return {filter_columns.speaker_label(case(name)) for name in names for case in cases}
+
+
+_UNNAMED: Final = _speaker_labels(USERS) | {filter_columns.speaker_label(None)}
+"""The speakers of notes, and of turns that have only a role."""
 
 
 def places_in(values: NDArray[Any]) -> Places:
@@ -95,6 +105,8 @@ class Candidates:
         self.lengths: Places = (traits & LENGTH).astype(np.intp)
         self.statement_weights: Places = row_table.standing_weights(traits).astype(np.intp)
         """How much each memory's standing statements, such as "I am vegan", matter; 0 for none."""
+        if viewer.user_id is not None:
+            self._exclude_other_speakers(viewer.user_id)
 
         given_places = places_in(columns.is_given).tolist()
         self.applies_here = np.ones(self.count, np.bool_)
@@ -126,6 +138,18 @@ class Candidates:
 
     def _rows_meeting(self, condition: Condition) -> Mask:
         return condition.among(self.columns.rows[condition.column])
+
+    def _exclude_other_speakers(self, user_id: str) -> None:
+        """If a speaker has the user's id as a name, those with other names are not the user."""
+        speakers = self.columns.rows["speakers"]
+        named = set(speakers[self.by_user].tolist()) - _UNNAMED
+        if not named:
+            return
+        own = _speaker_labels([user_id])
+        if named & own:
+            of_others = np.isin(speakers, list(named - own)) & self.by_user
+            self.by_user[of_others] = False
+            self.statement_weights[of_others] = 0
 
     def _neighbours(self) -> tuple[Places, Places]:
         sequences = self.columns.rows["sequences"]

@@ -188,3 +188,21 @@ async def test_the_user_header_of_a2a_is_refused_elsewhere(edge: Edge) -> None:
     for path in ("/api/memory/remember", "/mcp"):
         answer = await edge.request("POST", path, json={"content": ALLERGY}, headers=headers)
         assert (answer.status_code, "user_id" in answer.text) == (400, True)
+
+
+@pytest.mark.parametrize("name", ["ann", "Ann"])
+async def test_the_other_speakers_of_a_group_stay_out_of_the_profile(edge: Edge, name) -> None:
+    messages = [
+        {"role": "user", "name": "bram", "content": "I am diabetic and I take insulin."},
+        {"role": "assistant", "content": "Any allergies?"},
+        {"role": "user", "name": "cy", "content": "Yes, peanuts."},
+        {"role": "user", "name": name, "content": "I am vegetarian."},
+    ]
+    await post(edge, "sessions/append", session="group", messages=messages, user_id="ann")
+    await say(edge, "2026-03-02", ALLERGY)
+    assert {*await profile(edge)} == {"I am vegetarian.", ALLERGY}
+    context = await post(edge, "context", query="Who takes insulin?", user_id="ann")
+    assert "bram: I am diabetic" in context["text"]
+
+    await post(edge, "sessions/append", session="alone", messages=messages[:1], user_id="u-17")
+    assert await profile(edge, user_id="u-17") == [messages[0]["content"]]

@@ -33,7 +33,7 @@ TRANSIENT: Final = ("unavailable", "commit_unknown", NOT_ACTIVE)
 def is_repeatable(operation: str, fields: Mapping[str, Any]) -> bool:
     """Whether an operation other than a GET may be sent again with this input."""
     if operation in ONLY_WITH:
-        return fields.get(ONLY_WITH[operation]) is not None
+        return any(fields.get(name) is not None for name in ONLY_WITH[operation])
     if operation in ONLY_WITHOUT:
         return fields.get(ONLY_WITHOUT[operation]) is None
     return operation in READS or operation in WRITES

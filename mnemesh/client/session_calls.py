@@ -2,7 +2,7 @@
 
     context = await client.context(question, session="chat-7")
     ...  # call the model with `context.text`
-    await client.append_turns("chat-7", messages)
+    await client.append_turns("chat-7", [asked, answered], only_new=True)
 
 `client.api` has these operations with all their options, and those that read sessions.
 """
@@ -13,6 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from datetime import datetime, time
 from typing import TYPE_CHECKING, Any, Literal, cast
+from uuid import uuid4
 
 from mnemesh.client.arguments import (
     Moment,
@@ -108,6 +109,8 @@ class SessionCalls(ABC):
         messages: Iterable[Any],
         *,
         user_id: str | None = None,
+        only_new: bool = False,
+        idempotency_key: str | None = None,
         position: int | None = None,
         tags: str | Iterable[str] = (),
         visibility: Literal["global", "private"] | None = None,
@@ -115,15 +118,21 @@ class SessionCalls(ABC):
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
-        `messages`: new ones or the whole history, in the forms of `remember_messages`. If one was
-        edited or regenerated, the stored turns from there on are superseded. `position`: that of
-        the first one; without it, the node compares the texts. `scrub` removes credentials and
-        `<private>` text, as the hooks do.
+        `messages` have the forms of `remember_messages`. With `only_new`, all of them are stored.
+        The client's own retries are safe; to repeat the call yourself, give an `idempotency_key`.
+        Without `only_new`, they may include history. If a message was edited or regenerated, the
+        stored turns from there on are superseded. `position`: that of the first message; without
+        it, the node compares the texts.
+        `scrub` removes credentials and `<private>` text, as the hooks do.
         """
+        if only_new and idempotency_key is None:
+            idempotency_key = uuid4().hex
         return await self.api.append_turns(
             session=session,
             messages=[_message_fields(each) for each in chat_messages(messages)],
             user_id=user_id,
+            only_new=only_new or None,
+            idempotency_key=idempotency_key,
             position=position,
             tags=as_tuple(tags, "tags"),
             visibility=visibility,

@@ -589,6 +589,8 @@ class BlockingCalls(ABC):
         messages: Iterable[Any],
         *,
         user_id: str | None = None,
+        only_new: bool = False,
+        idempotency_key: str | None = None,
         position: int | None = None,
         tags: str | Iterable[str] = (),
         visibility: Literal["global", "private"] | None = None,
@@ -597,16 +599,20 @@ class BlockingCalls(ABC):
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
-        `messages`: new ones or the whole history, in the forms of `remember_messages`. If one was
-        edited or regenerated, the stored turns from there on are superseded. `position`: that of
-        the first one; without it, the node compares the texts. `scrub` removes credentials and
-        `<private>` text, as the hooks do.
+        `messages` have the forms of `remember_messages`. With `only_new`, all of them are stored.
+        The client's own retries are safe; to repeat the call yourself, give an `idempotency_key`.
+        Without `only_new`, they may include history. If a message was edited or regenerated, the
+        stored turns from there on are superseded. `position`: that of the first message; without
+        it, the node compares the texts.
+        `scrub` removes credentials and `<private>` text, as the hooks do.
         """
         return self._call(
             lambda client: client.append_turns(
                 session,
                 messages,
                 user_id=user_id,
+                only_new=only_new,
+                idempotency_key=idempotency_key,
                 position=position,
                 tags=tags,
                 visibility=visibility,

@@ -224,6 +224,8 @@ class Api:
         agent_id: str | None = None,
         user_id: str | None = None,
         harness: str | None = None,
+        only_new: bool | None = None,
+        idempotency_key: str | None = None,
         position: int | None = None,
         entities: Sequence[str] | None = None,
         tags: Sequence[str] | None = None,
@@ -237,12 +239,14 @@ class Api:
 
         New messages, or a history that ends with them; system messages are left out.
 
-        If a message differs from the turn at its place, as after an edit, the turns from there on
-        are superseded. `position` is that of the first message; without it, the node compares the
-        texts. `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text,
-        as the hooks do. The other fields apply to each stored turn. Forgotten messages are left
-        out. So are those from before an erasure of their user or the deletion of their session,
-        unless they are `imported`.
+        `only_new` states that all messages are new, so the node compares and supersedes nothing. It
+        then recognises a retry only by its `idempotency_key`, which must be unique in the session.
+        Otherwise, if a message differs from the turn at its place, as after an edit, the turns from
+        there on are superseded. `position` is that of the first message; without it, the node
+        guesses. `entities` replaces the checkpoint. `scrub` removes credentials and `<private>`
+        text, as the hooks do. The other fields apply to each stored turn. Forgotten messages are
+        left out. So are those from before an erasure of their user or the deletion of their
+        session, unless they are `imported`.
 
         HTTP: `POST /api/sessions/append`. Access: remember.
         """
@@ -255,6 +259,8 @@ class Api:
                 "user_id": user_id,
                 "harness": harness,
                 "messages": messages,
+                "only_new": only_new,
+                "idempotency_key": idempotency_key,
                 "position": position,
                 "entities": entities,
                 "tags": tags,

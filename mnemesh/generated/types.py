@@ -155,7 +155,7 @@ class AppendedTurns(Record, frozen=True, kw_only=True):
     """The ids of the stored turns, and the numbers of the messages that were left out.
 
     `known` messages were stored before. They include those that are `forgotten` by now, and
-    `unmatched` ones that only precede the stored turns, as a summary does. `erased` messages may be
+    `unmatched` ones that only precede a stored turn, as a summary does. `erased` messages may be
     from before an erasure. `skipped` ones are system messages, or have no text. Of the new turns,
     `shortened` were too long to store whole. They took the place of `superseded` stored turns.
     """

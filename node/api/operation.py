@@ -118,8 +118,8 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     agent port runs a lone request without starting a task."""
     idempotent: bool = False
     """Whether a second run succeeds and leaves the same data, so that clients may send it again."""
-    idempotent_with: str | None = None
-    """A field of the input that must be given for `idempotent` to hold."""
+    idempotent_with: tuple[str, ...] = ()
+    """Fields of the input of which one must be given for `idempotent` to hold."""
     idempotent_without: str | None = None
     """A field of the input that must be absent for `idempotent` to hold."""
     removes_nothing: bool = False
@@ -187,7 +187,7 @@ class Options(TypedDict, total=False):
     same_for_all_users: bool
     reads_only: bool
     idempotent: bool
-    idempotent_with: str
+    idempotent_with: tuple[str, ...]
     idempotent_without: str
     removes_nothing: bool
     about_process: bool

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from datetime import datetime
 from typing import IO, Any, Literal, cast
+from uuid import uuid4
 
 import click
 
@@ -127,6 +128,7 @@ def start(answer: Answer) -> None:
 @session.command()
 @click.argument("key")
 @click.argument("file", type=click.File("rb"), default="-")
+@click.option("--only-new", is_flag=True, help="Store every message, without looking for history.")
 @click.option("--private", is_flag=True, help="Hide the turns from other agents and nodes.")
 @click.option("--scrub", is_flag=True, help="Remove credentials and <private> text, as hooks do.")
 @agent_option
@@ -136,6 +138,7 @@ def append(
     node: Node,
     key: str,
     file: IO[bytes],
+    only_new: bool,
     private: bool,
     scrub: bool,
     agent: str | None,
@@ -143,13 +146,13 @@ def append(
 ) -> None:
     """Store the messages that a session does not have yet.
 
-    FILE, by default standard input, is a JSON array of chat messages: new ones, or the whole
-    history.
+    FILE, by default standard input, is a JSON array of chat messages: new ones with --only-new,
+    or else the whole history.
 
     \b
     Examples:
+      echo '[{"role": "user", "content": "Hello"}]' | mnemesh session append chat-7 --only-new
       cat history.json | mnemesh session append chat-7
-      echo '[{"role": "user", "content": "Hello"}]' | mnemesh session append chat-7
     """
     try:
         messages = json.load(file)
@@ -159,6 +162,8 @@ def append(
         Api.append_turns,
         session=key,
         messages=messages,
+        only_new=only_new or None,
+        idempotency_key=uuid4().hex if only_new else None,  # so that a retry stores nothing twice
         agent_id=agent,
         visibility="private" if private else None,
         scrub=scrub or None,

@@ -218,10 +218,11 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "save_conversation",
-        "Store chat messages verbatim; known ones are skipped.",
+        "Store chat messages verbatim; skips known ones unless only_new.",
         {
             "session": _text("A name for this conversation"),
             "messages": _list(_texts("role", "content"), 500),
+            "only_new": {"type": "boolean"},
             "summary": _text("Ends the session"),
             "scrub": {
                 "type": "boolean",

@@ -27,7 +27,7 @@ from storage.model import AgentId, AgentProfile, Memory, MemoryId, make_memory_i
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories, graphs
-from storage.rows.memory import history, imported, memories, memory_lists
+from storage.rows.memory import history, imported, memories, memory_lists, sessions
 from storage.rows.mesh import repair
 from storage.rows.privacy import restrictions
 from storage.users import EVERYONE
@@ -46,8 +46,8 @@ async def forget(
 ) -> ForgetResult:
     """Remove 1 to 500 memories permanently, and the knowledge graph facts derived from them.
 
-    Idempotent. Raises NotFound, with nothing changed, for an id that is neither a memory of the
-    agent nor was one.
+    A turn takes its superseded copies with it. Idempotent. Raises NotFound, with nothing changed,
+    for an id that is neither a memory of the agent nor was one.
     """
     _check_count(ids)
     return await _forget_ids(context, agent, sorted(set(ids)), actor, reason)
@@ -236,8 +236,10 @@ async def _forget_ids(
         rows = await _own_rows(tx, agent, ids)
         absent = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         await _check_forgotten(tx, context, agent, absent)
+        copies = await _abandoned_copies(tx, agent, rows)
+        rows += copies
         derived = await _derived_rows(tx, rows) if has_graph else []
-        touched.extend(row.id for row in derived)
+        touched.extend(row.id for row in copies + derived)
         shared = [
             row.id for row in rows + derived if row.announced_at is not None and row.project_id
         ]
@@ -283,7 +285,8 @@ async def _soft_delete_ids(
         rows = await _own_rows(tx, agent, ids)
         if len(rows) != len(ids) and not skip_missing:
             raise await missing(tx, context, agent, ids)
-        erased = await tombstones.existing(tx, ids)  # rows that a legal hold keeps
+        rows += await _abandoned_copies(tx, agent, rows)
+        erased = await tombstones.existing(tx, [row.id for row in rows])  # a legal hold keeps them
         live = [row for row in rows if row.deleted_at is None and row.id not in erased]
         hidden = await soft_delete_rows(tx, context.node, live, actor=actor, reason=reason)
         touched.extend(hidden)
@@ -326,6 +329,14 @@ async def _lock_graphs(tx: Tx, agent: AgentProfile) -> None:
 async def _derived_rows(tx: Tx, rows: Sequence[Memory]) -> list[Memory]:
     ids = await derived_memories.derived_from(tx, [row.id for row in rows])
     return await memories.by_ids(tx, ids, lock=True) if ids else []
+
+
+async def _abandoned_copies(tx: Tx, agent: AgentProfile, rows: Sequence[Memory]) -> list[Memory]:
+    """The superseded copies of the turns among `rows`, which no transcript shows to the caller."""
+    turns = [row.id for row in rows if row.source_type == sessions.TURN]
+    copies = set(await sessions.abandoned_copies(tx, turns)) if turns else set()
+    copies.difference_update(row.id for row in rows)
+    return await _own_rows(tx, agent, sorted(copies)) if copies else []
 
 
 async def _own_rows(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> list[Memory]:

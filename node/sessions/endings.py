@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from node.sessions.history import EXCHANGE_TURNS, Message
+from node.sessions.conversation import Message
+from node.sessions.matches import EXCHANGE_TURNS
 from node.sessions.stored_history import EDGE_TURNS, MAX_DROPPED_TURNS
 from storage.rows.memory.sessions import SessionKey, StoredEnding
 

@@ -19,9 +19,10 @@ from node.memory.forget import forget_matching
 from node.memory.writing.drafts import MAX_LABEL, Draft
 from node.memory.writing.late_writes import marks_of
 from node.memory.writing.remember import MAX_BATCH, Turn, remember, turn_drafts
-from node.sessions import summaries
+from node.sessions import new_turns, summaries
+from node.sessions.conversation import Fate
 from node.sessions.endings import Endings, Guess
-from node.sessions.history import Continuation, Fate
+from node.sessions.history import Continuation, sends_only_new
 from node.sessions.stored_history import Comparison, compare, message_of
 from node.sessions.turn_commits import TurnCommits
 from storage.content import normal_label
@@ -161,6 +162,7 @@ class Sessions:
         draft: Draft,
         turns: Sequence[Turn],
         *,
+        only_new: bool = False,
         position: int | None = None,
         harness: str | None = None,
         imported: bool = False,
@@ -168,7 +170,8 @@ class Sessions:
         """Store the turns that the session does not have yet, and start it if necessary.
 
         `draft` has their common fields, and `position` is that of the first turn. Stored turns that
-        they abandon are superseded. Unless they are `imported` on purpose, turns from before an
+        they abandon are superseded. With `only_new`, the session has only those turns whose
+        idempotency keys it knows. Unless they are `imported` on purpose, turns from before an
         erasure of their user, agent or project are left out. Raises ScopeErased if that leaves
         none, and as `remember` does.
         """
@@ -186,17 +189,23 @@ class Sessions:
         activity = Activity(key, at, _harness_name(harness), 0)
         async with self._lock(key):
             done = None
-            guess = self._endings.take_guess(key, given, position)
+            guess = None if only_new else self._endings.take_guess(key, given, position)
             if guess is not None and len(guess.new) <= MAX_BATCH:
                 done = await self._append_as_guessed(activity, draft, turns, guess)
             if done is None:
-                found = await context.db.read(
-                    compare, context, key, draft, given, position, imported=imported
-                )
+                if only_new:
+                    keys = [turn.idempotency_key for turn in turns if turn.idempotency_key]
+                    found = await context.db.read_committed(
+                        new_turns.place, context, key, draft, given, keys, imported=imported
+                    )
+                else:
+                    found = await context.db.read(
+                        compare, context, key, draft, given, position, imported=imported
+                    )
                 done = await self._append_as_compared(activity, draft, turns, found)
                 if done is None:
                     fates = Counter(found.continuation.fates)
-                    has_erased = bool(erased or fates["erased"])
+                    has_erased = bool(erased or fates["erased"] or fates["forgotten"])
                     session = await self._unchanged(activity, turns, has_erased, imported)
                     done = Appended(session, (), fates)
                 elif not found.has_removals:  # else every guess would fail
@@ -211,7 +220,9 @@ class Sessions:
         wrong."""
         end = guess.end + len(guess.new)
         drafts = turn_drafts(draft, turns[len(guess.known) :], activity.key.key, guess.end)
-        committed = await self._commits.store(activity._replace(next_position=end), drafts, guess)
+        habit = sends_only_new(guess.new, resent=len(guess.known), end=guess.end)
+        activity = activity._replace(next_position=end, gets_only_new=habit)
+        committed = await self._commits.store(activity, drafts, guess)
         if committed is None:
             return None
         session, stored = committed
@@ -228,6 +239,7 @@ class Sessions:
         found = comparison.continuation
         if "new" not in found.fates:
             return None
+        activity = activity._replace(gets_only_new=found.gets_only_new)
         abandoned: list[MemoryId] = []
         if found.position < comparison.end:
             db = self._context.db

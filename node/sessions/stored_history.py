@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from mnemesh.client.chat import DOCUMENT, TOOL
 from node.memory.context import WriteContext
 from node.memory.writing import late_writes
 from node.memory.writing.drafts import Draft, field_digest
 from node.memory.writing.remember import Turn
-from node.sessions.history import Continuation, Conversation, Message, StoredTurn, continuation
+from node.sessions.conversation import Conversation, Message, StoredTurn
+from node.sessions.history import Continuation, continuation, sends_only_new
 from storage.content import check_text, normal_label
 from storage.identity import clock
 from storage.model import Hlc, to_ms
@@ -39,7 +41,8 @@ def message_of(turn: Turn) -> Message:
         field_digest(check_text(turn.text, "content")),
         normal_label(turn.who, "who") or None,
         to_ms(turn.created_at) if turn.created_at else None,
-        turn.role.casefold() in USERS,
+        is_users=turn.role.casefold() in USERS,
+        is_attached=turn.role in (TOOL, "function", DOCUMENT),
     )
 
 
@@ -69,7 +72,8 @@ async def compare(
         is_after_end = end == 0 if first is None else first >= end
         if is_after_end or (first is None and await _are_all_new(tx, context, key, given, end)):
             position = end if first is None else first
-            return Comparison(end, Continuation(["new"] * len(given), 0, position))
+            habit = sends_only_new(given, resent=0, end=end)
+            return Comparison(end, Continuation(["new"] * len(given), 0, position, habit))
 
     unread = _unread_positions(len(given), end, first)
     rows = await sessions.fingerprints(tx, key, unread, context.now())
@@ -81,9 +85,11 @@ async def compare(
         )
         for mark, place, said_at, stamp in turns:
             forgotten.append(Fingerprint(place, None, digests.get(mark), said_at, True, stamp))
-    found = continuation(
-        _conversation([*rows, *forgotten], end, unread, erased_stamp), given, first
-    )
+    stored = _conversation([*rows, *forgotten], end, unread, erased_stamp)
+    if session := await sessions.get(tx, key):
+        stored.gets_only_new = session.gets_only_new
+        stored.has_ended = session.ended_at is not None
+    found = continuation(stored, given, first)
 
     # A call that would store only what was forgotten while it was under way is a late duplicate.
     new = {each.text for each, fate in zip(given, found.fates, strict=True) if fate == "new"}

@@ -25,7 +25,7 @@ READS: Final = {reads!r}
 WRITES: Final = {writes!r}
 """The paths of the idempotent writes."""
 ONLY_WITH: Final = {needed!r}
-"""Writes that are idempotent only if this field is given."""
+"""Writes that are idempotent only if one of these fields is given."""
 ONLY_WITHOUT: Final = {barred!r}
 """Writes that are idempotent only if this field is absent."""
 '''

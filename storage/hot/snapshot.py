@@ -302,7 +302,7 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         "stamp": {name: getattr(stamp, name) for name in SnapshotStamp.__slots__ if name != "mark"},
         "residents": len(image.residents),
         "flat": image.is_flat,
-        "trial": image.verdict and list(image.verdict),
+        "verdict": image.verdict and list(image.verdict),
         "next_serial": image.next_serial,  # counter from which new labels are made
         "index": index_scalars(image.index),
         "words": saved_words.totals_of(image.words),
@@ -361,8 +361,7 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
             unlinked=columns["unlinked"],
             described=columns["described"],
             is_flat=header["flat"],
-            # The key `verdict` of 0.6 is ignored, since that trial had no rare probes.
-            verdict=msgspec.convert(header.get("trial"), Verdict | None),
+            verdict=msgspec.convert(header.get("verdict"), Verdict | None),
         )
         stamp = SnapshotStamp(**header["stamp"], mark=mark)
     except BadImage as error:

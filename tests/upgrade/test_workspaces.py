@@ -33,6 +33,7 @@ from tests.upgrade.replay import (
     FOURTH,
     PROMPTS,
     REMOVED_TOWN,
+    REPORTS,
     SECOND,
     SHOP,
     SIXTH,
@@ -41,6 +42,7 @@ from tests.upgrade.replay import (
     TEAM_NOTES,
     THIRD,
     TRAVELLER,
+    TWICE_STORED,
     Caller,
     deliveries_of,
     differences,
@@ -354,6 +356,29 @@ def test_a_member_keeps_its_copies_corrections_and_deliveries(
         (position, _), *later = recorded["deliveries"]
         assert later
         assert deliveries_of(node.workspace, agent, after=position) == later
+
+
+def test_a_graph_that_passed_the_trial_of_its_release_is_tried_again(tmp_path: Path) -> None:
+    with programs("c") as (node,):
+        install(unpack(SIXTH, tmp_path) / "c", node, name="c")
+        node.start()
+        status = node.api.get("/api/status")
+        assert status["resident"] > REPORTS
+        assert (status["hot"]["index"], status["hot"]["snapshot_refused"]) == ("graph", None)
+        assert "of the allowed" not in status["hot"]["index_reason"]
+
+
+@pytest.mark.parametrize("upgraded", since(SIXTH), indirect=True)
+def test_a_forget_reaches_the_copies_that_the_release_has_superseded(upgraded: Upgraded) -> None:
+    def count_rows() -> int:
+        query = f"SELECT count(*) FROM memories WHERE content LIKE '%{TWICE_STORED[1]}%'"
+        return evidence.query(upgraded.node, query)[0][0]
+
+    found = upgraded.http.get("/api/sessions/transcript", session="stored twice", **TRAVELLER)
+    ids = [each["id"] for each in found["turns"][-2:]]
+    assert count_rows() == 4
+    upgraded.http.post("/api/memory/forget", ids=ids, **TRAVELLER)
+    assert count_rows() == 0
 
 
 @contextmanager

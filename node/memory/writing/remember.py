@@ -14,7 +14,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from hashlib import sha256
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 import numpy as np
@@ -50,6 +50,7 @@ from storage.metadata import have_conflict, includes, metadata_object, metadata_
 from storage.model import ID_BYTES, Memory, MemoryId, id_text
 from storage.rows.memory import memories, new_memories
 from storage.rows.memory.new_memories import CHUNK
+from storage.rows.memory.sessions import TURN
 from storage.text.terms import has_unspaced
 
 MAX_BATCH = 500
@@ -58,8 +59,6 @@ LONG_BATCH = 1 << 20
 LONG_UNSPACED = 1 << 13
 """As LONG_TEXT, for scripts without spaces: nearly every character is a term of full-text search.
 60,000 of them take 2 s to store."""
-TURN: Final = "turn"
-"""The default memory type, and the `source_type`, of a conversation message (turn)."""
 
 
 async def remember(context: WriteContext, draft: Draft) -> RememberResult:
@@ -344,6 +343,7 @@ class Turn(msgspec.Struct, frozen=True):
     role: str
     text: str
     created_at: datetime | None = None
+    idempotency_key: str | None = None
 
 
 class Conversation(msgspec.Struct, frozen=True):
@@ -411,6 +411,7 @@ def turn_drafts(draft: Draft, turns: Sequence[Turn], sequence: str, first: int) 
             type=TURN if draft.type == DEFAULT_TYPE else draft.type,
             who=turn.who,
             created_at=turn.created_at or draft.created_at,
+            idempotency_key=turn.idempotency_key or draft.idempotency_key,
             metadata=_turn_metadata(draft, turn),
             source_type=TURN,
             source_id=turn_source(sequence, position),

@@ -40,6 +40,7 @@ from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
 from node.memory.writing.remember import Turn
+from node.sessions import new_turns
 from node.sessions.operations.cursors import SessionCursor, write_cursor
 from node.sessions.store import session_key
 from node.sessions.summaries import Summary, summaries
@@ -83,8 +84,10 @@ class StartInput(SessionName):
 class AppendInput(SessionName):
     """New messages, or a history that ends with them; system messages are left out.
 
-    If a message differs from the turn at its place, as after an edit, the turns from there on are
-    superseded. `position` is that of the first message; without it, the node compares the texts.
+    `only_new` states that all messages are new, so the node compares and supersedes nothing. It
+    then recognises a retry only by its `idempotency_key`, which must be unique in the session.
+    Otherwise, if a message differs from the turn at its place, as after an edit, the turns from
+    there on are superseded. `position` is that of the first message; without it, the node guesses.
     `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
     hooks do. The other fields apply to each stored turn.
     Forgotten messages are left out. So are those from before an erasure of their user or the
@@ -93,6 +96,8 @@ class AppendInput(SessionName):
 
     harness: Label | None = None
     messages: Annotated[list[Message], described(minItems=1, maxItems=MAX_MESSAGES)]
+    only_new: bool = False
+    idempotency_key: Key | None = None
     position: Position | None = None
     entities: Entities | None = None
     tags: Tags = ()
@@ -160,7 +165,7 @@ class AppendedTurns(Result):
     """The ids of the stored turns, and the numbers of the messages that were left out.
 
     `known` messages were stored before. They include those that are `forgotten` by now, and
-    `unmatched` ones that only precede the stored turns, as a summary does. `erased` messages may be
+    `unmatched` ones that only precede a stored turn, as a summary does. `erased` messages may be
     from before an erasure. `skipped` ones are system messages, or have no text. Of the new turns,
     `shortened` were too long to store whole. They took the place of `superseded` stored turns.
     """
@@ -240,13 +245,17 @@ async def start_session(call: Call, given: StartInput) -> SessionInfo:
     rate="remember",
     reach="within",
     idempotent=True,
-    idempotent_with="position",  # another append could come between two attempts
+    idempotent_with=("position", "idempotency_key"),  # another append may come between attempts
     removes_nothing=True,
 )
 async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     """Store the messages that a session does not have yet; starts the session if necessary."""
     if not given.messages:
         raise InvalidInput(f"messages must have 1 to {MAX_MESSAGES} items")
+    if given.only_new and given.position is not None:
+        raise InvalidInput("only_new and position cannot be combined: new messages go to the end")
+    if given.idempotency_key is not None and not given.only_new:
+        raise InvalidInput("idempotency_key needs only_new: a history is recognised by its texts")
     key = session_key(call.agent(given.agent_id), given.session)
     common = MemoryInput(
         content="",
@@ -265,10 +274,13 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         for turn in given_turns
         if turn.text.strip() and turn.role not in INSTRUCTIONS
     ]
+    if given.idempotency_key is not None:
+        turns = new_turns.with_keys(turns, key.key, given.idempotency_key)
     done = await call.services.sessions.append(
         key,
         make_draft(call, common),
         turns,
+        only_new=given.only_new,
         position=given.position,
         harness=given.harness,
         imported=given.imported,

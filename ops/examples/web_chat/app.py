@@ -74,7 +74,7 @@ class Chat:
             found = await _messages_about(user, reply.partition(FORGET)[2].strip() or text)
             return JSONResponse({"forget": found})
         answered = {"role": "assistant", "content": reply}
-        await user.append_turns(session, [asked, answered], position=position)
+        await user.append_turns(session, [asked, answered], only_new=True)
         return JSONResponse(answered)
 
     async def history(self, request: Request) -> Response:

@@ -105,12 +105,16 @@ export class Mnemesh {
     return this.api.startSession({ ...fields, session }, { signal });
   }
 
-  /** Stores the messages that a session does not have yet: pass new ones, or the whole history. */
+  /**
+   * Stores the messages that a session does not have yet: pass new ones with `only_new`, or the whole history.
+   * The client's own retries are safe; to repeat a call with `only_new` yourself, give an `idempotency_key`.
+   */
   async appendTurns(
     session: string,
     messages: readonly types.ChatMessage[],
     { signal, ...fields }: Options<types.AppendTurnsFields, "session" | "messages"> = {},
   ) {
+    if (fields.only_new) fields.idempotency_key ??= uniqueKey();
     return this.api.appendTurns({ ...fields, session, messages }, { signal });
   }
 
@@ -211,4 +215,9 @@ function promptText(prompt: Prompt): string {
 /** Makes a template literal show the `text`, instead of "[object Object]". */
 function printable<T extends { text: string }>(result: T): T {
   return Object.defineProperty(result, "toString", { value: () => result.text });
+}
+
+/** A key that no other call in a session has. It is no secret, and Node.js 18 has no global `crypto`. */
+function uniqueKey(): string {
+  return `${Date.now()}-${Math.random()}`;
 }

@@ -2075,7 +2075,8 @@ CREATE TABLE public.sessions (
     summarised_to integer DEFAULT 0 NOT NULL,
     "extract" integer[] DEFAULT '{}'::integer[] NOT NULL,
     checkpoint bytea[] DEFAULT '{}'::bytea[] NOT NULL,
-    reviewed_at timestamp with time zone
+    reviewed_at timestamp with time zone,
+    gets_only_new boolean DEFAULT false NOT NULL
 );
 ALTER TABLE ONLY public.sessions ALTER COLUMN user_id SET STATISTICS 0;
 ALTER TABLE ONLY public.sessions ALTER COLUMN key SET STATISTICS 0;
@@ -2566,6 +2567,8 @@ CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE 
 CREATE INDEX memories_general ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC) WHERE public.is_general(user_id);
 
 CREATE INDEX memories_hidden ON public.memories USING btree (id) WHERE ((deleted_at IS NOT NULL) OR (superseded_by IS NOT NULL) OR (visibility <> 'global'::text));
+
+CREATE INDEX memories_hidden_keys ON public.memories USING btree (idempotency_key) WHERE ((idempotency_key IS NOT NULL) AND ((deleted_at IS NOT NULL) OR (visibility = 'archived'::text)));
 
 CREATE INDEX memories_hlc ON public.memories USING btree (hlc);
 

@@ -21,6 +21,8 @@ from storage.rows.memory import memories
 from storage.rows.memory.memories import from_row
 
 SQL = load("sessions")
+TURN: Final = "turn"
+"""The default memory type, and the `source_type`, of a conversation message (turn)."""
 SUMMARY: Final = "session-summary"
 """The source type of the memory that is a session's summary."""
 
@@ -56,6 +58,8 @@ class Session(SessionKey, frozen=True):
     """Ids of the entities that it is about; some may no longer exist."""
     reviewed_at: datetime | None
     """When the knowledge graph last learnt from its contexts."""
+    gets_only_new: bool = False
+    """Whether it was last continued with new messages alone."""
 
 
 class Fingerprint(msgspec.Struct, frozen=True):
@@ -76,6 +80,28 @@ class Activity(NamedTuple):
     at: datetime
     harness: str | None
     next_position: int
+    gets_only_new: bool | None = None  # None keeps the session's value
+
+
+class KeyedTurn(NamedTuple):
+    """A turn that was found by its idempotency key."""
+
+    id: MemoryId
+    digest: bytes | None
+    is_deleted: bool
+
+
+class EarlierAttempt(NamedTuple):
+    """What an append of new messages has to know about its session."""
+
+    end: int
+    turns: dict[str, KeyedTurn]
+    removed_keys: set[bytes]
+    """The marks of those idempotency keys whose turns were forgotten or erased."""
+    erased_stamp: Hlc | None
+    """When the session last lost turns without a trace."""
+    forgotten_stamp: Hlc | None
+    """When a turn with one of the texts was last forgotten."""
 
 
 class StoredEnding(NamedTuple):
@@ -147,6 +173,7 @@ async def open_sessions(tx: Tx, activities: Sequence[Activity]) -> list[Session]
         harnesses=[each.harness for each in activities],
         times=[each.at for each in activities],
         next_positions=[each.next_position for each in activities],
+        gets_only_new=[each.gets_only_new for each in activities],
     )
     opened = [Session(**dict(row)) for row in rows]
     by_identity = {each.identity: each for each in opened}
@@ -222,9 +249,45 @@ async def idle(tx: Tx, before: datetime, limit: int) -> list[Session]:
 
 async def next_position(tx: Tx, key: SessionKey) -> int:
     """The position after the last turn, even one that is deleted or that `remember` stored."""
-    session = await get(tx, key)
-    last = await tx.fetchval(SQL.last_position, **_named(key))
-    return max(0 if session is None else session.next_position, 0 if last is None else last + 1)
+    position: int = await tx.fetchval(SQL.next_position, **_named(key))
+    return position
+
+
+async def earlier_attempt(
+    tx: Tx,
+    key: SessionKey,
+    session_mark: bytes,
+    keys: Sequence[str],
+    key_marks: Sequence[bytes],
+    text_marks: Sequence[bytes],
+    now: datetime,
+) -> EarlierAttempt:
+    """What a session has, or had, of turns with these idempotency keys and texts."""
+    rows = await tx.fetch(
+        SQL.earlier_attempt,
+        **_named(key),
+        session_mark=session_mark,
+        keys=keys,
+        key_marks=key_marks,
+        text_marks=text_marks,
+        now=now,
+    )
+    return EarlierAttempt(
+        end=rows[0]["next_position"],
+        turns={
+            row["idempotency_key"]: KeyedTurn(row["id"], row["digest"], row["is_deleted"])
+            for row in rows
+            if row["id"] is not None
+        },
+        removed_keys=set(rows[0]["removed_keys"]),
+        erased_stamp=rows[0]["erased_stamp"],
+        forgotten_stamp=rows[0]["forgotten_stamp"],
+    )
+
+
+async def abandoned_copies(tx: Tx, turn_ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The earlier copies of turns that an edit has stored again."""
+    return [row[0] for row in await tx.fetch(SQL.abandoned_copies, ids=list(turn_ids))]
 
 
 async def rewind(tx: Tx, key: SessionKey, position: int) -> list[MemoryId]:

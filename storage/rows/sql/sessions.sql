@@ -9,15 +9,20 @@ WHERE agent_id = :agent_id AND key = :key
 
 -- name: open
 -- Create sessions, or reopen those with these keys. Arrays come from sub-selects, so that one plan serves all lengths.
-INSERT INTO sessions AS s (id, agent_id, project_id, user_id, key, harness, started_at, active_at, next_position)
-SELECT uuid_send(gen_random_uuid()), agent_id, project_id, user_id, key, harness, at, at, next_position
-FROM unnest((SELECT :agent_ids::bytea[]), (SELECT :project_ids::bytea[]), (SELECT :user_ids::text[]),
-            (SELECT :keys::text[]), (SELECT :harnesses::text[]), (SELECT :times::timestamptz[]),
-            (SELECT :next_positions::integer[])) AS given (agent_id, project_id, user_id, key, harness, at, next_position)
+WITH given AS (
+    SELECT uuid_send(gen_random_uuid()) AS id, *
+    FROM unnest((SELECT :agent_ids::bytea[]), (SELECT :project_ids::bytea[]), (SELECT :user_ids::text[]),
+                (SELECT :keys::text[]), (SELECT :harnesses::text[]), (SELECT :times::timestamptz[]),
+                (SELECT :next_positions::integer[]), (SELECT :gets_only_new::boolean[]))
+         AS u (agent_id, project_id, user_id, key, harness, at, next_position, gets_only_new)
+)
+INSERT INTO sessions AS s (id, agent_id, project_id, user_id, key, harness, started_at, active_at, next_position, gets_only_new)
+SELECT id, agent_id, project_id, user_id, key, harness, at, at, next_position, coalesce(gets_only_new, false) FROM given
 ON CONFLICT (agent_id, key, user_id, project_id) DO UPDATE
 SET harness = coalesce(excluded.harness, s.harness), started_at = least(s.started_at, excluded.started_at),
     active_at = greatest(s.active_at, excluded.active_at), ended_at = NULL,
-    next_position = greatest(s.next_position, excluded.next_position)
+    next_position = greatest(s.next_position, excluded.next_position),
+    gets_only_new = coalesce((SELECT g.gets_only_new FROM given g WHERE g.id = excluded.id), s.gets_only_new)
 RETURNING *;
 
 -- name: close
@@ -120,13 +125,47 @@ CROSS JOIN LATERAL (
 ) turns
 ORDER BY e.number;
 
--- name: last_position
--- The position of the last stored turn.
-SELECT position FROM memories m
-WHERE sequence = :key AND position IS NOT NULL AND agent_id = :agent_id
-  AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
-  AND (coalesce(source_id, '') NOT LIKE 'abandoned:%' OR (superseded_by IS NULL AND deleted_at IS NULL))
-ORDER BY position DESC LIMIT 1;
+-- name: next_position
+-- The position after a session's last turn.
+SELECT {next_position};
+
+-- name: earlier_attempt
+-- Where a session ends, and what is left of turns with these idempotency keys or texts. It has a row for each
+-- turn that is still stored, and at least one. Each half of the union has its own partial index.
+SELECT {next_position} AS next_position,
+       (SELECT max(stamp) FROM removal_marks WHERE mark = :session_mark) AS erased_stamp,
+       (SELECT max(stamp) FROM forgotten_texts
+        WHERE session_mark = :session_mark AND turn_mark = ANY ((SELECT :text_marks::bytea[])::bytea[])) AS forgotten_stamp,
+       ARRAY(SELECT mark FROM removal_marks
+             WHERE mark = ANY ((SELECT :key_marks::bytea[])::bytea[]) AND expires_at > :now) AS removed_keys,
+       m.idempotency_key, m.id, substring(m.source_digest FOR 8) AS digest, m.deleted_at IS NOT NULL AS is_deleted
+FROM (SELECT) AS one LEFT JOIN (
+    SELECT id, agent_id, project_id, idempotency_key, source_digest, deleted_at FROM memories
+    WHERE idempotency_key = ANY ((SELECT :keys::text[])::text[]) AND user_key(user_id) = user_key(:user_id)
+      AND idempotency_key IS NOT NULL AND deleted_at IS NULL AND visibility <> 'archived'
+    UNION ALL
+    SELECT id, agent_id, project_id, idempotency_key, source_digest, deleted_at FROM memories
+    WHERE idempotency_key = ANY ((SELECT :keys::text[])::text[]) AND user_key(user_id) = user_key(:user_id)
+      AND idempotency_key IS NOT NULL AND (deleted_at IS NOT NULL OR visibility = 'archived')
+    OFFSET 0
+) m ON m.agent_id = :agent_id AND m.project_id IS NOT DISTINCT FROM :project_id::bytea;
+
+-- name: abandoned_copies
+-- The abandoned turns that have the speaker and the text of one of these turns, in the same session.
+WITH turns AS MATERIALIZED (
+    SELECT agent_id, project_id, user_id, sequence, who, substring(source_digest FOR 8) AS digest
+    FROM memories WHERE id = ANY ((SELECT :ids::bytea[])::bytea[])
+)
+SELECT copy.id FROM (SELECT DISTINCT user_id, sequence FROM turns) AS session, LATERAL (
+    SELECT id, agent_id, project_id, who, substring(source_digest FOR 8) AS digest FROM memories m
+    WHERE m.sequence = session.sequence AND user_key(m.user_id) = user_key(session.user_id)
+      AND m.source_id LIKE 'abandoned:%' AND num_nonnulls(m.superseded_by, m.deleted_at) > 0
+    OFFSET 0
+) AS copy
+WHERE EXISTS (
+    SELECT FROM turns t WHERE t.digest = copy.digest AND t.sequence = session.sequence AND t.agent_id = copy.agent_id
+      AND (t.project_id, t.user_id, t.who) IS NOT DISTINCT FROM (copy.project_id, session.user_id, copy.who)
+);
 
 -- name: turns
 -- The readable turns from a position on.

@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from itertools import count
+from itertools import count, pairwise
 
 import pytest
 
@@ -25,6 +25,8 @@ STEPS = 45
 SESSION = "chat"
 WINDOWS = {"history": 10_000, "window of 4": 4, "window of 5": 5, "window of 8": 8, "new": 2}
 STYLES = [(sends, extra) for sends in WINDOWS for extra in ("plain", "dates", "positions", "both")]
+STYLES.append(("new", "stated"))
+OPENING = ("What is on my calendar?", "Let me check.")
 
 
 @dataclass(eq=False)
@@ -47,11 +49,13 @@ class Chat:
         self.window = WINDOWS[sends]
         self.has_dates = extra in ("dates", "both")
         self.has_positions = extra in ("positions", "both")
+        self.states_only_new = extra == "stated"
         self.rng = rng
         self.shown: list[Said] = []
         self.ever: list[Said] = []
         self.next_position = 0
         self.last_call = None
+        self.sends_history = False
         self.numbers = count()
         self.log: list[str] = []
 
@@ -72,7 +76,7 @@ class Chat:
         for offset, said in enumerate(new):
             said.position = position + offset
         self.shown += new
-        sent = self.shown[-self.window :]
+        sent = self.shown[-max(self.window, len(new)) :]
         messages = [
             {"role": each.role, "content": each.text, "created_at": each.at}
             if self.has_dates
@@ -81,10 +85,13 @@ class Chat:
         ]
         first = 0 if self.window > STEPS * 2 else sent[0].position
         self.last_call = {"messages": messages, "position": first if self.has_positions else None}
+        if self.states_only_new:
+            self.last_call |= {"only_new": True, "idempotency_key": str(next(self.numbers))}
         self.log.append(f"  {self.last_call['position']} {[each.text for each in sent]}")
         done = self.user.append_turns(SESSION, **self.last_call)
         assert len(done.ids) + done.known + done.erased == len(sent)
         assert len(done.ids) == len(new)
+        self.sends_history = len(sent) >= len(new) + 2
         self.next_position = done.next_position
         for offset, (said, memory_id) in enumerate(zip(new, done.ids, strict=True)):
             said.id = memory_id
@@ -93,9 +100,19 @@ class Chat:
     def say(self) -> None:
         self.send(self.next_position, self.new("user"), self.reply())
 
+    def run_routine(self) -> None:
+        """Repeat the messages with which the chat began, and go on differently."""
+        opening = [self.new("user", OPENING[0]), self.new("assistant", OPENING[1])]
+        self.send(self.next_position, *opening, self.new("tool"), self.new("assistant"))
+
+    def repeat_opening(self) -> None:
+        if not self.states_only_new:  # a call that begins with the last turns is a window
+            self.say()
+        self.run_routine()
+
     def say_again(self) -> None:
         """Repeat an earlier question, also a removed one, after something else was said."""
-        earlier = [each.text for each in self.ever if each.role == "user"]
+        earlier = [each.text for each in self.ever if each.role == "user" and "topic" in each.text]
         if earlier:
             self.say()
             self.say()
@@ -103,11 +120,12 @@ class Chat:
             self.say()
 
     def replace_from(self, index: int, *new: Said) -> None:
-        """Without a position, an edit needs a known message before it, within the window."""
+        """Without a position, an edit needs a known exchange before it, within the window."""
         before = self.shown[:index][-(self.window - len(new)) :] if self.window > 2 else []
         known = [each for each in before if each.state == "live"]
         is_in_reach = len(self.shown) - index <= self.window
-        is_clear = len(known) >= 2 and known[-1] is before[-1] and is_in_reach
+        has_exchange = ("user", "assistant") in pairwise(each.role for each in known)
+        is_clear = has_exchange and known[-1] is before[-1] and is_in_reach and self.sends_history
         if self.shown[index].state == "live" and (self.has_positions or is_clear):
             position = self.shown[index].position
             del self.shown[index:]
@@ -155,6 +173,8 @@ class Chat:
     def after_erasure(self) -> None:
         for each in self.shown:
             each.state = "erased"
+        while self.shown and self.shown[-1].role != "assistant":
+            self.shown.pop()  # without a reply, it would be a part of the next exchange
         self.last_call = None
         if self.rng.random() < 0.3:  # the application clears its window, too
             self.shown = []
@@ -175,6 +195,7 @@ class Chat:
 ACTS = {
     Chat.say: 10,
     Chat.say_again: 1,
+    Chat.repeat_opening: 2,
     Chat.edit: 3,
     Chat.regenerate: 2,
     Chat.retry: 3,
@@ -196,6 +217,8 @@ def node() -> Iterator[Node]:
 def test_removed_text_stays_removed_and_no_message_is_lost(node: Node, seed: int) -> None:
     with BlockingClient(node.workspace) as memory:
         chats = {each: Chat(memory, *each, random.Random(f"{seed} {each}")) for each in STYLES}
+        for chat in chats.values():
+            chat.run_routine()
         restarts = random.Random(seed).sample(range(STEPS), 2)
         for step in range(STEPS):
             if step in restarts:

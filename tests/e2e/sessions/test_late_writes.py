@@ -21,6 +21,10 @@ WRITES = {
     "messages": lambda user: user.remember_messages(MESSAGES),
     "turns": lambda user: user.append_turns("chat", MESSAGES),
     "turns at a position": lambda user: user.append_turns("chat", MESSAGES, position=0),
+    "new turns": lambda user: user.append_turns("chat", MESSAGES, only_new=True),
+    "new turns without a key": lambda user: user.api.append_turns(
+        session="chat", messages=MESSAGES, only_new=True
+    ),
 }
 
 
@@ -65,6 +69,14 @@ def test_a_late_request_brings_nothing_back(memory, proxy, write, removal):
 
         client.for_user(name).remember(TEXT)  # said anew, by a client that missed the removal
         assert [each.content for each in user.recall(TEXT).hits] == [TEXT]
+
+
+def test_the_client_retries_new_turns_and_both_attempts_store_them_once(memory, proxy):
+    with BlockingClient(proxy.address) as client:
+        proxy.hold(TEXT)
+        client.append_turns("chat", MESSAGES, user_id="twice", only_new=True)
+        assert proxy.deliver() is not None
+    assert len(memory.api.get_session(session="chat", user_id="twice").turns) == 1
 
 
 def test_an_open_chat_goes_on_after_an_erasure_whose_certificate_names_the_marks(node, memory):

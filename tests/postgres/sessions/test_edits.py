@@ -119,3 +119,35 @@ async def test_a_guests_memory_goes_to_their_account(served: Edge) -> None:
     assert sorted(turns) == sorted([[*START], [*OLD], [*OLD]])
     assert OLD[0] in await later(served, user_id="ann")
     assert await later(served, user_id="guest") == ""
+
+
+@pytest.mark.parametrize("exchanges", [1, 10])
+@pytest.mark.slow
+async def test_a_session_of_new_messages_is_edited_only_after_a_history(edge, exchanges) -> None:
+    calls = [START, *((f"Add dish {n}.", f"Dish {n} is added.") for n in range(exchanges))]
+    calls.append((*START[:2], *NEW))
+    for each in calls:
+        await call(edge, "start", session="s")
+        await append(edge, "s", *each)
+    history = [text for each in calls for text in each]
+    assert await texts(edge) == history
+    await append(edge, "s", *history, *OLD[:2])
+    await append(edge, "s", *history, *OLD[2:])
+    assert await texts(edge) == [*history, *OLD[2:]]
+
+
+async def test_a_date_that_was_missing_is_no_edit(edge: Edge) -> None:
+    await append(edge, "s", *START)
+    dated = [each | {"created_at": "2024-05-01T10:00:00Z"} for each in said(*START)]
+    done = await call(edge, "append", session="s", messages=[*dated, *said(*NEW)])
+    assert (done["known"], done["superseded"]) == (len(START), 0)
+
+
+@pytest.mark.parametrize("verb", ["forget", "delete"])
+async def test_a_removed_turn_takes_its_superseded_copies_along(edge: Edge, verb) -> None:
+    for session in ("other", "s"):
+        for guests in ("For two.", "For three.", "For four."):
+            done = await append(edge, session, *START[:2], guests, START[3], *OLD)
+    await post(edge, f"memory/{verb}", id=done["ids"][2])
+    rows = await edge.world.rows("SELECT sequence, content FROM memories WHERE deleted_at IS NULL")
+    assert [row["sequence"] for row in rows if row["content"] == OLD[0]] == 3 * ["other"]

@@ -1,14 +1,16 @@
 """Which messages of a list a conversation has already, and where the others go.
 
 A letter is a text. In a conversation, a capital is a forgotten turn and `_` a gap. A fate is
-abbreviated to its first letter. The user says every other letter: a, c, e, and so on.
+abbreviated to its first letter. The user says every other letter: a, c, e, and so on. A digit is
+the output of a tool, or a document.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from node.sessions.history import Conversation, Message, StoredTurn, continuation
+from node.sessions.conversation import Conversation, Message, StoredTurn
+from node.sessions.history import continuation
 
 
 def compared(stored: str, given: str, first: int | None = None, **facts) -> tuple[str, int]:
@@ -17,7 +19,10 @@ def compared(stored: str, given: str, first: int | None = None, **facts) -> tupl
         for position, letter in enumerate(stored)
         if letter != "_"
     }
-    messages = [Message(letter.encode(), is_users=ord(letter) % 2 == 1) for letter in given]
+    messages = [
+        Message(letter.encode(), is_users=letter in "acegikmoqsuwy", is_attached=letter.isdigit())
+        for letter in given
+    ]
     found = continuation(Conversation(turns, len(stored), **facts), messages, first)
     return "".join(fate[0] for fate in found.fates), found.position
 
@@ -158,4 +163,56 @@ def test_a_forgotten_branch_does_not_return() -> None:
 def test_the_first_exchange_is_known_by_its_times() -> None:
     turns = {at: StoredTurn(bytes([at]), said_ms=at + 1) for at in range(4)}
     given = [Message(bytes([at]), said_ms=at + 1) for at in range(2)]
-    assert continuation(Conversation(turns, 4), given) == (["known", "known"], 2, 4)
+    assert continuation(Conversation(turns, 4), given)[:3] == (["known", "known"], 2, 4)
+
+
+@pytest.mark.parametrize(
+    ("stored", "given", "facts"),
+    [
+        ("ab1d", "ab2f", {}),  # the same request, whose tool has another result
+        ("ab1dghij", "ab1f", {}),
+        ("bad", "bcf", {}),  # a check-in
+        ("bdaf", "bdch", {}),
+        ("ab", "ax", {"has_ended": True}),  # a daily report
+        ("abcdef", "abwx", {"gets_only_new": True}),
+        ("abcdef", "abcd", {"gets_only_new": True}),
+    ],
+)
+def test_a_repeated_opening_is_stored_again_and_abandons_nothing(stored, given, facts) -> None:
+    assert compared(stored, given, **facts) == ("n" * len(given), len(stored))
+
+
+def test_a_long_history_is_no_routine_but_edits_nothing_after_new_messages_alone() -> None:
+    assert compared("abcdefghijkl", "abcdefghijwx", gets_only_new=True) == ("k" * 10 + "nn", 12)
+
+
+@pytest.mark.parametrize("first", [None, 0])
+@pytest.mark.parametrize(
+    ("stored", "given", "fates"),
+    [
+        ("ab", "a1bcd", "kuknn"),
+        ("abcd", "a12bc3def", "kuukkuknn"),
+        ("a1bc2d", "a0bc0def", "kukkuknn"),
+        ("a1bc0d", "a0bc0def", "kukkkknn"),
+        ("a", "a1bcd", "knnnn"),
+    ],
+)
+def test_a_tools_output_that_was_added_or_cleared_is_no_edit(stored, given, fates, first) -> None:
+    assert compared(stored, given, first) == (fates, len(stored))
+
+
+@pytest.mark.parametrize(
+    ("stored", "given", "fates"),
+    [
+        ("", "ace", "een"),  # a history without replies
+        ("", "acd", "nnn"),
+        ("", "1a", "nn"),
+        ("", "1b", "nn"),
+        ("", "abc1ef", "eennnn"),
+        ("wx", "acd", "nnn"),
+        ("__wx", "1ac2d", "nnnnn"),
+        ("ab_", "abcef", "kkenn"),
+    ],
+)
+def test_the_last_exchange_begins_after_the_previous_reply(stored, given, fates) -> None:
+    assert compared(stored, given, erased_ms=1)[0] == fates

@@ -57,6 +57,9 @@ test("a session takes a whole history with a large photo, once", async () => {
   assert.notEqual((await fay.endSession("a/b")).ended_at, null);
   const { turns } = await fay.getSession("a/b");
   assert.deepEqual(turns.map((turn) => turn.content), ["What is this plant?", "A fern.", "Thanks"]);
+  for (const position of [5, 7]) {
+    assert.equal((await fay.appendTurns("a/b", history, { only_new: true })).next_position, position);
+  }
   await fay.forgetSession("a/b");
   assert.deepEqual((await fay.listSessions()).sessions, []);
 });

@@ -37,6 +37,11 @@ test("a repeatable call is sent again until it is answered", async (t) => {
   assert.deepEqual(node.calls, Array(4).fill(undefined), "and without the workspace's credential");
 });
 
+test("new turns are sent again, since they have a key", async (t) => {
+  const node = await serve(t, broken, fine);
+  assert.deepEqual(await new Mnemesh({ url: node.url }).appendTurns("s", TURN, { only_new: true }), { ok: true });
+});
+
 test("other calls are sent again only if they had no effect", async (t) => {
   const node = await serve(t, refusal(503, "not_active"), broken, broken, refusal(503, "unavailable"));
   const memory = new Mnemesh({ url: node.url });

@@ -196,9 +196,16 @@ class Searcher:
         return [*map(self._state.index.cosines(labels, unit).__getitem__, labels)]
 
     def cosines_by_label(self, labels: Sequence[int], unit: Vector) -> dict[int, float]:
-        """`exact_cosines` for those of the labels that are still resident."""
+        """`exact_cosines` for those of the labels that are still resident, and are not linked.
+
+        Reading vectors from hnswlib would cost a recall as much again as the search of the graph.
+        Like cold memories, linked ones therefore keep the cosines of their int8 codes.
+        """
+        index = self._state.index
         current = self._state.rows.labels.item
-        return self._state.index.cosines([x for x in labels if current(x & ROW_MASK) == x], unit)
+        resident = [each for each in labels if current(each & ROW_MASK) == each]
+        vectors = index if index.is_flat else index.unlinked
+        return vectors.cosines(resident, unit)
 
     def is_resident(self, memory_id: bytes) -> bool:
         return memory_id in self._state.residents

@@ -22,9 +22,9 @@ LEAST_RECALL: Final = 0.98
 """The share of the ten nearest that the graph must find, for usual and for rare probes."""
 MOST_ADDED_S: Final = 0.001
 """The graph stays while it adds at most this time to a recall, which nobody notices."""
-SLOWDOWN_IN_RECALL: Final = 3
-"""The graph adds so many times as much to a recall as to a search in a trial. A trial keeps the
-vectors in the processor's cache, and does not read those of its hits from hnswlib."""
+SLOWDOWN_IN_RECALL: Final = 2.5
+"""The graph adds so many times as much to a recall as to a search in a trial, whose searches follow
+each other and so keep the vectors in the processor's cache."""
 EFS: Final = (16, 24, 40, 60, 90, 120, 160, 220, 300, 450, 675, 1_000, MAX_EF)
 SAMPLE_ROWS: Final = 16_000
 """Vectors of the small graph that tells whether linking all of them is worth a try."""

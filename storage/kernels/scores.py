@@ -430,7 +430,7 @@ class Pool:
         return 0
 
     def rescore_exactly(self):
-        """Score the residents again by their exact cosines."""
+        """Score those residents again whose exact cosines the scope provides."""
         labels = []
         at: cython.size_t
         for at in range(self.candidates.size()):

@@ -427,22 +427,6 @@ def exact_cosines(matrix, rows: list, unit) -> list:
     return found
 
 
-def cosines_of_lists(vectors: list, unit) -> list:
-    """`exact_cosines` for lists of floats, the only form in which hnswlib returns its vectors."""
-    width: cython.Py_ssize_t = len(unit)
-    other = cython.cast(cython.p_const_float, address(unit, 4, width))
-    found = []
-    components: list
-    at: cython.Py_ssize_t
-    for components in vectors:
-        total: cython.double = 0
-        for at in range(width):
-            component: cython.double = components[at]
-            total += component * other[at]
-        found.append(min(max(cython.cast(cython.float, total), -1.0), 1.0))
-    return found
-
-
 def mean_of_rows(matrix, rows: list):
     """The mean of some rows of a float32 matrix, as a unit vector; zeros if it has no length."""
     size: cython.Py_ssize_t = matrix.shape[0]

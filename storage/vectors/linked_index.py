@@ -21,7 +21,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from storage.errors import InvalidInput, MnemeshError
 from storage.hot.settings import HotSettings
-from storage.kernels.vectors import cosines_of_lists
+from storage.kernels.vectors import exact_cosines
 from storage.vectors.unlinked import UnlinkedVectors
 
 POINTER_AND_LOCK_BYTES: Final = 48
@@ -259,7 +259,7 @@ class LabelIndex:
     ) -> dict[int, float]:
         found = self._cosines_of_last_search(labels, unit)
         if others := [each for each in labels if each not in found]:
-            cosines = cosines_of_lists(self._as_lists(others), unit)
+            cosines = exact_cosines(self._general_vectors(others), [*range(len(others))], unit)
             found.update(zip(others, cosines, strict=True))
         return found
 
@@ -276,15 +276,11 @@ class LabelIndex:
         distances = dict(zip(search.labels.tolist(), search.distances.tolist(), strict=True))
         return {each: min(1 - distances[each], 1.0) for each in labels if each in distances}
 
-    def _as_lists(self, labels: Sequence[int]) -> list[list[float]]:
+    def _general_vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
         try:
-            vectors: list[list[float]] = self.hnsw.get_items(labels, return_type="list")
+            rows = self.hnsw.get_items(labels, return_type="list")
         except RuntimeError as error:
             raise IndexFault from error
-        return vectors
-
-    def _general_vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
-        rows = self._as_lists(labels)
         packed = bytearray().join(starmap(Struct(f"{self._dim}f").pack, rows))  # np.array is slower
         return np.frombuffer(packed, np.float32).reshape(len(rows), self._dim)
 

@@ -168,14 +168,14 @@ _FACTS: Final = {
 TOOLS: Final = (
     ToolDescription(
         "remember",
-        "Store one memory. Duplicates are not stored twice.",
+        "Store one memory; skips a duplicate.",
         {**MEMORY_FIELDS, "facts": _FACTS, "everywhere": _HOLDS_EVERYWHERE},
         ("content",),
         writes=True,
     ),
     ToolDescription(
         "remember_many",
-        "Store several memories in one commit, like remember.",
+        "Remember several memories in one commit.",
         {"memories": _list(_ITEM, 100), "everywhere": _HOLDS_EVERYWHERE},
         ("memories",),
         writes=True,
@@ -234,7 +234,7 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "get_memory",
-        "Read one memory with all its fields.",
+        "Read one memory in full.",
         {
             "id": _ID,
             "history": {"type": "boolean", "description": "Include its history"},

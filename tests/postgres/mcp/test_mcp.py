@@ -151,6 +151,7 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
         "messages": [{"role": "user", "content": "z"}],
         "summary": "We talked",
         "everywhere": True,
+        "only_new": True,
         "scrub": True,
         "filters": {"who": "eve"},
     }

@@ -8,7 +8,7 @@ from gossip.cores import energy
 from gossip.cores.affinity import from_q8
 from gossip.cores.profile import Profile, View
 from gossip.cores.tombstone_walk import Surroundings
-from gossip.drivers.links import Links
+from gossip.drivers.links.links import Links
 from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.hello import KEEPS_COPIES, shares_deltas

@@ -16,9 +16,9 @@ from erasure.erasure_context import Count
 from gossip.cores.liveness import DOMAIN_PRESENCE, Liveness, PeerState
 from gossip.cores.overlay import Overlay
 from gossip.cores.redial import Redials
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.links import Links
-from gossip.drivers.send_queue import MAX_WAITING, SendQueue
+from gossip.drivers.links.channel import PeerChannel
+from gossip.drivers.links.links import Links
+from gossip.drivers.links.send_queue import MAX_WAITING, SendQueue
 from gossip.settings import MembershipSettings
 from gossip.wire.hello import KNOWS_USERS, OVERLAY
 from gossip.wire.messages import LinkState, Message

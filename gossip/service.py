@@ -17,22 +17,20 @@ from gossip.cores.limits import PeerGrade
 from gossip.cores.liveness import Unreachable
 from gossip.cores.moment import Moment
 from gossip.cores.quarantine import ClockJump, QuarantineCause, QuarantineTick
-from gossip.drivers import (
-    diff_signing,
-    membership,
-    peer_session,
-)
-from gossip.drivers.dialer import Dialer
-from gossip.drivers.overlay_driver import OverlayDriver
-from gossip.drivers.profile_exchange import ProfileChecks
-from gossip.drivers.quarantine_driver import quarantine_key
-from gossip.drivers.relay_cache import RelayCache
-from gossip.drivers.relay_dialer import RelayDialer
-from gossip.drivers.roster_exchange import Contacts
-from gossip.drivers.second_copies import SecondCopies
-from gossip.drivers.stall_watch import StallWatch
-from gossip.drivers.strangers import FirstContacts
-from gossip.drivers.transport import serve
+from gossip.drivers import peer_session
+from gossip.drivers.copies import diff_signing
+from gossip.drivers.copies.relay_cache import RelayCache
+from gossip.drivers.copies.second_copies import SecondCopies
+from gossip.drivers.deletions.quarantine_driver import quarantine_key
+from gossip.drivers.deletions.stall_watch import StallWatch
+from gossip.drivers.interests.profile_exchange import ProfileChecks
+from gossip.drivers.links.dialer import Dialer
+from gossip.drivers.links.relay_dialer import RelayDialer
+from gossip.drivers.links.transport import serve
+from gossip.drivers.members import membership
+from gossip.drivers.members.overlay_driver import OverlayDriver
+from gossip.drivers.members.roster_exchange import Contacts
+from gossip.drivers.members.strangers import FirstContacts
 from gossip.gossip_context import GossipContext
 from gossip.replica import Replica
 from storage.model import ProjectId, Scope, ScopeKind

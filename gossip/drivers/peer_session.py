@@ -18,20 +18,18 @@ import trio
 
 from gossip.cores.limits import Admission, PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
-from gossip.drivers import (
-    project_keys,
-    repair,
-)
-from gossip.drivers.access_exchange import AccessExchange
-from gossip.drivers.busy_database import retry_if_busy
-from gossip.drivers.channel import LinkError, PeerChannel, error_codes
-from gossip.drivers.content_fetch import FETCH_S, ContentFetcher, serve_content
-from gossip.drivers.copy_exchange import CopyExchange
-from gossip.drivers.diff_repair import RETRY_MS
-from gossip.drivers.pending_replies import FetchTracker, PendingReplies
+from gossip.drivers.copies import repair
+from gossip.drivers.copies.content_fetch import FETCH_S, ContentFetcher, serve_content
+from gossip.drivers.copies.copy_exchange import CopyExchange
+from gossip.drivers.copies.diff_repair import RETRY_MS
+from gossip.drivers.links.busy_database import retry_if_busy
+from gossip.drivers.links.channel import LinkError, PeerChannel, error_codes
+from gossip.drivers.links.pending_replies import FetchTracker, PendingReplies
+from gossip.drivers.links.send_queue import SendQueue
+from gossip.drivers.links.traffic import cost_of, is_use
+from gossip.drivers.members import project_keys
+from gossip.drivers.members.access_exchange import AccessExchange
 from gossip.drivers.repair_session import RepairSession
-from gossip.drivers.send_queue import SendQueue
-from gossip.drivers.traffic import cost_of, is_use
 from gossip.gossip_context import GossipContext
 from gossip.members import speaks_overlay
 from gossip.questions.question_exchange import QuestionExchange

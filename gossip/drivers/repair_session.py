@@ -10,13 +10,14 @@ from typing import TypeAlias
 import trio
 
 from gossip.cores.limits import TokenBucket
-from gossip.drivers import outbox_sync, repair
-from gossip.drivers.busy_database import retry_if_busy
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.diff_repair import RETRY_MS, DiffPuller
-from gossip.drivers.diff_signing import reannounce
-from gossip.drivers.outbox_sender import OutboxSender
-from gossip.drivers.tombstone_repair import TombstonePuller
+from gossip.drivers.copies import repair
+from gossip.drivers.copies.diff_repair import RETRY_MS, DiffPuller
+from gossip.drivers.copies.diff_signing import reannounce
+from gossip.drivers.deletions import outbox_sync
+from gossip.drivers.deletions.outbox_sender import OutboxSender
+from gossip.drivers.deletions.tombstone_repair import TombstonePuller
+from gossip.drivers.links.busy_database import retry_if_busy
+from gossip.drivers.links.channel import PeerChannel
 from gossip.gossip_context import GossipContext
 from gossip.wire.messages import (
     Busy,

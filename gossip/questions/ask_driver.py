@@ -33,7 +33,7 @@ from gossip.cores.digest import digest_key
 from gossip.cores.digest_index import Question
 from gossip.cores.member_choice import MemberBound, MemberChoice
 from gossip.cores.merge_hits import MemberReply
-from gossip.drivers.pending_replies import Calls, RunningQuestion
+from gossip.drivers.links.pending_replies import Calls, RunningQuestion
 from gossip.members import Members
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.remote_hits import MeshQuestion, decode_hits, run_inline_or_in_thread

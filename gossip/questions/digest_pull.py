@@ -13,7 +13,7 @@ import trio
 
 from gossip.cores.digest import decode_signed
 from gossip.cores.member_choice import KnownDigests
-from gossip.drivers.channel import PeerChannel
+from gossip.drivers.links.channel import PeerChannel
 from gossip.members import Members, mono_ms
 from gossip.replica import Replica
 from gossip.wire.messages import DigestMsg, DigestPull

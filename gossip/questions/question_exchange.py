@@ -7,9 +7,9 @@ from typing import TypeAlias
 
 import trio
 
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.pending_replies import Calls
-from gossip.drivers.send_queue import SendQueue
+from gossip.drivers.links.channel import PeerChannel
+from gossip.drivers.links.pending_replies import Calls
+from gossip.drivers.links.send_queue import SendQueue
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from gossip.questions.question_server import QuestionServer

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 import trio
 
 from gossip.cores.merge_hits import pack_context
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.diff_signing import encode_diff
-from gossip.drivers.pending_replies import Calls
+from gossip.drivers.copies.diff_signing import encode_diff
+from gossip.drivers.links.channel import PeerChannel
+from gossip.drivers.links.pending_replies import Calls
 from gossip.members import Members
 from gossip.questions.remote_hits import run_inline_or_in_thread
 from gossip.replica import Replica

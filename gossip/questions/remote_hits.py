@@ -18,7 +18,7 @@ import trio
 from numpy.typing import NDArray
 
 from gossip.cores.merge_hits import MemberHit, MemberReply, unpack_context
-from gossip.drivers.inbound import (
+from gossip.drivers.copies.inbound import (
     CopyRefused,
     Inbound,
     as_memory,

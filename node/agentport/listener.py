@@ -18,8 +18,8 @@ from typing import Final
 
 import trio
 
-from gossip.drivers.handshake import address_text
-from gossip.drivers.tls import open_context
+from gossip.drivers.links.handshake import address_text
+from gossip.drivers.links.tls import open_context
 from gossip.settings import parse_address
 from mnemesh.client.address import SOCKET, short_socket_path
 from mnemesh.client.wire.codec import encode

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec import structs
 
 from gossip import service
-from gossip.drivers.tls import check_admissible
+from gossip.drivers.links.tls import check_admissible
 from gossip.settings import ADDRESS_CHARS, parse_address
 from node.agents.registry import AgentRegistry
 from storage.content import check_name, check_text

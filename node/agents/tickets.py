@@ -19,9 +19,9 @@ import trio
 from msgspec import structs
 
 from gossip.cores.roster import open_record
-from gossip.drivers import roster_exchange
-from gossip.drivers.own_addresses import own_addresses
-from gossip.drivers.ticket_calls import check_ticket, redeem_ticket
+from gossip.drivers.links.own_addresses import own_addresses
+from gossip.drivers.members import roster_exchange
+from gossip.drivers.members.ticket_calls import check_ticket, redeem_ticket
 from gossip.gossip_context import GossipContext
 from gossip.wire.first_contact import (
     ID_CHARS,

@@ -179,7 +179,7 @@ def join(
     """
     import trio
 
-    from gossip.drivers.ticket_calls import check_ticket
+    from gossip.drivers.members.ticket_calls import check_ticket
     from gossip.settings import GossipSettings
     from gossip.wire.first_contact import MAX_TICKET, parse_ticket
     from storage.identity.keyring import KeyStore

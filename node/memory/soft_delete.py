@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 
-from gossip.drivers import revision
+from gossip.drivers.copies import revision
 from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, id_text
 from storage.postgres.pool import Tx

@@ -17,7 +17,7 @@ import trio
 
 from erasure import selection
 from erasure.selection import Consent
-from gossip.drivers.officer_exchange import NotAnswered
+from gossip.drivers.deletions.officer_exchange import NotAnswered
 from gossip.gossip_context import GossipContext
 from gossip.wire.messages import SelectionAsk, SubjectAsk
 from node.privacy.finder import Conditions, SubjectHoldings, SubjectPage

@@ -15,8 +15,8 @@ import trio
 
 from erasure.tier_registry import ExternalTier, Probe, Target, TierRegistry
 from gossip.cores.profile import KnownProfiles
-from gossip.drivers.pending_replies import RunningQuestion
-from gossip.drivers.relay_cache import RelayCache, RelayedDiff
+from gossip.drivers.copies.relay_cache import RelayCache, RelayedDiff
+from gossip.drivers.links.pending_replies import RunningQuestion
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from node.agents.directory import AgentDirectory

@@ -11,7 +11,7 @@ import msgspec
 import trio
 from starlette.types import Message
 
-from gossip.drivers.tls import open_context
+from gossip.drivers.links.tls import open_context
 from node.agentport.session import AgentSession
 from node.asgi.application import Application
 from node.readers import link

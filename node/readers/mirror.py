@@ -17,7 +17,7 @@ import trio
 from erasure import removal, users
 from erasure.erasure_context import ResidueFound, State, reached
 from erasure.tier_registry import Target
-from gossip.drivers.roster_exchange import load_records
+from gossip.drivers.members.roster_exchange import load_records
 from node.index.residency import IMPORT_GAP_S
 from node.runtime.failover import StartAgain
 from node.services import Services

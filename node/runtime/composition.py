@@ -13,8 +13,8 @@ from erasure.physical_schedule import PhysicalSchedule
 from erasure.tier_registry import ExternalTier
 from gossip import service
 from gossip.cores.profile import KnownProfiles
-from gossip.drivers.pending_replies import Calls, RunningQuestion
-from gossip.drivers.relay_cache import RelayCache
+from gossip.drivers.copies.relay_cache import RelayCache
+from gossip.drivers.links.pending_replies import Calls, RunningQuestion
 from gossip.gossip_context import GossipContext
 from gossip.hooks import MeshHooks
 from gossip.questions.digest_pull import MemberDigests

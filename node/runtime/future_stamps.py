@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 from datetime import timedelta
 
-from gossip.drivers import revision
+from gossip.drivers.copies import revision
 from node.memory.context import WriteContext
 from node.memory.writing.versions import announcement
 from storage.identity import clock

@@ -150,7 +150,7 @@ def settle(
         seconds,
         "<=",
         SETTLE_S,
-        "the violations above, gossip/drivers/repair.py",
+        "the violations above, gossip/drivers/copies/repair.py",
     )
     memories = memories_of(journal.calls)
     ended = [key for key, each in memories.items() if each.ended]

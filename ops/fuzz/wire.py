@@ -25,8 +25,8 @@ from erasure.offline.signed_json import HEAD_PAYLOAD, STATEMENT_PAYLOAD, Envelop
 from erasure.tree_heads import TreeHead
 from gossip.cores import digest, profile, roster
 from gossip.cores.affinity import quantise_wire
-from gossip.drivers.tls import check_admissible
-from gossip.drivers.traffic import cost_of
+from gossip.drivers.links.tls import check_admissible
+from gossip.drivers.links.traffic import cost_of
 from gossip.wire import codec, first_contact
 from gossip.wire.frames import HEADER_BYTES, FrameReader
 from gossip.wire.hello import is_older_hello

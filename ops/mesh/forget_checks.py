@@ -87,7 +87,7 @@ def check_forget_while_down(mesh: MeshRun, rng: random.Random) -> None:
             left,
             "==",
             0,
-            "; ".join(map(str, residues)) or "gossip/drivers/repair.py (tombstones first)",
+            "; ".join(map(str, residues)) or "gossip/drivers/copies/repair.py (tombstones first)",
         )
         mesh.say(
             f"{len(gone)} memories forgotten while C was down; C deleted its copies "

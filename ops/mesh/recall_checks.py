@@ -43,7 +43,7 @@ def check_gossip(mesh: MeshRun) -> None:
             recall,
             ">=",
             0.9,
-            "gossip/cores/walk.py, gossip/drivers/repair.py, GET /api/members of each node",
+            "gossip/cores/walk.py, gossip/drivers/copies/repair.py, GET /api/members of each node",
         )
         blind = share(settled.wanted, (len(mesh.nodes) - 1) * settled.diffs)
         mesh.findings.note("gossip.blind_precision", blind)

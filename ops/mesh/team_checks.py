@@ -50,7 +50,7 @@ def check_small_team(mesh: MeshRun) -> None:
             share(found, len(pairs)),
             ">=",
             1.0,
-            "gossip.keep_all, gossip/drivers/profile_exchange.py",
+            "gossip.keep_all, gossip/drivers/interests/profile_exchange.py",
         )
         mesh.say(f"{len(written)} facts that interest no agent are on all {len(mesh.nodes)} nodes")
         for node, memory, _ in written:

@@ -22,8 +22,8 @@ from erasure import driver, legal_holds, requests
 from erasure.erasure_context import NotEntitled, State, reached
 from erasure.offline.signed_json import Envelope
 from erasure.requests import EraseRequest
-from gossip.drivers import content_fetch, repair
-from gossip.drivers.inbound import Inbound, trusted_diff
+from gossip.drivers.copies import content_fetch, repair
+from gossip.drivers.copies.inbound import Inbound, trusted_diff
 from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
 from node.memory import reads

@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec import structs
 
 from erasure.offline import hashes
-from gossip.drivers import access_exchange
-from gossip.drivers.channel import PeerChannel
+from gossip.drivers.links.channel import PeerChannel
+from gossip.drivers.members import access_exchange
 from gossip.wire.messages import (
     Acl,
     AclPage,

@@ -18,7 +18,7 @@ from pathlib import PurePath
 
 import trio
 
-from gossip.drivers.channel import PeerChannel
+from gossip.drivers.links.channel import PeerChannel
 from storage.postgres.pool import Database
 
 LONGEST_S = 1.5

@@ -20,10 +20,10 @@ import pytest
 import trio
 
 from gossip import service
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.diff_repair import DiffPuller, Pulled
-from gossip.drivers.links import Links
-from gossip.drivers.transport import dial
+from gossip.drivers.copies.diff_repair import DiffPuller, Pulled
+from gossip.drivers.links.channel import PeerChannel
+from gossip.drivers.links.links import Links
+from gossip.drivers.links.transport import dial
 from gossip.gossip_context import GossipContext
 from gossip.settings import (
     GossipSettings,
@@ -469,7 +469,7 @@ async def town(
 ) -> AsyncIterator[Town]:
     """Room for nodes; a test has two minutes. Their clocks are not those of the kernel."""
     monkeypatch.setattr(clock, "largest_error_ms", lambda: None)
-    monkeypatch.setattr("gossip.drivers.dialer.dial", tracked_dial)
+    monkeypatch.setattr("gossip.drivers.links.dialer.dial", tracked_dial)
     with trio.fail_after(120):
         made = Town(asyncio_thread, postgres_server, warm_databases, tmp_path, nursery)
         yield made

@@ -10,7 +10,7 @@ from typing import get_args
 import pytest
 from msgspec import inspect
 
-from gossip.drivers.channel import ChannelLimits
+from gossip.drivers.links.channel import ChannelLimits
 from gossip.wire.messages import AclMember, Branch, Hop, Message, Presence, WalkCopy, WireHit
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "protocol.md"

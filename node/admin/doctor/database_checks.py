@@ -12,8 +12,8 @@ import msgspec
 import trio
 
 from gossip.cores.roster import Roster
-from gossip.drivers.roster_exchange import load_records
-from gossip.drivers.tls import client_context
+from gossip.drivers.links.tls import client_context
+from gossip.drivers.members.roster_exchange import load_records
 from gossip.settings import parse_address
 from node.admin.doctor.local_checks import CheckResult
 from node.config.load import Config

@@ -12,7 +12,7 @@ from msgspec import UNSET
 from pydantic import BeforeValidator, Field
 
 from gossip import views
-from gossip.drivers.roster_exchange import own_name
+from gossip.drivers.members.roster_exchange import own_name
 from gossip.gossip_context import GossipContext
 from node.access.tokens import ALL, MAX_TTL_S, ROLES, Claims, Permission, TokenScope
 from node.admin.doctor import graph_audit

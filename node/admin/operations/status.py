@@ -12,7 +12,7 @@ from msgspec import UNSET
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
 from gossip import views
-from gossip.drivers.roster_exchange import own_name
+from gossip.drivers.members.roster_exchange import own_name
 from node.access.authority import OPEN
 from node.access.tokens import Permission
 from node.admin.operations.model import SwitchInfo, switch_info

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from gossip.cores.affinity import Quantised, quantise_wire
-from gossip.drivers.diff_signing import WIRE_DTYPE
+from gossip.drivers.copies.diff_signing import WIRE_DTYPE
 from gossip.gossip_context import GossipContext
 from gossip.settings import PPM
 from gossip.wire.hello import KNOWS_USERS

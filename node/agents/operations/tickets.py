@@ -8,8 +8,8 @@ from typing import Annotated
 
 from pydantic import BeforeValidator, Field
 
-from gossip.drivers import roster_exchange
-from gossip.drivers.own_addresses import own_addresses
+from gossip.drivers.links.own_addresses import own_addresses
+from gossip.drivers.members import roster_exchange
 from gossip.settings import ADDRESS_CHARS, NAME_CHARS
 from gossip.wire.first_contact import MAX_TICKET, parse_ticket
 from node.access.tokens import MAX_TTL_S, Permission

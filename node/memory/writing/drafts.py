@@ -14,7 +14,7 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from gossip.drivers.diff_signing import WIRE_DTYPE
+from gossip.drivers.copies.diff_signing import WIRE_DTYPE
 from node.embed.embedder import client_vector, embed_each
 from node.index.context import IndexContext
 from node.memory.context import WriteContext

@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gossip.cores.affinity import quantise_stored
-from gossip.drivers import diff_signing, revision
+from gossip.drivers.copies import diff_signing, revision
 from gossip.hooks import Announced
 from node.memory.context import WriteContext
 from node.memory.derived.name_links import link_names

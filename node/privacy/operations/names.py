@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from gossip.drivers.roster_exchange import own_name
+from gossip.drivers.members.roster_exchange import own_name
 from node.services import Services
 from storage.model import Scope, ScopeKind
 

@@ -18,7 +18,7 @@ from pydantic import Field
 from erasure.requests import ErasureStatus, requester_of
 from erasure.selection import Consent, erasure_of
 from gossip import views
-from gossip.drivers.officer_exchange import NotAnswered
+from gossip.drivers.deletions.officer_exchange import NotAnswered
 from gossip.views import MemberView
 from node.access.tokens import Permission
 from node.api.inputs import (

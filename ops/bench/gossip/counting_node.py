@@ -19,8 +19,8 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from gossip.drivers import transport
-from gossip.drivers.handshake import Connection
+from gossip.drivers.links import transport
+from gossip.drivers.links.handshake import Connection
 from node.cli.main import main
 from ops.bench.gossip.frame_sizes import SEGMENT
 from storage.postgres.pool import Database

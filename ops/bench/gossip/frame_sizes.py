@@ -13,7 +13,7 @@ import msgspec
 
 from gossip.cores import profile
 from gossip.cores.roster import MemberRecord
-from gossip.drivers.tls import client_context, server_context
+from gossip.drivers.links.tls import client_context, server_context
 from gossip.wire import messages as wire
 from gossip.wire.frames import HEADER_BYTES
 from gossip.wire.hello import FEATURES, PROTOCOL_VERSION

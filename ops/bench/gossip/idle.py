@@ -23,7 +23,7 @@ import numpy as np
 
 from gossip.cores.affinity import quantise
 from gossip.cores.profile import Profile
-from gossip.drivers.profile_exchange import CHECK_S, RENEWAL
+from gossip.drivers.interests.profile_exchange import CHECK_S, RENEWAL
 from gossip.settings import GossipSettings
 from ops.bench.bench_node import start
 from ops.bench.gossip.counting_node import costs_of

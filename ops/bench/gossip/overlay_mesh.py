@@ -20,7 +20,7 @@ from gossip.cores.liveness import Liveness, LivenessEvent, PeerState
 from gossip.cores.moment import Moment
 from gossip.cores.overlay import IDLE, REVISIT_MS, VISIT_MS, Overlay, Project
 from gossip.cores.redial import Redials
-from gossip.drivers.channel import ChannelLimits
+from gossip.drivers.links.channel import ChannelLimits
 from gossip.settings import GossipSettings
 from gossip.wire.messages import Bye, LinkState, Message, Ping, Pong, Presence, Presences
 from ops.bench.gossip import frame_sizes

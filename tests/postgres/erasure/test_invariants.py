@@ -69,7 +69,7 @@ from erasure import (
     tree_heads,
     verification,
 )
-from gossip.drivers import content_fetch, inbound, repair
+from gossip.drivers.copies import content_fetch, inbound, repair
 from node.index.snapshot_schedule import Snapshots
 from node.memory import agent_moves as moving
 from node.memory.imports.exported_memory import find_copies

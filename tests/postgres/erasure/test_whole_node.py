@@ -21,9 +21,9 @@ import trio
 
 from erasure import driver, requests
 from erasure.erasure_context import ErasureContext, ErasureRun
-from gossip.drivers import repair
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.profile_exchange import ProfileExchange
+from gossip.drivers.copies import repair
+from gossip.drivers.interests.profile_exchange import ProfileExchange
+from gossip.drivers.links.channel import PeerChannel
 from gossip.wire.messages import Message
 from node.agents import interests
 from node.memory.forget import forget

@@ -13,9 +13,9 @@ import trio
 import trio.testing
 
 from gossip import service
-from gossip.drivers import membership
-from gossip.drivers.access_exchange import AccessExchange
-from gossip.drivers.membership import Membership
+from gossip.drivers.members import membership
+from gossip.drivers.members.access_exchange import AccessExchange
+from gossip.drivers.members.membership import Membership
 from gossip.wire.messages import Ack, AckStatus, AclPage, AclPull, Cards, Copy, Hop, Tombs, TombsAck
 from node.memory import modify as modifying
 from node.memory.modify import Changes

@@ -10,7 +10,7 @@ import random
 import pytest
 
 from gossip.cores.affinity import from_q8
-from gossip.drivers import diff_repair
+from gossip.drivers.copies import diff_repair
 from storage.model import AgentProfile, MemoryId
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until

@@ -11,10 +11,10 @@ import trio
 
 from gossip import views
 from gossip.cores.limits import PeerGrade
-from gossip.drivers import copy_sender, walk_driver, walk_starts
-from gossip.drivers.copy_exchange import CopyExchange
-from gossip.drivers.inbound import trusted_diff
-from gossip.drivers.walk_driver import Arrival, WalkDriver
+from gossip.drivers.copies import copy_sender, walk_driver, walk_starts
+from gossip.drivers.copies.copy_exchange import CopyExchange
+from gossip.drivers.copies.inbound import trusted_diff
+from gossip.drivers.copies.walk_driver import Arrival, WalkDriver
 from gossip.settings import AckSettings, MembershipSettings
 from gossip.wire.hello import BATCHES, FEATURES
 from gossip.wire.messages import Acks, AckStatus, Hop

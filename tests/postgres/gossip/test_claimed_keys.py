@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from gossip.drivers import card_exchange
+from gossip.drivers.members import card_exchange
 from gossip.wire.messages import Cards
 from storage.identity import records
 from storage.identity.records import InvalidRecord, NodeCard

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from gossip.drivers.outbox_sync import Deletions
+from gossip.drivers.deletions.outbox_sync import Deletions
 from gossip.settings import MembershipSettings
 from storage.rows.mesh import outbox
 from storage.rows.mesh.outbox import OutboxTopic

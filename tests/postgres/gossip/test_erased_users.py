@@ -11,8 +11,8 @@ import pytest
 from erasure import bundle, driver, requests
 from erasure.offline.report import Verdict
 from erasure.requests import ErasureStatus
-from gossip.drivers import repair
-from gossip.drivers.inbound import trusted_diff
+from gossip.drivers.copies import repair
+from gossip.drivers.copies.inbound import trusted_diff
 from gossip.wire.hello import FEATURES, KNOWS_USERS
 from storage.model import Memory, Scope, ScopeKind, Visibility
 from storage.rows.mesh import diffs

@@ -13,8 +13,8 @@ import trio
 
 from erasure.tombstone import sign_tombstone
 from gossip.cores.digest import MemberDigest
-from gossip.drivers import inbound
-from gossip.drivers.channel import PeerChannel
+from gossip.drivers.copies import inbound
+from gossip.drivers.links.channel import PeerChannel
 from gossip.wire.messages import Ack, Cards, Message, Tombs, TombsAck
 from node.memory import forget as ending
 from node.memory import modify as modifying

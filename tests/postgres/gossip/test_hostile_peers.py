@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from gossip.cores import profile
 from gossip.cores.limits import PeerGrade
-from gossip.drivers.channel import PeerChannel
+from gossip.drivers.links.channel import PeerChannel
 from gossip.settings import AckSettings
 from gossip.wire.messages import (
     Ack,

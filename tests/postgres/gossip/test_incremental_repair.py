@@ -11,9 +11,9 @@ import trio
 import trio.lowlevel
 
 from gossip.cores import claims
-from gossip.drivers import diff_repair
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.tombstone_repair import TombstonePuller
+from gossip.drivers.copies import diff_repair
+from gossip.drivers.deletions.tombstone_repair import TombstonePuller
+from gossip.drivers.links.channel import PeerChannel
 from gossip.wire.hello import DELTAS, FEATURES
 from gossip.wire.messages import Message, PageSince, PullSince, TombRecords, Tombs, TombWalk
 from node.memory.forget import soft_delete
@@ -96,7 +96,7 @@ async def test_missed_tombstones_arrive_once_whoever_has_them(
 ) -> None:
     """Three members list them, and the outbox of one offers those of copies."""
     monkeypatch.setattr(claims, "PATIENCE_MS", 100_000)
-    monkeypatch.setattr("gossip.drivers.tombstone_repair.TOMB_PAGE", 16)
+    monkeypatch.setattr("gossip.drivers.deletions.tombstone_repair.TOMB_PAGE", 16)
     a, b, c, away = [await town.node(name) for name in ("a", "b", "c", "away")]
     project = await town.join("p", a, b, c, away)
     writer = await a.agent("writer", "anything at all", project)

@@ -12,7 +12,7 @@ import pytest
 
 from erasure import bundle, driver, ledger_copies, requests
 from erasure.requests import EraseRequest
-from gossip.drivers.links import LinkRefused
+from gossip.drivers.links.links import LinkRefused
 from gossip.wire.hello import FEATURES, ROSTER
 from node.agents.key_changes import OutdatedMembers, add_holder, rotate_node_key, rotate_project_key
 from node.monitoring.mesh_problems import key_warnings

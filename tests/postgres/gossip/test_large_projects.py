@@ -9,8 +9,8 @@ import pytest
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from gossip.drivers.access_exchange import AccessExchange
-from gossip.drivers.relays import Relays
+from gossip.drivers.links.relays import Relays
+from gossip.drivers.members.access_exchange import AccessExchange
 from gossip.wire.messages import AclPage, AclPull
 from node.api.route import MAX_BODY
 from storage.errors import Conflict, InvalidInput

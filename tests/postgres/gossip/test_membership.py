@@ -14,12 +14,12 @@ from msgspec import structs
 
 from gossip.cores.liveness import PeerState
 from gossip.drivers import peer_session
-from gossip.drivers.channel import LinkError, PeerChannel
-from gossip.drivers.dialer import Dialer
-from gossip.drivers.failure_detector import FailureDetector
-from gossip.drivers.membership import Membership
-from gossip.drivers.tombstone_repair import TombstoneRepair
-from gossip.drivers.transport import serve
+from gossip.drivers.deletions.tombstone_repair import TombstoneRepair
+from gossip.drivers.links.channel import LinkError, PeerChannel
+from gossip.drivers.links.dialer import Dialer
+from gossip.drivers.links.transport import serve
+from gossip.drivers.members.failure_detector import FailureDetector
+from gossip.drivers.members.membership import Membership
 from gossip.wire.codec import WireError
 from gossip.wire.messages import LinkState, LinkUse, Message, Ping
 from storage.errors import MnemeshError
@@ -92,7 +92,7 @@ async def test_a_peer_that_cuts_each_link_is_not_dialled_each_second(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gossip.cores.redial.FIRST_WAIT_MS", 100)
-    monkeypatch.setattr("gossip.drivers.dialer.DIAL_INTERVAL_S", 0.02)
+    monkeypatch.setattr("gossip.drivers.links.dialer.DIAL_INTERVAL_S", 0.02)
     a, b = [await town.node(name) for name in "ab"]
     await town.join("p", a, b)
     await a.linked(b)
@@ -197,7 +197,7 @@ async def test_a_newer_access_list_reaches_members_through_others(town: Town) ->
 async def test_a_peer_without_the_gate_gets_tombstones_alone(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gossip.drivers.pending_replies.REPLY_S", 0.5)
+    monkeypatch.setattr("gossip.drivers.links.pending_replies.REPLY_S", 0.5)
     a, b = await town.node("a"), await town.node("b", features=())
     project = await town.join("p", a, b)
     writer = await a.agent("writer", "anything at all", project)

@@ -16,8 +16,8 @@ from erasure.requests import EraseRequest
 from erasure.tombstone import sign_tombstone
 from gossip import service, views
 from gossip.cores.liveness import PeerState
-from gossip.drivers.strangers import FirstContacts
-from gossip.drivers.tombstone_repair import TombstonePuller, TombstoneRepair
+from gossip.drivers.deletions.tombstone_repair import TombstonePuller, TombstoneRepair
+from gossip.drivers.members.strangers import FirstContacts
 from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
 from storage.errors import ScopeErased
 from storage.identity import records
@@ -81,7 +81,7 @@ async def test_a_fence_reaches_later_members_and_no_other_project(town: Town) ->
 async def test_a_newcomer_takes_no_content_from_a_member_that_missed_a_deletion(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gossip.drivers.tombstone_repair.GIVE_UP_MS", 600_000)
+    monkeypatch.setattr("gossip.drivers.deletions.tombstone_repair.GIVE_UP_MS", 600_000)
     a, stale = await town.node("a"), await town.node("stale", settings=PATIENT)
     new = await town.node("new")
     project = await town.join("p", a, stale)
@@ -120,7 +120,7 @@ async def test_one_member_that_claims_to_be_in_sync_brings_no_deleted_memory_in(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The newcomer waits for the tombstones of the other member, too."""
-    monkeypatch.setattr("gossip.drivers.tombstone_repair.GIVE_UP_MS", 600_000)
+    monkeypatch.setattr("gossip.drivers.deletions.tombstone_repair.GIVE_UP_MS", 600_000)
     a, liar, new = [await town.node(name, settings=PATIENT) for name in ("a", "liar", "new")]
     project = await town.join("p", a, liar)
     writer = await a.agent("writer", ROSES, project)
@@ -174,7 +174,7 @@ async def test_a_member_that_never_answers_holds_no_newcomer_out(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A new link each second must not begin the wait for its deletions anew."""
-    monkeypatch.setattr("gossip.drivers.tombstone_repair.GIVE_UP_MS", 2_000)
+    monkeypatch.setattr("gossip.drivers.deletions.tombstone_repair.GIVE_UP_MS", 2_000)
     a, liar, new = [await town.node(name) for name in ("a", "liar", "new")]
     project = await town.join("p", a, liar)
     writer = await a.agent("writer", ROSES, project)

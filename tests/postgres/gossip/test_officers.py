@@ -14,7 +14,7 @@ import trio
 from erasure import bundle, driver, legal_holds, notices, requests, selection
 from erasure.requests import ErasureStatus
 from gossip import service
-from gossip.drivers.officer_exchange import NotAnswered
+from gossip.drivers.deletions.officer_exchange import NotAnswered
 from gossip.wire.hello import ANSWERS_OFFICERS
 from gossip.wire.messages import SubjectAsk
 from node.access.authority import TRUSTED_LOCAL, Credential

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from gossip import views
-from gossip.drivers import repair, walk_rows
+from gossip.drivers.copies import repair, walk_rows
 from gossip.settings import AckSettings
 from storage.postgres.database_errors import LOCK_TIMEOUT, DatabaseUnavailable
 from tests.postgres.gossip.test_keep_all import holds

@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from gossip.cores.profile import CURRENT_MS
-from gossip.drivers import profile_exchange
-from gossip.drivers.profile_exchange import ProfileExchange
+from gossip.drivers.interests import profile_exchange
+from gossip.drivers.interests.profile_exchange import ProfileExchange
 from storage.model import ProjectId
 from tests.support.mesh import MeshNode, Town, until
 

@@ -15,7 +15,7 @@ from gossip.cores import limits
 from gossip.cores.digest import MAX_DIGEST, DigestBody
 from gossip.cores.limits import PeerEvent, PeerGrade
 from gossip.cores.quarantine import ClockJump
-from gossip.drivers.channel import PeerChannel
+from gossip.drivers.links.channel import PeerChannel
 from gossip.questions import ask_driver
 from gossip.questions.ask_driver import RENEWED_MS
 from gossip.questions.digest_pull import AGAIN_MS

@@ -8,10 +8,10 @@ import pytest
 import trio
 
 from gossip.cores import quarantine, redial
-from gossip.drivers import dialer, relay_dialer, transport
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.circuits import Circuit
-from gossip.drivers.links import Links, PeerUnreachable
+from gossip.drivers.links import dialer, relay_dialer, transport
+from gossip.drivers.links.channel import PeerChannel
+from gossip.drivers.links.circuits import Circuit
+from gossip.drivers.links.links import Links, PeerUnreachable
 from gossip.wire.field_limits import CIRCUIT_WINDOW, MAX_CIRCUIT_CHUNK
 from gossip.wire.hello import FEATURES, RELAYS
 from gossip.wire.messages import CircuitData

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import trio
 
-from gossip.drivers import repair
-from gossip.drivers.inbound import verify_copy
+from gossip.drivers.copies import repair
+from gossip.drivers.copies.inbound import verify_copy
 from node.memory import forget as ending
 from node.memory import modify as modifying
 from node.memory.imports.exported_memory import ExportedMemory, find_copies

@@ -13,9 +13,9 @@ from erasure.requests import EraseRequest
 from gossip import views
 from gossip.cores import overlay
 from gossip.cores.liveness import PeerState
-from gossip.drivers import dialer, transport
-from gossip.drivers.channel import PeerChannel
-from gossip.drivers.links import PeerUnreachable
+from gossip.drivers.links import dialer, transport
+from gossip.drivers.links.channel import PeerChannel
+from gossip.drivers.links.links import PeerUnreachable
 from gossip.drivers.peer_session import PeerSession
 from gossip.questions.question_exchange import QuestionExchange
 from gossip.settings import MembershipSettings, RepairSettings

@@ -9,8 +9,8 @@ import pytest
 from msgspec import structs
 
 from gossip import views
-from gossip.drivers.first_contact import NoContact
-from gossip.drivers.ticket_calls import TicketRefused, check_ticket
+from gossip.drivers.links.first_contact import NoContact
+from gossip.drivers.members.ticket_calls import TicketRefused, check_ticket
 from gossip.wire.first_contact import parse_ticket
 from node.agents.tickets import NotListening
 from node.monitoring.problem_checks import check_problems

@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from gossip.drivers.copy_sender import CopySender
-from gossip.drivers.inbound import lock_and_check, store_diff, verify_copy
+from gossip.drivers.copies.copy_sender import CopySender
+from gossip.drivers.copies.inbound import lock_and_check, store_diff, verify_copy
 from gossip.wire.messages import Copy, Hop, Tombs
 from storage.model import AgentProfile, MemoryId, ProjectId
 from storage.postgres.pool import Tx

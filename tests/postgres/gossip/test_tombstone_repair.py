@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from gossip import views
-from gossip.drivers.channel import PeerChannel
+from gossip.drivers.links.channel import PeerChannel
 from gossip.wire.messages import Message, TombIds, TombPull, Tombs, TombSynced
 from storage.model import ProjectId
 from tests.support.memory import lit
@@ -34,7 +34,7 @@ async def tombstones(node: MeshNode) -> int:
 async def test_more_tombstones_than_a_page_come_whole_and_move_both_marks(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gossip.drivers.tombstone_repair.TOMB_PAGE", 4)
+    monkeypatch.setattr("gossip.drivers.deletions.tombstone_repair.TOMB_PAGE", 4)
     a, b = [await town.node(name, settings=SETTINGS) for name in "ab"]
     project = await town.join("p", a, b)
     writer = await a.agent("writer", "anything", project)

@@ -10,7 +10,7 @@ import pytest
 
 from erasure import driver, requests
 from gossip import views
-from gossip.drivers import card_exchange
+from gossip.drivers.members import card_exchange
 from gossip.settings import HlcSettings
 from node.memory import forget as ending
 from node.monitoring import mesh_problems

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import pytest
 
 from erasure import driver
-from gossip.drivers import inbound
+from gossip.drivers.copies import inbound
 from node.api import problems
 from node.memory import forget as ending
 from storage.errors import MnemeshError, SaveFailed, Tombstoned

@@ -17,14 +17,18 @@ import pytest
 ROOT = Path(__file__).parents[3]
 INSERT = re.compile(r"INSERT INTO (memories|sessions|recall_log|a2a_tasks)\b")
 
-OF_PEER = "gossip.drivers.inbound:check_not_deleted storage.rows.deletion.scopes:check_not_deleted"
+OF_PEER = (
+    "gossip.drivers.copies.inbound:check_not_deleted storage.rows.deletion.scopes:check_not_deleted"
+)
 OF_WRITER = "node.memory.writing.writer:_admit node.memory.writing.writer:_find_imported"
 OF_MOVE = "node.memory.agent_moves:_store node.memory.agent_moves:_ended"
 FIND_COPIES = "node.memory.imports.exported_memory:find_copies"
 CHECKED = {
-    "gossip.drivers.inbound:store_diff": f"gossip.drivers.inbound:lock_and_check {OF_PEER}",
-    "gossip.drivers.walk_rows:store_new": "gossip.drivers.walk_rows:store_new "
-    f"gossip.drivers.walk_rows:in_open_scopes {OF_PEER}",
+    "gossip.drivers.copies.inbound:store_diff": (
+        f"gossip.drivers.copies.inbound:lock_and_check {OF_PEER}"
+    ),
+    "gossip.drivers.copies.walk_rows:store_new": "gossip.drivers.copies.walk_rows:store_new "
+    f"gossip.drivers.copies.walk_rows:in_open_scopes {OF_PEER}",
     "node.a2a.operations.tasks:_insert": "node.a2a.operations.tasks:_insert",
     "node.memory.agent_moves:_store": OF_MOVE,
     "node.memory.agent_moves:_replace": OF_MOVE,

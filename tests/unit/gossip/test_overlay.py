@@ -4,7 +4,7 @@ import pytest
 
 from gossip.cores.overlay import ACTIVE_MS, DECLINED, IDLE, Overlay, Project
 from gossip.cores.profile_spread import PULL_MS, ProfileSpread
-from gossip.drivers.overlay_driver import is_public
+from gossip.drivers.members.overlay_driver import is_public
 from gossip.wire.messages import LinkUse, ProfilePull
 
 PROJECT = b"p" * 16

@@ -10,11 +10,11 @@ import trio
 import trio.testing
 
 from gossip.cores.lanes import Lanes
-from gossip.drivers.channel import ContentNotAllowed, LinkClosed
-from gossip.drivers.outbox_sender import SentTombstones
-from gossip.drivers.outbox_sync import MAX_DOCUMENTS, MAX_INCOMING, PartialDocuments
-from gossip.drivers.pending_replies import FetchTracker, PendingReplies, RunningQuestion
-from gossip.drivers.send_queue import MAX_WAITING, SendQueue
+from gossip.drivers.deletions.outbox_sender import SentTombstones
+from gossip.drivers.deletions.outbox_sync import MAX_DOCUMENTS, MAX_INCOMING, PartialDocuments
+from gossip.drivers.links.channel import ContentNotAllowed, LinkClosed
+from gossip.drivers.links.pending_replies import FetchTracker, PendingReplies, RunningQuestion
+from gossip.drivers.links.send_queue import MAX_WAITING, SendQueue
 from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT
 from gossip.wire.messages import Copy, Deliver, Hop, Message, Ping, Topic
 
@@ -152,7 +152,7 @@ def test_unfinished_documents_of_a_link_are_bounded() -> None:
 
 
 def test_records_on_their_way_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gossip.drivers.outbox_sender.MAX_SENT", 3)
+    monkeypatch.setattr("gossip.drivers.deletions.outbox_sender.MAX_SENT", 3)
     sent = SentTombstones()
     for n in range(5):
         sent.record(bytes([n]), b"s")

@@ -14,7 +14,7 @@ from gossip.cores.claims import PATIENCE_MS
 from gossip.cores.diff_cursor import FIRST_RETRY_MS, DiffCursor
 from gossip.cores.profile import Profile, ProfileEntry
 from gossip.cores.tombstone_walk import FANOUT, PATIENCE, Step, Surroundings
-from gossip.drivers.transfers import Transfers
+from gossip.drivers.links.transfers import Transfers
 
 IDS = [bytes([n]) for n in range(5)]
 AXES = np.eye(4, dtype=np.float32)

@@ -12,18 +12,18 @@ import pytest
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-import gossip.drivers.handshake
-import gossip.drivers.tls
-from gossip.drivers.channel import (
+import gossip.drivers.links.handshake
+import gossip.drivers.links.tls
+from gossip.drivers.links.channel import (
     ChannelLimits,
     ContentNotAllowed,
     LinkBusy,
     LinkClosed,
     UnexpectedMessage,
 )
-from gossip.drivers.links import LinkRefused, PeerOutdated, PeerUnreachable, PeerUntrusted
-from gossip.drivers.tls import client_context
-from gossip.drivers.transport import dial, serve
+from gossip.drivers.links.links import LinkRefused, PeerOutdated, PeerUnreachable, PeerUntrusted
+from gossip.drivers.links.tls import client_context
+from gossip.drivers.links.transport import dial, serve
 from gossip.settings import parse_address
 from gossip.wire.codec import FrameTooLarge, Malformed, UnknownMessage, decode, encode
 from gossip.wire.frames import FrameTimeout, StreamIdle
@@ -153,7 +153,7 @@ async def test_a_link_that_ends_inside_nurseries_is_no_error_of_the_node(caplog)
             inner.start_soon(answer_pings, channel)
             outer.start_soon(trio.sleep_forever)
 
-    with caplog.at_level("INFO", "gossip.drivers.transport"):
+    with caplog.at_level("INFO", "gossip.drivers.links.transport"):
         async with listening(ours, handler) as address:
             channel = await connect(address, theirs, A.node_id)
             await channel.aclose()
@@ -215,7 +215,7 @@ async def test_a_dialer_of_the_first_protocol_is_told_to_upgrade(monkeypatch):
     ours, theirs = pair()
     async with listening(ours) as address:
         with monkeypatch.context() as patch:
-            patch.setattr(gossip.drivers.handshake, "encode", first_protocol)
+            patch.setattr(gossip.drivers.links.handshake, "encode", first_protocol)
             assert "older protocol and must be upgraded" in await refusal_of(address, theirs)
         await until(lambda: ours.outdated == {B.node_id})
         assert await served(await connect(address, theirs))
@@ -229,7 +229,7 @@ async def test_a_listener_that_cannot_read_the_hello_is_outdated(monkeypatch):
         return message
 
     theirs, ours = pair()
-    monkeypatch.setattr(gossip.drivers.handshake, "decode", first_protocol)
+    monkeypatch.setattr(gossip.drivers.links.handshake, "decode", first_protocol)
     async with listening(theirs) as address:
         with pytest.raises(PeerOutdated, match="older protocol and must be upgraded"):
             await connect(address, ours)
@@ -249,7 +249,9 @@ async def test_a_leaf_minted_by_an_admitted_authority_is_refused(monkeypatch):
     root_key, leaf_key = Ed25519PrivateKey.generate(), Ed25519PrivateKey.generate()
     root = certificate(root_key, ca=True, cert_sign=True)
     leaf = certificate(leaf_key, signer=root_key, issuer=key_name(root_key))
-    monkeypatch.setattr(gossip.drivers.tls, "check_admissible", gossip.drivers.tls.node_id_of)
+    monkeypatch.setattr(
+        gossip.drivers.links.tls, "check_admissible", gossip.drivers.links.tls.node_id_of
+    )
     ours = links(A, [root])
     rogue = links(identity_of(leaf_key, leaf), [A.certificate_der])
     async with listening(ours) as address:

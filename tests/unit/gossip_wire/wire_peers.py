@@ -14,10 +14,10 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.x509.oid import NameOID
 
-from gossip.drivers.channel import ChannelLimits, PeerChannel
-from gossip.drivers.links import Links
-from gossip.drivers.tls import PinnedCertificates
-from gossip.drivers.transport import dial, serve
+from gossip.drivers.links.channel import ChannelLimits, PeerChannel
+from gossip.drivers.links.links import Links
+from gossip.drivers.links.tls import PinnedCertificates
+from gossip.drivers.links.transport import dial, serve
 from gossip.wire.messages import Hello, Ping, Pong
 from storage.identity.keyring import NodeIdentity, fingerprint_of, node_id_of
 

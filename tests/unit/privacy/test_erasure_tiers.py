@@ -16,8 +16,8 @@ from erasure.removal import remove_from_tier
 from erasure.tier_registry import ExternalTier, Target
 from gossip.cores.digest import DigestHead, MemberDigest
 from gossip.cores.profile import KnownProfiles, Profile
-from gossip.drivers.pending_replies import RunningQuestion
-from gossip.drivers.relay_cache import RelayCache, RelayedDiff
+from gossip.drivers.copies.relay_cache import RelayCache, RelayedDiff
+from gossip.drivers.links.pending_replies import RunningQuestion
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests, _Built
 from gossip.wire.messages import DigestMsg

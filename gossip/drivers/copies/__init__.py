@@ -1,0 +1,1 @@
+"""Copies of shared memories: how they are signed, sent, checked, stored and repaired."""

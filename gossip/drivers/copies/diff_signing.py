@@ -1,0 +1,236 @@
+"""Signs the diffs of local memories, and re-signs them for members that joined later.
+
+Diffs expire; memories do not. Once an hour a peer may request all memories that match its
+interests. Local memories that it is not known to have then get a new diff, which is not pushed (its
+energy, the forwarding budget, is 0) but pulled by anti-entropy repair. So do
+memories that were signed with the vectors of an embedding model that the node no longer uses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from datetime import datetime, timedelta
+
+import numpy as np
+from numpy.typing import NDArray
+
+from gossip.cores.affinity import from_q8, quantise_stored, quantise_wire
+from gossip.cores.profile import Profile
+from gossip.drivers.copies.inbound import check_row_not_deleted
+from gossip.drivers.members.card_exchange import CardExchange
+from gossip.replica import Replica
+from storage.errors import InvalidInput, NotHome, ScopeErased, Tombstoned
+from storage.identity import clock, records
+from storage.identity.records import DiffKind
+from storage.local_node import LocalNode
+from storage.model import Memory, MemoryId, NodeId, ProjectId
+from storage.postgres.pool import Tx
+from storage.rows.memory import memories
+from storage.rows.memory.memories import StoredMemory
+from storage.rows.mesh import diffs
+from storage.rows.mesh.diffs import DiffRow, SeenRow
+
+PAGE = 250
+"""Memories that are read per batch."""
+HOUR_MS = 3_600_000
+WIRE_DTYPE = "<f2"
+REVIVED = "revived"  # outcome of a diff that was signed again for repair
+
+
+def sign_diff(
+    node: LocalNode,
+    memory: Memory,
+    vector: NDArray[np.float32],
+    kind: DiffKind,
+    *,
+    model: str,
+    energy: int,
+    ttl_ms: int,
+    hop_max: int,
+    grace_ms: int,
+    now: datetime,
+) -> DiffRow:
+    """The signed diff of a local memory, with `energy` in milli-units.
+
+    Raises NotHome unless the agent's key is on this node, InvalidInput without a project.
+    """
+    key = node.keys.agent(memory.agent_id)
+    if key is None:
+        raise NotHome()
+    if memory.project_id is None:
+        raise InvalidInput("only a memory of a project is announced")
+    body = encode_diff(
+        memory,
+        memory.project_id,
+        vector,
+        kind,
+        origin=node.node_id,
+        model=model,
+        nonce=node.random_bytes(16),
+        energy=energy,
+        ttl_ms=ttl_ms,
+        hop_max=hop_max,
+    )
+    expires_at = now + timedelta(milliseconds=ttl_ms)
+    return DiffRow(
+        diff_id=records.record_id(records.DOMAIN_DIFF, body),
+        kind=kind,
+        project_id=memory.project_id,
+        agent_id=memory.agent_id,
+        agent_epoch=memory.agent_epoch,  # generation; each erasure ends one
+        project_epoch=memory.project_epoch,
+        memory_id=memory.id,
+        origin_node=node.node_id,
+        hlc=memory.hlc,
+        model=model,
+        q8=quantise_stored(vector).raw,
+        body=body,
+        sig=records.sign(key, records.DOMAIN_DIFF, body),
+        expires_at=expires_at,
+        drop_after=expires_at + timedelta(milliseconds=grace_ms),
+    )
+
+
+def encode_diff(
+    memory: Memory,
+    project_id: ProjectId,
+    vector: NDArray[np.float32],
+    kind: DiffKind,
+    *,
+    origin: NodeId,
+    model: str,
+    nonce: bytes,
+    energy: int,
+    ttl_ms: int,
+    hop_max: int,
+) -> bytes:
+    """The bytes that a diff's signature covers."""
+    encoded = memory.content.encode("utf-8")
+    metadata = len((memory.metadata or "").encode("utf-8"))
+    inline = len(encoded) + metadata <= records.INLINE_BYTES
+    end = memory.expires_at
+    expires_ms = min(int(end.timestamp() * 1000), records.LAST_MS) if end else None
+    return records.encode(
+        records.DiffBody(
+            kind=kind,
+            project=project_id,
+            agent=memory.agent_id,
+            origin=origin,
+            agent_epoch=memory.agent_epoch,
+            project_epoch=memory.project_epoch,
+            hlc=clock.to_bytes(memory.hlc),
+            nonce=nonce,
+            memory=memory.id,
+            mkind=memory.kind.value,
+            model=model,
+            emb=vector.astype(WIRE_DTYPE).tobytes(),
+            content=memory.content if inline else None,
+            content_ref=None
+            if inline
+            else records.ContentRef(digest=records.content_digest(encoded), length=len(encoded)),
+            meta=records.DiffMeta(
+                type=memory.type,
+                tags=memory.tags,
+                who=memory.who,  # the speaker
+                importance_ppm=round(memory.importance * 1_000_000),
+                pinned=memory.pinned,
+                created_ms=int(memory.created_at.timestamp() * 1000),
+                expires_ms=expires_ms,
+                scope_label=memory.scope_label,  # duplicates are detected within one label
+                source_type=records.or_unset(memory.source_type),
+                source_id=records.or_unset(memory.source_id),
+                sequence=records.or_unset(memory.sequence),  # its conversation or file
+                position=records.or_unset(memory.position),
+                metadata=records.or_unset(memory.metadata),
+                user_id=records.or_unset(memory.user_id),
+            ),
+            parents=memory.corrects[: records.MAX_CORRECTED],
+            e0_milli=energy,
+            ttl_ms=ttl_ms,
+            hop_max=hop_max,
+        )
+    )
+
+
+async def reannounce(
+    replica: Replica, cards: CardExchange, project: ProjectId, profile: Profile
+) -> int:
+    """Sign diffs for memories that a peer wants but that have no diff; returns their number.
+
+    `profile` lists the peer's interests. Memories that it is known to store are omitted.
+    """
+    made = 0
+    after = b""
+    while True:
+        page = await replica.db.read(
+            memories.unannounced,
+            project,
+            replica.node.node_id,
+            profile.node_id,
+            replica.model,
+            replica.node.wall(),
+            after,
+            PAGE,
+        )
+        wanted = [each for each in page if _wanted(profile, each)]
+        if wanted:
+            writers = {(each.memory.agent_id, project) for each in wanted}
+            await cards.issue_missing(writers)  # agents' signed public keys
+            made += await replica.db.transact(sign_again, replica, wanted)
+        if len(page) < PAGE:
+            return made
+        after = page[-1].memory.id
+
+
+async def sign_for_new_model(replica: Replica) -> None:
+    """Replace this node's diffs from before a re-embedding; peers refuse their vectors."""
+    after = b""
+    while page := await replica.db.read(
+        diffs.of_other_models, replica.node.node_id, replica.model, replica.node.wall(), after, PAGE
+    ):
+        revised = {stored.memory.id for stored, is_revision in page if is_revision}
+        await replica.db.transact(sign_again, replica, [stored for stored, _ in page], revised)
+        after = page[-1][0].memory.id
+
+
+def _wanted(profile: Profile, stored: StoredMemory) -> bool:
+    wire = stored.vector.astype(WIRE_DTYPE).tobytes()
+    q = from_q8(quantise_wire(wire, "f16").raw)
+    return profile.wants(q, of_user=stored.memory.user_id is not None)
+
+
+async def sign_again(
+    tx: Tx, replica: Replica, wanted: Sequence[StoredMemory], revised: Collection[MemoryId] = ()
+) -> int:
+    """Insert new diffs and mark them as seen (outcome `revived`), so that no walk starts."""
+    rows = await memories.by_ids(tx, [each.memory.id for each in wanted], lock=True)
+    live = {row.id: row for row in rows if row.deleted_at is None}
+    now = replica.node.wall()
+    made = 0
+    for stored in wanted:
+        row = live.get(stored.memory.id)
+        if row is None or row.hlc != stored.memory.hlc:
+            continue  # changed since the page was read
+        if replica.node.keys.agent(row.agent_id) is None:
+            continue
+        try:
+            await check_row_not_deleted(tx, replica, row)
+        except (ScopeErased, Tombstoned):  # its agent or project is erased, or it is deleted
+            continue
+        diff = sign_diff(
+            replica.node,
+            row,
+            stored.vector,
+            "revise" if row.id in revised else "add",
+            model=replica.model,
+            energy=0,
+            ttl_ms=replica.settings.ttl_s * 1000,
+            hop_max=replica.settings.hop_max,
+            grace_ms=replica.diff_grace_h * HOUR_MS,
+            now=now,
+        )
+        seen = SeenRow(diff.diff_id, diff.hlc, 0, 0, 0, (), (), REVIVED)
+        await diffs.save_seen(tx, seen, diff.drop_after)
+        await diffs.purge_other_models(tx, row.id, replica.model)
+        made += await diffs.insert(tx, diff)
+    return made

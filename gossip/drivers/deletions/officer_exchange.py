@@ -1,0 +1,185 @@
+"""Sends officers' searches for a person's data to members, and answers those of other nodes.
+
+A node answers only the nodes in `erasure.officer_nodes`, and tells them so in the handshake.
+Other members are never asked, because a request names a person. The answering node logs who
+searched and when, but not for whom.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+import trio
+
+from erasure import journal, selection
+from erasure.log_entries import LedgerKind
+from gossip.cores.ask import Wake, WakeAt
+from gossip.cores.officer_call import (
+    MAX_ANSWER,
+    NOT_ALLOWED,
+    Answered,
+    LinkEnded,
+    OfficerCall,
+    Unanswered,
+)
+from gossip.drivers.links.channel import LinkError, PeerChannel
+from gossip.drivers.links.pending_replies import Calls, RunningCall
+from gossip.members import Members
+from gossip.replica import Replica
+from gossip.wire.codec import Unsendable, encode
+from gossip.wire.field_limits import MAX_CHUNK
+from gossip.wire.hello import ANSWERS_OFFICERS
+from gossip.wire.messages import OfficerStatus, OfficerTell, SelectionAsk, SubjectAsk
+from storage.errors import InvalidInput, MnemeshError, Unavailable
+from storage.identity import records
+from storage.model import NodeId, ProjectId, Scope, ScopeKind
+from storage.postgres.pool import CALLER
+
+log = logging.getLogger(__name__)
+
+OfficerAsk: TypeAlias = SubjectAsk | SelectionAsk
+"""A search for a person's data, or a request for consent to erase a list of memories."""
+KEEP_MS: Final = 20_000
+"""Interval at which a waiting call renews its claim on the link."""
+NO_LINK: Final = "it cannot be reached; see `mnemesh members`"
+
+
+class NotAnswered(Unavailable):
+    """The member did not answer the officer; the text says why."""
+
+    code = "not_answered"
+
+
+@dataclass(eq=False)
+class OfficerExchange:
+    """Both sides of the requests of officers."""
+
+    replica: Replica
+    members: Members
+    calls: Calls
+
+    async def ask(self, member: NodeId, question: OfficerAsk) -> bytes:
+        """Send an officer's request to a member and return its encoded answer; waits up to 5 min.
+
+        Raises NotAnswered, and InvalidInput for search criteria that are too long to be sent.
+        """
+        channel = await self.members.connect(member)
+        if channel is None:
+            raise NotAnswered(NO_LINK)
+        if ANSWERS_OFFICERS not in channel.hello.features:
+            raise NotAnswered(NOT_ALLOWED)
+        try:
+            encode(question)
+        except Unsendable as error:
+            raise InvalidInput(
+                "the search conditions are too long to send to other nodes"
+            ) from error
+        running = RunningCall(member, OfficerCall(self.replica.now()))
+        self.calls.of_officers[question.number] = running
+        try:
+            if not self.members.post(member, question):
+                raise NotAnswered(NO_LINK)
+            return await self._await_answer(running)
+        finally:
+            del self.calls.of_officers[question.number]
+
+    def take_answer(self, member: NodeId, piece: OfficerTell) -> None:
+        """Pass a chunk of an answer to the waiting request; unsolicited chunks are dropped."""
+        running = self.calls.of_officers.get(piece.number)
+        if running is not None and running.member == member:
+            running.call.handle(piece, self.replica.now())
+            running.changed.notify()
+
+    def end_calls(self, member: NodeId) -> None:
+        """Fail the open requests to a member whose link closed."""
+        for running in self.calls.of_officers.values():
+            if running.member == member:
+                running.call.handle(LinkEnded(), self.replica.now())
+                running.changed.notify()
+
+    async def answer(self, channel: PeerChannel, asked: OfficerAsk) -> None:
+        """Answer the request of a peer's officer, in chunks of at most 48 KiB."""
+        replica = self.replica
+        CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
+        status = OfficerStatus.REFUSED
+        data = b""
+        # `tombstones_only`: a peer that may not receive the content of memories.
+        if (
+            channel.peer_id in replica.erasure.settings.officer_nodes
+            and not channel.tombstones_only
+        ):
+            with self.calls.rates.admit(channel.peer_id, replica.mono_ms()) as admitted:
+                status = OfficerStatus.BUSY
+                if admitted:
+                    status, data = await _answer(replica, channel, asked)
+        try:
+            for start in range(0, max(1, len(data)), MAX_CHUNK):
+                end = start + MAX_CHUNK
+                piece = OfficerTell(asked.number, status, data[start:end], end >= len(data))
+                await channel.send(piece)
+        except LinkError as error:
+            log.info("an answer to an officer was not sent: %s", error)
+
+    async def _await_answer(self, running: RunningCall) -> bytes:
+        while True:
+            changed = running.changed.event
+            match running.call.step:
+                case Answered(data):
+                    return data
+                case Unanswered(why):
+                    raise NotAnswered(why)
+                case WakeAt(mono_ms):
+                    self.members.want_link(running.member)
+                    with trio.move_on_after(
+                        min(max(0, mono_ms - self.replica.mono_ms()), KEEP_MS) / 1_000
+                    ):
+                        await changed.wait()
+                    running.call.handle(Wake(), self.replica.now())
+
+
+async def _answer(
+    replica: Replica, channel: PeerChannel, asked: OfficerAsk
+) -> tuple[OfficerStatus, bytes]:
+    """Run the request; returns the status and the encoded answer. Errors become a status."""
+    peer = channel.peer_id
+    shared = channel.shared_projects
+    within = shared & {asked.project} if asked.project else {*shared, None}
+    try:
+        if isinstance(asked, SelectionAsk):
+            data = await _consent(replica, asked, within)
+        else:
+            data = await replica.hooks.find_subject(asked, within)
+            await _record(replica, peer, asked)
+    except InvalidInput:
+        return OfficerStatus.INVALID, b""
+    except MnemeshError as error:
+        log.warning("an officer got no answer: %s", error, extra={"data": {"peer": peer}})
+        return OfficerStatus.ERROR, b""
+    return (OfficerStatus.OK, data) if len(data) <= MAX_ANSWER else (OfficerStatus.ERROR, b"")
+
+
+async def _consent(
+    replica: Replica, asked: SelectionAsk, within: Collection[ProjectId | None]
+) -> bytes:
+    given = await replica.db.transact(
+        selection.give_consent,
+        replica.erasure,
+        Scope(ScopeKind.SELECTION, asked.selection),
+        asked.memories,
+        within,
+        only_count=asked.counted,
+    )
+    return records.encode(given)
+
+
+async def _record(replica: Replica, peer: NodeId, asked: SubjectAsk) -> None:
+    """Record the requester in the ledger before the answer is sent."""
+    now = replica.node.wall()
+    ctx = replica.erasure
+    fields = {"node_id": peer, "requester": asked.requester}
+    await ctx.db.transact(journal.append, ctx.node, LedgerKind.SEARCHED, now, fields)
+    await journal.extend_file(ctx)
+    log.info("an officer of another node searched", extra={"data": {"peer": peer}})

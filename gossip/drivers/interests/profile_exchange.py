@@ -1,0 +1,422 @@
+"""Publishes this node's profiles, and receives, passes on and drops those of others.
+
+A profile goes to the linked members when it changes. In a sparse project they pass it on, see
+`cores/profile_spread.py`. An unchanged profile stays valid while its node lives, and is sent again
+only for members of earlier versions, which drop it after 21 minutes.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Collection, Hashable
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from typing import Final
+
+import trio
+
+from gossip.cores import profile
+from gossip.cores.affinity import measure_tau, tau_range
+from gossip.cores.limits import PeerEvent
+from gossip.cores.profile import Profile, ProfileCandidate
+from gossip.cores.profile_spread import ProfileSpread
+from gossip.drivers.copies.diff_repair import DiffRepair
+from gossip.drivers.links.channel import PeerChannel
+from gossip.drivers.links.links import Links
+from gossip.members import Members, speaks_overlay
+from gossip.replica import Replica
+from gossip.settings import PPM
+from gossip.wire.hello import LARGE_PROFILES
+from gossip.wire.messages import ForwardedProfile, Hello, ProfileMsg, ProfilePull, ProfileVersions
+from storage.errors import InvalidInput
+from storage.identity import clock
+from storage.identity.clock import ObserveResult
+from storage.local_node import Notifier
+from storage.model import MemoryKind, NodeId, ProjectId, Scope, ScopeKind
+from storage.postgres.pool import Tx
+from storage.rows.deletion import scopes, tombstones
+from storage.rows.mesh import peers, shared_rows
+
+CHECK_S: Final = 5.0
+RENEWAL = timedelta(seconds=3 * CHECK_S)
+"""How long a peer's profile is kept after a deletion on that peer, which resends it within 5 s."""
+SOURCES: Final = (
+    *("agents", "memories", "embeddings", "diffs", "clusters"),
+    *("tombstones", "withdrawals", "fences", "scopes", "projects"),
+)
+"""The tables from which this node's profiles are built."""
+RECHECKS_MS: Final = (profile.MIN_PERIOD_MS, profile.REFRESH_MS)
+"""Delays after a change at which profiles are built again, as a small change is sent only later.
+
+They are also built every hour, because summaries age without any change in the tables.
+"""
+HOUR_MS: Final = 3_600_000
+TAU_NOISE_PPM: Final = 5_000
+"""A measured threshold varies by this much with its sample."""
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedProfile:
+    """The newest profile of this node, as peers receive it."""
+
+    profile: Profile
+    message: ProfileMsg
+    small_message: ProfileMsg  # with the entries that fit in 16 KiB
+    sent_ms: int  # monotonic; also when it was last found to be unchanged
+
+    def message_for(self, peer: Hello) -> ProfileMsg:
+        """The largest form that the peer accepts."""
+        return self.message if LARGE_PROFILES in peer.features else self.small_message
+
+
+class OwnProfiles(dict[ProjectId, PublishedProfile]):
+    """The published profiles by project."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        # projects with no published profile, where a peer still has one from before the restart
+        self.outdated: set[ProjectId] = set()
+
+    def make_due(self) -> None:
+        """Build all profiles again at the next check."""
+        for project, sent in self.items():
+            self[project] = replace(sent, sent_ms=sent.sent_ms - profile.REFRESH_MS)
+
+
+@dataclass(eq=False)
+class ProfileExchange:
+    """Fills `Replica.profiles`."""
+
+    replica: Replica
+    links: Links
+    members: Members
+    diff_repair: DiffRepair
+    repair_due: Notifier
+    rng: random.Random
+    model_tau: float | None  # calibrated cosine threshold for interest; None if uncalibrated
+    model_tau_of_means: float | None  # `model_tau` for a mean of memories
+    published: OwnProfiles = field(default_factory=OwnProfiles, init=False)
+    profile_spread: ProfileSpread = field(init=False)
+    _publishing: trio.Lock = field(default_factory=trio.Lock, init=False)
+    _full_at: dict[ProjectId, int] = field(default_factory=dict, init=False)
+    """The projects that have reached `keep_all`, with its value at that time."""
+
+    def __post_init__(self) -> None:
+        self.profile_spread = ProfileSpread(self.replica.profiles.version_of)
+
+    def tau_ppm(self) -> int:
+        """The lowest interest threshold (tau) of this node's profiles, as a cosine in ppm."""
+        threshold = round(tau_range(self.replica.settings, self.model_tau)[0] * PPM)
+        return min((each.profile.tau_ppm for each in self.published.values()), default=threshold)
+
+    def mean_margin_ppm(self) -> int:
+        """How far above a calibrated threshold the cosine to a mean of memories must be."""
+        if self.replica.settings.tau is not None or self.model_tau_of_means is None:
+            return 0
+        margin = self.model_tau_of_means - tau_range(self.replica.settings, self.model_tau)[0]
+        return max(0, round(margin * PPM))
+
+    def message_for(self, channel: PeerChannel, project_id: ProjectId) -> ProfileMsg | None:
+        """This node's newest profile in a project, None without one."""
+        sent = self.published.get(project_id)
+        return (
+            sent.message_for(channel.hello)
+            if sent and self.replica.own_profile(project_id)
+            else None
+        )
+
+    async def publish(self) -> None:
+        """Send this node's profile of each project to its members, when it is due."""
+        async with self._publishing:
+            projects = sorted(self.replica.access.current.projects)
+            published = [await self._publish(each) for each in projects]
+        if any(published):
+            self.repair_due.notify()
+
+    def must_refresh(self, project: ProjectId, sent: PublishedProfile) -> bool:
+        """Whether a linked member of an earlier version will soon drop a profile for its age."""
+        age_ms = self.replica.now().wall_ms - clock.millis(sent.profile.version)
+        return age_ms >= profile.REFRESH_MS and any(
+            project in each.shared_projects and not speaks_overlay(each)
+            for each in self.links.live()
+        )
+
+    async def load(self) -> None:
+        """Load saved profiles, so that the first walks after a restart can choose peers."""
+        replica = self.replica
+        for body in await replica.db.read(peers.profiles):
+            saved = profile.decode(body)
+            if saved.node_id in self.members.of(saved.project):
+                replica.profiles.accept(saved, replica.mono_ms())
+        await self.drop_old()
+
+    async def drop_old(self) -> None:
+        """Drop expired profiles, and those not renewed since a deletion on their node."""
+        replica = self.replica
+        now = replica.node.wall()
+        for project in replica.access.current.projects:
+            kept = self.confirmed() & self.members.of(project)
+            rule = project, _oldest(replica), kept, now - RENEWAL
+            expired = self.expired(project)
+            for node_id in {*expired, *await replica.db.transact(peers.drop_profiles, *rule)}:
+                replica.profiles.forget(node_id, project)
+
+    def confirmed(self) -> set[NodeId]:
+        """The members whose profiles stay valid while they live."""
+        return {each for each in self.members.liveness.live() if self.members.has_overlay(each)}
+
+    def expired(self, project: ProjectId) -> list[NodeId]:
+        """Members with an old profile that are dead, or should have refreshed it."""
+        oldest = _oldest(self.replica)
+        return [
+            peer
+            for peer in self.members.of(project) - self.confirmed()
+            if (held := self.replica.profiles.get(peer, project)) is not None
+            and held.version < oldest
+        ]
+
+    async def take(self, channel: PeerChannel, message: ProfileMsg | ForwardedProfile) -> None:
+        """Store a profile if it is valid, newer, and for a shared project that is not erased."""
+        replica = self.replica
+        try:
+            node_id = channel.peer_id
+            if isinstance(message, ForwardedProfile):
+                named = profile.decode(message.body)
+                node_id = named.node_id
+                if not self.profile_spread.was_pulled(node_id, named.project):
+                    return
+            entry = replica.access.current.nodes().get(node_id)
+            if entry is None:
+                return
+            received = profile.decode_signed(message.body, message.sig, node_id, entry.public_key)
+        except InvalidInput:
+            replica.hooks.count("refused_total", "profile")
+            replica.record(channel.peer_id, PeerEvent.MALFORMED)
+            return
+        project = received.project
+        is_shared = project in channel.shared_projects and node_id in self.members.of(project)
+        if not is_shared or replica.node.clock.observe(received.version) is ObserveResult.REFUSED:
+            replica.hooks.count("refused_total", "profile")
+            return
+        is_known = received.version == replica.profiles.version_of(node_id, project)
+        if is_known or not await replica.db.transact(
+            _keep_profile, replica, received, message.body
+        ):
+            return
+        if (
+            replica.profiles.accept(received, replica.mono_ms())
+            and project in self.members.overlay.sparse
+        ):
+            for other in self.links.live():
+                if other.peer_id not in (channel.peer_id, node_id):
+                    self.name(other, [node_id])
+
+    def name(self, channel: PeerChannel, nodes: Collection[NodeId]) -> None:
+        """Tell a peer soon which versions of these members' profiles this node has."""
+        if speaks_overlay(channel) and not channel.tombstones_only:
+            for project in channel.shared_projects:
+                named = (
+                    nodes
+                    if project in self.members.overlay.sparse
+                    else {*nodes} & {channel.peer_id}
+                )
+                self.profile_spread.tell(channel.peer_id, [(node, project) for node in named])
+
+    def spread(self) -> None:
+        """Announce new profiles, and pull those that peers have announced. Once a second."""
+        for peer, versions in self.profile_spread.announcements(
+            self.replica.quarantines.may_send_content
+        ):
+            self.members.tell(peer, versions)
+        for peer, pull in self.profile_spread.pulls(self.replica.mono_ms()):
+            self.members.tell(peer, pull)
+
+    def take_versions(self, channel: PeerChannel, message: ProfileVersions) -> None:
+        """Note the profiles that a peer has."""
+        project = message.project
+        if project not in channel.shared_projects:
+            return
+        members = self.members.of(project) & self.members.liveness.live()
+        for node_id, version in message.versions:
+            if node_id in members:
+                self.profile_spread.offered(channel.peer_id, project, node_id, version)
+            elif node_id == self.replica.node.node_id and project not in self.published:
+                self.published.outdated.add(project)
+
+    def serve_pull(self, channel: PeerChannel, request: ProfilePull) -> None:
+        """Send the profiles that a peer asks for, unless a missed erasure may cover them."""
+        peer = channel.peer_id
+        project = request.project
+        if project in channel.shared_projects and self.replica.quarantines.may_send_content(
+            project
+        ):
+            for node_id in dict.fromkeys(request.nodes):
+                if (
+                    held := self.replica.profiles.get(node_id, project)
+                ) is not None and held.signature:
+                    self.members.tell(peer, ForwardedProfile(profile.encode(held), held.signature))
+
+    async def _has_room(self, project: ProjectId) -> bool:
+        """Whether this node has few enough copies in a project to keep everything."""
+        replica = self.replica
+        limit = self.replica.settings.keep_all
+        access = replica.access.current.projects.get(project)
+        if not limit or access is None:
+            return False
+        own = replica.node.node_id
+        others = [agent for agent, card in access.cards.items() if card.home_node != own]
+        copies = await replica.db.read(shared_rows.count_copies, project, others, limit)
+        has_stopped = self._full_at.pop(project, None) == limit
+        if profile.should_keep_all(copies, limit, has_stopped=has_stopped):
+            return True
+        self._full_at[project] = limit
+        return False
+
+    async def _publish(self, project: ProjectId) -> bool:
+        """Send a profile when it is new or changed enough, and after a deletion."""
+        replica = self.replica
+        interests = await replica.hooks.interests(project)
+        if interests is None:
+            self.published.pop(project, None)
+            return False
+        entries = profile.select_entries(
+            [
+                *(
+                    ProfileCandidate(
+                        each, MemoryKind.AGENT, vector, is_description=each not in interests.means
+                    )
+                    for each, vector in interests.agent_vectors
+                ),
+                *interests.summaries,
+            ],
+            self.mean_margin_ppm(),
+        )
+        keeps_all = await self._has_room(project)
+        entries = profile.fitting(entries, keeps_all=keeps_all)
+        mono = replica.mono_ms()
+        own = replica.node.node_id
+        sent = self.published.get(project)
+        old = replica.own_profile(project)
+        if sent is None and not (entries or keeps_all or project in self.published.outdated):
+            return False
+        is_void = sent is None or old is None
+        if sent is not None and old is not None:
+            is_void = old.keeps_all != keeps_all or await replica.db.read(
+                tombstones.newer, project, own, old.version
+            )
+            if not is_void and not profile.should_publish(old, entries, mono - sent.sent_ms):
+                return False
+        threshold, highest = tau_range(replica.settings, self.model_tau)
+        noise_ppm = 0
+        if threshold < highest:
+            vectors = await replica.hooks.sample(project)
+            threshold = min(measure_tau(vectors, threshold, self.rng), highest)
+            noise_ppm = TAU_NOISE_PPM
+        tau_ppm = round(threshold * PPM)
+        if (
+            sent is not None
+            and not is_void
+            and entries == sent.profile.entries
+            and abs(tau_ppm - sent.profile.tau_ppm) <= noise_ppm
+            and not self.must_refresh(project, sent)
+        ):
+            if self.published.get(project) is sent:
+                self.published[project] = replace(sent, sent_ms=mono)
+            return False
+        version = replica.node.clock.now()
+        dim = replica.dim if keeps_all else 0
+        fresh = Profile(own, entries, tau_ppm, replica.model, version, project, keep_all_dim=dim)
+        agents = {each for each, _ in interests.agent_vectors} & {
+            each.memory_id for each in entries
+        }
+        has_new_agent = bool(agents - {each.memory_id for each in (old.entries if old else ())})
+        if has_new_agent or (keeps_all and not (old and old.keeps_all)):
+            self.members.overlay.visit_all()  # this node now wants older memories, too
+            if old is not None:
+                self.diff_repair.want_older(project)
+        few = profile.fitting(entries, profile.SMALL_PROFILE, keeps_all=keeps_all)
+        small = replace(fresh, entries=few)
+        published = PublishedProfile(fresh, _signed(replica, fresh), _signed(replica, small), mono)
+        self.published[project] = published
+        self.published.outdated.discard(project)
+        replica.profiles.accept(fresh, mono)
+        for channel in self.links.live():
+            if project in channel.shared_projects and not channel.tombstones_only:
+                self.members.tell(channel.peer_id, published.message_for(channel.hello))
+        return True
+
+
+@dataclass(slots=True)
+class ProfileChecks:
+    """Publishes and drops profiles, without a query while nothing has changed."""
+
+    replica: Replica
+    exchange: ProfileExchange
+    _published_for: Hashable = None
+    _changed_ms: int = 0
+    _checked_ms: int = 0
+    _dropped_for: Hashable = None
+    _drop_until_ms: int = 0
+
+    async def run(self) -> None:
+        """Publish and drop what is due; called every 5 s."""
+        replica = self.replica
+        mono = replica.mono_ms()
+        replica.profiles.confirm(self.exchange.confirmed())
+        k_min = replica.erasure.settings.k_min
+        inputs = (
+            replica.db.changes.version(*SOURCES),
+            replica.settings,
+            k_min,
+            *self.exchange.published.outdated,
+        )
+        if inputs != self._published_for:
+            self._changed_ms = mono
+        if inputs != self._published_for or self._is_due(mono):
+            await self.exchange.publish()
+            self._published_for = inputs
+            self._checked_ms = mono
+        inputs_of_drop = replica.db.changes.version("tombstones", "profiles")
+        if inputs_of_drop != self._dropped_for:
+            self._dropped_for = inputs_of_drop
+            self._drop_until_ms = mono + round((RENEWAL.total_seconds() + CHECK_S) * 1_000)
+        if self._drop_until_ms or any(
+            self.exchange.expired(p) for p in replica.access.current.projects
+        ):
+            await self.exchange.drop_old()
+            if mono >= self._drop_until_ms:
+                self._drop_until_ms = 0
+
+    def _is_due(self, mono: int) -> bool:
+        changed_ms = self._changed_ms + round(CHECK_S * 1_000)
+        return (
+            any(self._checked_ms < changed_ms + wait <= mono for wait in RECHECKS_MS)
+            or mono - self._checked_ms >= HOUR_MS
+            or any(
+                mono - sent.sent_ms >= profile.REFRESH_MS
+                and self.exchange.must_refresh(project, sent)
+                for project, sent in self.exchange.published.items()
+            )
+        )
+
+
+def _signed(replica: Replica, own: Profile) -> ProfileMsg:
+    body = profile.encode(own)
+    return ProfileMsg(body, profile.sign(replica.node.identity.private_key, body))
+
+
+def _oldest(replica: Replica) -> int:
+    return clock.from_millis(replica.now().wall_ms - profile.CURRENT_MS)
+
+
+async def _keep_profile(tx: Tx, replica: Replica, received: Profile, body: bytes) -> bool:
+    """Save a profile; False if its project is erased, or an agent of its node was erased since."""
+    scope = Scope(ScopeKind.PROJECT, received.project)
+    row = await scopes.by_handle(tx, scope.kind, replica.node.handle(scope))
+    if row is not None and row.open_epoch is None:  # erased, and not reopened
+        return False
+    about = received.project, received.node_id, received.version
+    if await tombstones.fenced_after(tx, *about):
+        return False
+    await peers.set_profile(tx, *about, body)
+    return True

@@ -1,0 +1,1 @@
+"""Who the members are, which keys they have, and whether they are alive."""

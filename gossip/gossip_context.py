@@ -12,6 +12,7 @@ from gossip.audience import Audience
 from gossip.cores.roster import Roster
 from gossip.drivers.copies.diff_repair import DiffRepair
 from gossip.drivers.copies.relay_cache import RelayCache
+from gossip.drivers.copies.second_copies import SecondCopies
 from gossip.drivers.copies.walk_driver import WalkDriver
 from gossip.drivers.copies.walk_starts import WalkStarts
 from gossip.drivers.deletions.officer_exchange import OfficerExchange
@@ -72,6 +73,7 @@ class GossipContext:
         self._build_links()
         self._build_delivery()
         self._build_membership(model_tau, model_tau_of_means)
+        self.second_copies = SecondCopies(replica, self.members, self.cards, self.walks)
         self._build_questions()
         self.configure(replica.settings, replica.diff_grace_h, replica.tombstones_kept_d)
 

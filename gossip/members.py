@@ -161,6 +161,14 @@ class Members:
         """Whether a member is on call, and no dial has failed since its last link."""
         return self.is_on_call(peer) and not self.peers[peer].is_unreachable
 
+    def is_within_reach(self, peer: NodeId) -> bool:
+        """Whether a member is linked or expected, or its first dial since the start may succeed."""
+        if self.channel(peer) is not None or self.is_expected(peer):
+            return True
+        was_linked = self.peers[peer].features is not None
+        is_dialled = self.overlay.is_standing(peer) and bool(self.working_addresses(peer))
+        return is_dialled and not was_linked
+
     def post(self, peer: NodeId, message: Message) -> bool:
         """Queue a message for a member, and open a link if it has none. Never blocks.
 

@@ -20,7 +20,6 @@ from gossip.cores.quarantine import ClockJump, QuarantineCause, QuarantineTick
 from gossip.drivers import peer_session
 from gossip.drivers.copies import diff_signing
 from gossip.drivers.copies.relay_cache import RelayCache
-from gossip.drivers.copies.second_copies import SecondCopies
 from gossip.drivers.deletions.quarantine_driver import quarantine_key
 from gossip.drivers.deletions.stall_watch import StallWatch
 from gossip.drivers.interests.profile_exchange import ProfileChecks
@@ -104,8 +103,7 @@ async def run(
         nursery.start_soon(_every, mesh, "profile", PROFILE_S, Refresh(mesh).run)
         nursery.start_soon(_every, mesh, "sweep", SWEEP_S, sweep.run)
         nursery.start_soon(_every, mesh, "access", REAPPLY_S, partial(reapply_access, mesh))
-        second_copies = SecondCopies(mesh.replica, mesh.members, mesh.cards, mesh.walks)
-        nursery.start_soon(_every, mesh, "copies", COPIES_S, second_copies.run)
+        nursery.start_soon(_every, mesh, "copies", COPIES_S, mesh.second_copies.run)
         nursery.start_soon(StallWatch(mesh.replica, mesh.repair_due).run)
         nursery.start_soon(dialer.run, handler)
         nursery.start_soon(relayed.run)

@@ -23,6 +23,7 @@ import trio
 
 from erasure import driver, notices, physical_schedule
 from gossip import service
+from gossip.drain import drain
 from node.access.cluster_keys import HOW, cluster_key
 from node.admin import restore
 from node.agentport import listener
@@ -305,6 +306,7 @@ async def _serve(
                 listeners.start_soon(active.serve, services, http.port)
             await signals.stop.wait()
             _begin_stop(services.lifecycle, announce)
+            await drain(services.mesh)
             listeners.cancel_scope.cancel()
         workers.cancel_scope.cancel()
     if services.lifecycle.role is Role.ACTIVE:

@@ -57,17 +57,23 @@ class SecondCopies:
     """When members were asked to keep the memories that still have too few holders."""
     _alone_ms: dict[MemoryId, int] = field(default_factory=dict, init=False)
     """Since when no member has confirmed a memory, although some were there to take it."""
+    _is_hurried: bool = field(default=False, init=False)
+
+    def hurry(self) -> None:
+        """Place each memory that has no holder now, without waiting for walks or repair."""
+        self._is_hurried = True
 
     async def run(self) -> None:
         """Search if it is due, and send what is missing."""
         replica = self.replica
         mono = self.replica.mono_ms()
         least = replica.settings.min_copies
-        if not least or mono < self._next_ms or self.walks.backlog():
+        is_due = self._is_hurried or (mono >= self._next_ms and not self.walks.backlog())
+        if not least or not is_due:
             return
         keepers = {each: self._keepers(each) for each in sorted(replica.access.current.projects)}
         present = tuple((one.peer, one.takes_any) for each in keepers.values() for one in each)
-        inputs = least, present, replica.db.changes.version("diffs", "holders")
+        inputs = least, present, self._is_hurried, replica.db.changes.version("diffs", "holders")
         if inputs == self._searched_for and (self._retry_ms is None or mono < self._retry_ms):
             return
         self._retry_ms = None
@@ -141,7 +147,8 @@ class SecondCopies:
             keepers = untried
         is_overdue = False
         if not memory.holders:  # then even an ack may have been lost
-            is_overdue = mono - self._alone_ms.setdefault(memory.memory_id, mono) >= RETRY_MS
+            alone_ms = mono - self._alone_ms.setdefault(memory.memory_id, mono)
+            is_overdue = self._is_hurried or alone_ms >= RETRY_MS
         q = quantise_stored(memory.vector)
         chosen = second_holders(
             q, keepers, memory.holders | awaited, least, trust_wants=not is_overdue

@@ -166,7 +166,7 @@ def _no_checkpoint(point: str) -> None:
 
 
 class RefusedRecord(msgspec.Struct, frozen=True):
-    """A fence (signed end of an epoch) or notice of a peer that this node refused."""
+    """A peer's fence (signed end of an epoch), notice, document or tree head that was refused."""
 
     peer: NodeId
     kind: str

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator
-from datetime import timedelta
+from collections.abc import AsyncIterator, Collection, Iterator
+from datetime import datetime, timedelta
 from typing import Final
 
 from gossip.cores.liveness import PeerState
@@ -276,19 +276,24 @@ def address_command(
 
 
 def refusal_problems(services: Services) -> Iterator[NodeProblem]:
-    """Erasures of peers that were refused here, and deletions of this node that peers refused."""
-    now = services.local.wall()
-    recent = [each for each in services.erasure.refusals.values() if now - each.at < REFUSED]
-    for peer in list(dict.fromkeys(each.peer for each in recent))[:MAX_LISTED]:
-        found = [each for each in recent if each.peer == peer]
-        counts = Counter(f"{each.kind} ({each.reason})" for each in found)
+    """Records of peers that were refused here, and deletions of this node that peers refused."""
+    for peer, counts, since in _refused_here(services, ("fence", "notice")):
         yield NodeProblem(
             "fence_refused",  # a fence is the signed record that blocks erased data
-            "sent erasures that this node rejected, so nothing was erased here: "
-            + ", ".join(f"{n} x {what}" for what, n in counts.items()),
+            f"sent erasures that this node rejected, so nothing was erased here: {counts}",
             "check that `mnemesh project list` shows the same version on both nodes; if nobody "
             "there requested an erasure, remove the node with `mnemesh project revoke`",
-            min(each.at for each in found),
+            since,
+            peer=peer.hex(),
+        )
+    for peer, counts, since in _refused_here(services, ("document", "head")):
+        yield NodeProblem(
+            "evidence_refused",
+            "sent receipts or ledger heads that this node rejected, so a certificate may lack a "
+            f"confirmation: {counts}",
+            "run `mnemesh ledger check` on both nodes, and check that `mnemesh project list` shows "
+            "the same version on both",
+            since,
             peer=peer.hex(),
         )
     for peer, records in list(services.mesh.outbox.refused.items())[:MAX_LISTED]:
@@ -300,6 +305,26 @@ def refusal_problems(services: Services) -> Iterator[NodeProblem]:
                 "check that `mnemesh project list` shows the same version on both nodes",
                 peer=peer.hex(),
             )
+
+
+def _refused_here(
+    services: Services, kinds: Collection[str]
+) -> Iterator[tuple[NodeId, str, datetime]]:
+    """For each peer, the counts of its recently refused records, and the time of the first.
+
+    A forked ledger is left out, because `ledger_fork` reports it until an operator settles it.
+    """
+    now = services.local.wall()
+    recent = [
+        each
+        for each in services.erasure.refusals.values()
+        if each.kind in kinds and each.reason != "fork" and now - each.at < REFUSED
+    ]
+    for peer in list(dict.fromkeys(each.peer for each in recent))[:MAX_LISTED]:
+        found = [each for each in recent if each.peer == peer]
+        counts = Counter(f"{each.kind} ({each.reason})" for each in found)
+        text = ", ".join(f"{n} x {what}" for what, n in counts.items())
+        yield peer, text, min(each.at for each in found)
 
 
 async def deletion_problems(services: Services) -> AsyncIterator[NodeProblem]:

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from erasure import journal
 from erasure.erasure_context import RefusedRecord
 from gossip.cores.liveness import LivenessTick, Unreachable
 from gossip.cores.moment import Moment
@@ -89,6 +90,11 @@ def refused_fence(services: Services) -> None:
     services.erasure.refusals[b"1"] = record
 
 
+def refused_head(services: Services) -> None:
+    record = RefusedRecord(PEER, "head", "bad_signature", services.local.wall())
+    services.erasure.refusals[b"1"] = record
+
+
 def refused_deletion(services: Services) -> None:
     services.mesh.outbox.refused[PEER] = SkippedRecords()
     services.mesh.outbox.refused[PEER].add(b"1", "bad_signature")
@@ -123,6 +129,7 @@ def changed_port(services: Services) -> None:
     [
         (no_space, "no_space", "3 MiB are free"),
         (refused_fence, "fence_refused", "1 x fence (bad_signature)"),
+        (refused_head, "evidence_refused", "1 x head (bad_signature)"),
         (refused_deletion, "deletion_refused", "1 x bad_signature"),
         (failed_snapshot, "snapshot_failed", "ENOSPC"),
         (loading, "graph_incomplete", "the snapshot was rejected"),
@@ -179,7 +186,9 @@ async def test_a_forked_ledger_is_named_until_it_is_settled(edge: Edge) -> None:
     log, now = "ab" * 32, edge.services.local.wall()
     kept = WitnessedRow(3, bytes(32), b"{}")
     await edge.world.db.transact(ledger.add_fork, bytes.fromhex(log), kept, b"{}", now)
+    await journal.append_refusal(edge.services.erasure, PEER, "head", b"{}", "fork")
     found = await problems(edge)
+    assert list(found) == ["ledger_fork"]
     assert f"mnemesh ledger settle {log}" in found["ledger_fork"]["todo"]
     assert len((await edge.post("/api/ledger/check", {})).json()["forks"]) == 1
     assert (await edge.post("/api/ledger/settle", {"log_id": log})).json() == {"settled": 1}

@@ -41,6 +41,7 @@ def _measure(name: str, texts: Sequence[str], node: Node, result: Result, consol
             client.remember_batch(drafts[start : start + BATCH])
         wait_until(lambda: has_chosen_index(status()), WAIT_S, "the trial of the graph")
         by_default = _count_found(client)
+        wait_until(lambda: status()["hot"]["measured_recall"] is not None, WAIT_S, "the figure")
         hot = status()["hot"]
         node.write_config({"search": {"index": "scan"}})
         client.api.reload()

@@ -11,7 +11,7 @@ from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, Memory, MemoryId, SortKey
 from storage.postgres.pool import Tx
-from storage.rows.memory import history, memories, memory_lists
+from storage.rows.memory import history, memory_lists
 from storage.rows.memory.history import Event, EventSortKey
 
 MAX_PAGE = 200
@@ -110,7 +110,10 @@ async def events_page(
 
     found = await context.db.read(read)
     if found is None:  # the events of a memory may all have passed their retention
-        rows = await context.db.read(memories.by_ids, [memory_id])
+        viewer = context.agents.viewer(agent)
+        rows = await context.db.read(
+            memory_lists.visible_by_ids, [memory_id], viewer, context.now(), superseded=True
+        )
         if not any(map(agent.owns, rows)):
             raise NotFound("memory not found")
         return [], False

@@ -13,6 +13,7 @@ import trio
 from node.config.load import Config
 from node.memory import forget as ending
 from node.memory import reads
+from node.privacy.restriction import restrict
 from node.process import periodic
 from node.workers import retention as worker
 from node.workers.retention import ALL, MESH, RESULT_NAMES
@@ -777,3 +778,14 @@ async def test_no_live_row_is_ever_touched(world: World) -> None:
     assert await reads.events(world.context, agent, kept[0].id) == []
     with pytest.raises(NotFound):
         await reads.events(world.context, await world.agent("stranger"), kept[0].id)
+
+
+@pytest.mark.parametrize("days", [0, 4_000])
+async def test_a_restricted_memory_has_no_history_at_any_age(world: World, days: int) -> None:
+    agent = await world.agent("a1")
+    memory = await world.store(agent, "a disputed note")
+    await restrict(world.context, [memory.id], actor="officer")
+    world.pass_time(days=days)
+    await world.retention().sweep()
+    with pytest.raises(NotFound):
+        await reads.events(world.context, agent, memory.id)

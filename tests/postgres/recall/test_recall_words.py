@@ -184,9 +184,12 @@ async def test_a_filter_comes_before_the_limit(world: World) -> None:
     assert (hit.memory.id, hit.words) == (wanted.id, 1.0)
 
 
+@pytest.mark.parametrize(("index", "tolerance"), [("scan", 1e-5), ("graph", 1e-3)])
 async def test_a_resident_beyond_the_nearest_answers_by_its_words_and_its_own_cosine(
-    world: World,
+    world: World, index: str, tolerance: float
 ) -> None:
+    """While the graph serves, the cosine comes from the int8 codes."""
+    await world.restart(index=index)
     agent = await world.agent("a1")
     await crowd(world, agent)
     world.configure(alpha=0.3)
@@ -200,7 +203,7 @@ async def test_a_resident_beyond_the_nearest_answers_by_its_words_and_its_own_co
     own = world.graph.vector(wanted.id)
     assert own is not None
     assert (hit.words, hit.tier) == (1.0, "hot")
-    assert hit.cosine == pytest.approx(max(float(own @ vector), 0.0), abs=1e-5)
+    assert hit.cosine == pytest.approx(max(float(own @ vector), 0.0), abs=tolerance)
 
 
 @pytest.mark.parametrize("is_cold", [False, True])

@@ -13,9 +13,10 @@ from typing import Final
 import trio
 
 from gossip.gossip_context import GossipContext
+from gossip.views import only_here
 from storage.errors import MnemeshError
 from storage.model import ProjectId
-from storage.rows.mesh import diffs, scarce_memories
+from storage.rows.mesh import diffs
 
 log = logging.getLogger(__name__)
 
@@ -73,15 +74,7 @@ async def _has_memories_only_here(mesh: GossipContext) -> bool:
     """Whether a memory that should have second copies has none yet."""
     if not mesh.replica.settings.min_copies:
         return False
-    node = mesh.replica.node
-    for project in _reachable_projects(mesh):
-        members = mesh.members.of(project)
-        count = await mesh.replica.db.read_committed(
-            scarce_memories.count_only_here, project, node.node_id, members, node.wall()
-        )
-        if count:
-            return True
-    return False
+    return await only_here(mesh, _reachable_projects(mesh)) > 0
 
 
 async def _has_outbox_rows(mesh: GossipContext) -> bool:

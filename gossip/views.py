@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -12,7 +12,7 @@ import msgspec
 from gossip.cores.affinity import nearest_cosine
 from gossip.gossip_context import GossipContext
 from gossip.wire.hello import version_of
-from storage.model import NodeId
+from storage.model import NodeId, ProjectId
 from storage.rows.mesh import outbox, scarce_memories
 
 
@@ -127,12 +127,14 @@ async def backlog(mesh: GossipContext) -> Counter[NodeId]:
     return waiting
 
 
-async def only_here(mesh: GossipContext) -> int:
+async def only_here(mesh: GossipContext, projects: Sequence[ProjectId] | None = None) -> int:
     """The number of this node's shared memories of which no member has confirmed a copy."""
     db = mesh.replica.db
     node = mesh.replica.node
+    if projects is None:
+        projects = [*mesh.replica.access.current.projects]
     total = 0
-    for project in [*mesh.replica.access.current.projects]:
+    for project in projects:
         members = mesh.members.of(project)
         total += await db.read_committed(
             scarce_memories.count_only_here, project, node.node_id, members, node.wall()

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import random
 
+from gossip.agreement import Agreement
 from gossip.audience import Audience
 from gossip.cores.roster import Roster
+from gossip.drivers.copies.diff_lists import DiffLists
 from gossip.drivers.copies.diff_repair import DiffRepair
 from gossip.drivers.copies.relay_cache import RelayCache
 from gossip.drivers.copies.second_copies import SecondCopies
@@ -18,6 +20,7 @@ from gossip.drivers.copies.walk_starts import WalkStarts
 from gossip.drivers.deletions.officer_exchange import OfficerExchange
 from gossip.drivers.deletions.outbox_sender import Outbox
 from gossip.drivers.deletions.outbox_sync import Deletions
+from gossip.drivers.deletions.position_exchange import Positions
 from gossip.drivers.deletions.quarantine_driver import QuarantineDriver
 from gossip.drivers.deletions.tombstone_repair import TombstoneRepair
 from gossip.drivers.deletions.tombstone_walks import TombstoneWalks
@@ -73,6 +76,7 @@ class GossipContext:
         self._build_links()
         self._build_delivery()
         self._build_membership(model_tau, model_tau_of_means)
+        self.agreement = Agreement(replica, self.members, self.diff_repair, self.positions)
         self.second_copies = SecondCopies(replica, self.members, self.cards, self.walks)
         self._build_questions()
         self.configure(replica.settings, replica.diff_grace_h, replica.tombstones_kept_d)
@@ -125,16 +129,8 @@ class GossipContext:
         self.tombstone_repair = TombstoneRepair(
             db, marks, replica.quarantines, self.audience.neighbours, replica.mono_ms
         )
-        self.diff_repair = DiffRepair(
-            db=db,
-            node_id=node.node_id,
-            marks=marks,
-            profiles=replica.profiles,
-            quarantines=replica.quarantines,
-            wall=node.wall,
-            mono_ms=replica.mono_ms,
-            expects_copies=self.walks.expects_copies,
-        )
+        self.diff_lists = DiffLists(replica)
+        self.diff_repair = DiffRepair(replica, self.members, marks, self.walks.expects_copies)
         self.deletions = Deletions(
             replica,
             self.relay,
@@ -142,6 +138,7 @@ class GossipContext:
             self.tombstone_repair,
             self.retry_unverified,
             self.outbox_due,
+            self.links.has_twin,
         )
 
     def _build_membership(self, model_tau: float | None, tau_of_means: float | None) -> None:
@@ -153,6 +150,7 @@ class GossipContext:
             *network, self.diff_repair, self.repair_due, self.rng, model_tau, tau_of_means
         )
         self.quarantine = QuarantineDriver(self.replica, self.members, self._on_release)
+        self.positions = Positions(self.replica, self.tombstone_repair.marks, self.quarantine)
         self.detector = FailureDetector(*network, self.quarantine, self._on_death)
         self.presences = PresenceExchange(
             self.replica,
@@ -201,8 +199,8 @@ class GossipContext:
             self.profile_exchange.published.make_due()
         replica.settings = self.walks.core.settings = settings
         self.outbox.settings = settings.outbox
-        replica.diff_grace_h = self.diff_repair.diff_grace_h = diff_grace_h
-        replica.tombstones_kept_d = self.diff_repair.tombstones_kept_d = tombstones_kept_d
+        replica.diff_grace_h = diff_grace_h
+        replica.tombstones_kept_d = tombstones_kept_d
         replica.scores.set_rates(settings.limits)
         self.walk_starts.limits.set_rates(settings.limits)
         replica.quarantines.configure(settings.quarantine)
@@ -222,7 +220,7 @@ class GossipContext:
         if project is None or not self.members.of(project):
             return False
         own = self.replica.own_profile(project)
-        return own is None or not own.keeps_all or self.diff_repair.is_behind(project)
+        return own is None or not own.keeps_all or not self.agreement.is_in_step(project)
 
     # Events that concern several parts
 
@@ -241,6 +239,7 @@ class GossipContext:
             self.repair_due.notify()
 
     def _on_release(self) -> None:
+        self.agreement.update()
         self.walk_starts.wake()  # new memory versions may be sent again
         self.repair_due.notify()
 
@@ -254,5 +253,6 @@ class GossipContext:
         self.walks.forget(peer)
         self.tombstone_repair.forget(peer)
         self.diff_repair.forget(peer)
+        self.positions.forget(peer)
         self.outbox.refused.pop(peer, None)
         self.calls.forget(peer)

@@ -60,11 +60,14 @@ async def run(
 
     `down_ms` is how long the node was stopped. Raises StartRefused when an address is taken.
     """
+    await mesh.replica.db.transact(node_state.number_from_time, mesh.replica.now().wall_ms)
     await mesh.membership.admit()
+    await mesh.positions.load()
     await mesh.roster_exchange.load()
     await mesh.profile_exchange.load()
     await mesh.profile_exchange.publish()
     await mesh.quarantine.start(mesh.replica.access.current.projects, down_ms)
+    mesh.agreement.update()
     sweep = RelaySweep(mesh.replica, mesh.relay, await mesh.replica.db.read(tombstones.last_seq))
     ticks = Ticks(mesh, mesh.replica.now())
     handler = partial(peer_session.handle, mesh)
@@ -115,12 +118,15 @@ async def run(
 
 async def quarantine_content(tx: Tx, project_id: ProjectId) -> None:
     """Quarantine a newly joined project: no content is exchanged until its tombstones arrive."""
-    await node_state.put(tx, quarantine_key(project_id), QuarantineCause.JOINED.value.encode())
+    key = quarantine_key(project_id)
+    if await node_state.get(tx, key) != QuarantineCause.WENT_BACK.value.encode():
+        await node_state.put(tx, key, QuarantineCause.JOINED.value.encode())
 
 
 async def projects_changed(mesh: GossipContext) -> None:
     """Apply the access lists after this node created, joined or changed a project."""
     await mesh.membership.projects_changed()
+    mesh.agreement.update()
     await mesh.roster_exchange.publish()
     if mesh.replica.settings.keep_all:  # such a node has a profile before it has an agent
         await mesh.profile_exchange.publish()
@@ -163,6 +169,7 @@ class Ticks:
             mesh.repair_due.notify()
         linked = frozenset(channel.peer_id for channel in mesh.links.live())
         mesh.replica.quarantines.handle_all(QuarantineTick(linked), now)
+        mesh.agreement.update()
         mesh.own_digests.send_invalidations(mesh.replica.node, mesh.members)
         await mesh.quarantine.save()
         await mesh.detector.save()

@@ -105,6 +105,8 @@ def status(mesh: GossipContext) -> Mapping[str, Any]:
         "alive": sum(member.status == "alive" for member in found),
         "linked": sum(member.linked for member in found),
         "quarantined": mesh.replica.quarantined(),
+        "in_step": mesh.agreement.is_all_in_step(),
+        "fetched": mesh.diff_repair.fetched,
         "profile_entries": sum(
             len(each.profile.entries) for each in mesh.profile_exchange.published.values()
         ),

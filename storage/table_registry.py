@@ -262,6 +262,7 @@ TABLES: Final = (
     TableRules("members", "unowned", exempt="ids and liveness of nodes"),
     TableRules("sync_marks", "unowned", exempt="tombstone numbers acknowledged between two nodes"),
     TableRules("gossip_floors", "unowned", exempt="clock values"),
+    TableRules("horizons", "unowned", exempt="clock values"),
     TableRules(
         "holders",
         "unowned",

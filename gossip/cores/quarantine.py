@@ -13,6 +13,9 @@ is in sync when it has the tombstones of all live members.
 When a single dead peer comes back, content to and from that peer alone is paused until its
 tombstones have arrived. The same applies at the first contact with a member whose node started long
 after it was admitted; that does not count as a healed partition.
+
+A peer that went back in time is barred: it counts as dead, and stays paused. If this node itself
+went back, no sync can end its quarantine; see `horizon.py`.
 """
 
 from __future__ import annotations
@@ -48,6 +51,7 @@ class QuarantineCause(StrEnum):
     CLOCK_JUMP = "clock_jump"  # the wall clock moved by more than `jump_s`
     HEALED = "healed"  # a tenth of the members, at least two, returned from dead within a minute
     JOINED = "joined"  # the node has no tombstones of the project yet
+    WENT_BACK = "went_back"  # the node lacks deletions whose records have been discarded
 
 
 class Started(msgspec.Struct, frozen=True):
@@ -76,6 +80,10 @@ class Stalled(msgspec.Struct, frozen=True):
     """The process did not run for a while, so deletions may be waiting unread or at its peers."""
 
 
+class WentBack(msgspec.Struct, frozen=True):
+    """This node has learnt that its data is older than the horizon of a peer."""
+
+
 class MemberChanged(msgspec.Struct, frozen=True):
     """A member became alive or dead; suspects count as alive."""
 
@@ -96,7 +104,14 @@ class QuarantineTick(msgspec.Struct, frozen=True):
 
 
 QuarantineEvent: TypeAlias = (
-    Started | Synced | ClockJump | Stalled | MemberChanged | MemberRemoved | QuarantineTick
+    Started
+    | Synced
+    | ClockJump
+    | Stalled
+    | WentBack
+    | MemberChanged
+    | MemberRemoved
+    | QuarantineTick
 )
 
 
@@ -117,6 +132,7 @@ class Quarantine:
     # live members whose tombstones have not arrived since the start, directly or through another
     _unheard: set[NodeId] = field(default_factory=set)
     paused: set[NodeId] = field(default_factory=set)  # no content to and from these peers
+    barred: set[NodeId] = field(default_factory=set)
     _returns: deque[tuple[int, NodeId]] = field(default_factory=deque)
     _last_sync_ms: int = 0
     _entered_ms: int = 0
@@ -129,7 +145,7 @@ class Quarantine:
     @property
     def may_take_content(self) -> bool:
         """Whether memories of peers are accepted."""
-        return self.cause is not QuarantineCause.JOINED
+        return self.cause not in (QuarantineCause.JOINED, QuarantineCause.WENT_BACK)
 
     @property
     def is_catching_up(self) -> bool:
@@ -159,6 +175,8 @@ class Quarantine:
                     self._enter(QuarantineCause.CLOCK_JUMP, now)
             case Stalled():
                 self._unheard = set(self._alive)
+            case WentBack():
+                self.cause = QuarantineCause.WENT_BACK
             case MemberChanged():
                 self._change(event, now)
             case MemberRemoved():
@@ -170,6 +188,7 @@ class Quarantine:
                     self._settled,
                     self._healed,
                     self.paused,
+                    self.barred,
                 ):
                     group.discard(event.peer)
             case QuarantineTick():
@@ -178,7 +197,8 @@ class Quarantine:
         return self.cause != before
 
     def _start(self, event: Started, now: Moment) -> None:
-        self._alive, self._dead = set(event.alive), set(event.dead)
+        self._alive = set(event.alive) - self.barred
+        self._dead = set(event.dead) | self.barred
         self._unheard = set(event.alive)
         self._last_sync_ms = now.mono_ms
         if event.cause is not None:
@@ -208,7 +228,7 @@ class Quarantine:
             self._synced.add(event.peer)
 
     def _change(self, event: MemberChanged, now: Moment) -> None:
-        if not event.alive:
+        if not event.alive or event.peer in self.barred:
             self._alive.discard(event.peer)
             self._dead.add(event.peer)
             return
@@ -237,10 +257,10 @@ class Quarantine:
     def _enter(self, cause: QuarantineCause, now: Moment) -> None:
         """Enter quarantine, discarding earlier syncs.
 
-        Does nothing without other members, or if the current cause is `cause` or JOINED. NO_SYNC
-        never replaces another cause.
+        Does nothing without other members, or if the current cause is `cause`, JOINED or WENT_BACK.
+        NO_SYNC never replaces another cause.
         """
-        if not self.members or self.cause in (cause, QuarantineCause.JOINED):
+        if not self.members or self.cause is cause or not self.may_take_content:
             return
         if self.cause is None or cause is not QuarantineCause.NO_SYNC:
             self._synced.clear()
@@ -249,7 +269,7 @@ class Quarantine:
             self.cause = cause
 
     def _leave_if_done(self) -> None:
-        if self.cause is None:
+        if self.cause in (None, QuarantineCause.WENT_BACK):
             return
         if self.members:
             answering = self._alive - self.paused
@@ -318,7 +338,19 @@ class Quarantines:
     def paused(self, project: ProjectId) -> Collection[NodeId]:
         """Peers with which no content of a project is exchanged now."""
         found = self._projects.get(project)
-        return () if found is None else found.paused
+        return () if found is None else found.paused | found.barred
+
+    def barred(self, project: ProjectId) -> Collection[NodeId]:
+        """Peers with which nothing of a project is exchanged, since one of the two went back."""
+        found = self._projects.get(project)
+        return () if found is None else found.barred
+
+    def bar(self, project: ProjectId, peer: NodeId, now: Moment, *, is_barred: bool) -> None:
+        """Bar a linked peer, or let it return as if from the dead."""
+        found = self._projects.get(project)
+        if found is not None and is_barred != (peer in found.barred):
+            found.barred ^= {peer}
+            found.handle(MemberChanged(peer, alive=not is_barred), now)
 
     def may_send_to(self, project: ProjectId, peer: NodeId) -> bool:
         """Whether content of a project may go to a peer."""
@@ -331,7 +363,7 @@ class Quarantines:
 
     def start(self, project: ProjectId, event: Started, now: Moment) -> None:
         """Replace the state of a project, from the saved cause in `event`."""
-        self._projects[project] = Quarantine(self._settings)
+        self._projects[project] = Quarantine(self._settings, barred={*self.barred(project)})
         self._saved[project] = event.cause
         self._projects[project].handle(event, now)
 

@@ -18,10 +18,9 @@ import trio
 
 from gossip.cores.limits import Admission, PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
-from gossip.drivers.copies import repair
 from gossip.drivers.copies.content_fetch import FETCH_S, ContentFetcher, serve_content
 from gossip.drivers.copies.copy_exchange import CopyExchange
-from gossip.drivers.copies.diff_repair import RETRY_MS
+from gossip.drivers.copies.diff_lists import RETRY_MS
 from gossip.drivers.links.busy_database import retry_if_busy
 from gossip.drivers.links.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.links.pending_replies import FetchTracker, PendingReplies
@@ -158,6 +157,8 @@ class PeerSession:
         await mesh.membership.record_hello(self.channel)
         if self.channel.tombstones_only:
             mesh.replica.hooks.count("old_peer_refused_total")
+        if not self.channel.closed:
+            await retry_if_busy(self.repairs.open)
         if self.channel.closed:  # replaced by another link, whose send queue must stay
             return
         mesh.members.link_up(self.channel, self.queue)
@@ -233,7 +234,9 @@ class PeerSession:
         with self.fetched.expecting():
             await self.channel.send(Fetch(tuple(ids)))
             await self.fetched.get()
-        return await self.fetching.wait(FETCH_S)
+        stored = await self.fetching.wait(FETCH_S)
+        self.mesh.diff_repair.fetched += stored
+        return stored
 
     # Requests of the peer
 
@@ -264,16 +267,14 @@ class PeerSession:
         if has_roster:  # the list is not accepted without the endorsement of a rotated key
             self._answer(project_keys.history_message(mesh.replica, project))
         self._answer(page)
-        # Cards are signed public keys of agents; a home is the node that hosts an agent.
-        for cards in mesh.cards.of_removed_homes(page.project):
+        # The peer could not verify the agents' cards of members that are new in the list, and those
+        # members may be away or removed by now.
+        for cards in mesh.cards.agent_messages([page.project]):
             self.queue.post(cards)
-        if has_roster:  # those of the list's new members could not be verified before
+        if has_roster:  # nor could it verify their records
             for message in mesh.roster_exchange.record_messages(project):
                 self.queue.post(message)
-        if speaks_overlay(self.channel):  # nor could their presences, cards and profiles
-            if page.project in mesh.members.overlay.sparse:
-                for cards in mesh.cards.agent_messages([page.project]):
-                    self.queue.post(cards)
+        if speaks_overlay(self.channel):  # or their presences and profiles
             mesh.presences.send_gossip(self.channel)
 
     # Reading
@@ -312,8 +313,6 @@ class PeerSession:
                 mesh.presences.take(channel, message)
             case Copy() | Copies() | Keep() | Ack() | Acks():
                 await self.copies.take(message, admission.accepted, nursery)
-            case Fetch():
-                self._enqueue(partial(repair.serve_fetch, mesh.replica, channel, message))
             case FetchDone():
                 await self.fetched.put(message)
             case WantContent():

@@ -11,21 +11,30 @@ import trio
 
 from gossip.cores.limits import TokenBucket
 from gossip.drivers.copies import repair
-from gossip.drivers.copies.diff_repair import RETRY_MS, DiffPuller
+from gossip.drivers.copies.comparison_server import ComparisonServer
+from gossip.drivers.copies.diff_lists import RETRY_MS
+from gossip.drivers.copies.diff_repair import DiffPuller, Pulled
 from gossip.drivers.copies.diff_signing import reannounce
 from gossip.drivers.deletions import outbox_sync
 from gossip.drivers.deletions.outbox_sender import OutboxSender
+from gossip.drivers.deletions.position_exchange import PositionExchange
 from gossip.drivers.deletions.tombstone_repair import TombstonePuller
 from gossip.drivers.links.busy_database import retry_if_busy
 from gossip.drivers.links.channel import PeerChannel
 from gossip.gossip_context import GossipContext
 from gossip.wire.messages import (
     Busy,
+    Compare,
+    Compared,
     Deliver,
     Delivered,
+    Fetch,
+    Holdings,
     Message,
+    Offers,
     Page,
     PageSince,
+    Position,
     Pull,
     PullSince,
     TombFetch,
@@ -71,6 +80,8 @@ class RepairSession:
         self._enqueue = enqueue
         self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply)
         self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
+        self._comparisons = ComparisonServer(mesh.replica, mesh.cards, channel)
+        self._positions = PositionExchange(mesh.replica, mesh.positions, channel)
         revise = partial(repair.send_revision, mesh.replica, channel)
         self._outbox = OutboxSender(mesh.outbox, channel, revise)
         self._documents = outbox_sync.PartialDocuments()
@@ -79,6 +90,11 @@ class RepairSession:
         self._opened_ms = mesh.replica.mono_ms()
         self._pulls = TokenBucket(*self._pull_rate(), self._opened_ms)  # of the peer
         self._renewals = TokenBucket(RENEWALS_PER_MIN, MINUTE, self._opened_ms)
+
+    async def open(self) -> None:
+        """Send this node's positions, which must precede all else on the link."""
+        for project in sorted(self._channel.shared_projects):
+            await self._positions.tell(project)
 
     async def run(self) -> None:
         """Send this node's outbox and take the peer's offers until the link ends."""
@@ -104,6 +120,7 @@ class RepairSession:
             except trio.TooSlowError:
                 mesh.replica.hooks.count("repair_sessions_total", "timeout")
                 continue
+            mesh.agreement.update()
             if retry_ms is not None:
                 wait = min(wait, max(retry_ms, RETRY_MS) / 1000)
                 mesh.members.want_link(self._channel.peer_id)  # the next visit may be hours away
@@ -114,11 +131,17 @@ class RepairSession:
         mesh = self._mesh
         channel = self._channel
         peer = self._channel.peer_id
+        await self._positions.tell(project)
+        if mesh.positions.is_refused(peer, project):
+            return None
         mesh.tombstone_repair.begin(peer, project)
         stalls = mesh.replica.quarantines.stalls
         in_sync = await self._tombstones.pull(project)
         if stalls != mesh.replica.quarantines.stalls:  # the answer may predate the stall
             return RETRY_MS
+        if mesh.positions.is_refused(peer, project):  # the peer's position has arrived meanwhile
+            return None
+        await self._positions.advance(project)
         mesh.replica.hooks.count("repair_sessions_total", "tombstones")
         self._synced.add(project)
         mesh.tombstone_repair.settle(peer, project)
@@ -126,22 +149,27 @@ class RepairSession:
         if not mesh.replica.quarantines.may_take_content(project):
             mesh.tombstone_repair.skipped[peer].retry_unverified()
             return RETRY_MS
-        own = mesh.replica.own_profile(project)
-        if (
-            own is None
-            or channel.tombstones_only
-            or mesh.replica.model[:64] not in channel.hello.models
-        ):
+        pulled = await self._diffs.pull(project)
+        if pulled is None:
             return None
-        pulled = await self._diffs.pull(own)
         mesh.replica.hooks.count("repair_sessions_total", pulled.verdict)
         if pulled.retry_ms is None:
-            is_new = mesh.replica.mono_ms() - self._opened_ms < CATCH_UP_MS
-            return pulled.again_ms if is_new or mesh.walks.expects_copies() else None
+            return self._early_retry_ms(pulled)
         renewed = mesh.profile_exchange.message_for(channel, project)
         if renewed is not None and self._renewals.take(MINUTE, mesh.replica.mono_ms()):
             self._post(renewed)
         return pulled.retry_ms
+
+    def _early_retry_ms(self, pulled: Pulled) -> int | None:
+        """When to fetch what is still missing, if that should not wait for the next round."""
+        mesh = self._mesh
+        is_new = mesh.replica.mono_ms() - self._opened_ms < CATCH_UP_MS
+        waits = []
+        if pulled.again_ms is not None and (is_new or mesh.walks.expects_copies()):
+            waits.append(pulled.again_ms)
+        if pulled.compare_ms is not None and pulled.compare_ms < CATCH_UP_MS:
+            waits.append(pulled.compare_ms)
+        return min(waits, default=None)
 
     async def handle(self, message: Message) -> None:
         """Handle a message of repair or of an outbox, and ignore any other. For the reader task."""
@@ -170,14 +198,23 @@ class RepairSession:
                 if answer is not None:
                     self._post(answer)
             case TombPull():
-                self._enqueue(partial(mesh.tombstone_repair.serve, channel, message))
+                self._enqueue(partial(self._serve_tombstones, message))
             case TombFetch():
                 offered = self._outbox.offered
                 self._enqueue(partial(mesh.tombstone_repair.serve_fetch, channel, message, offered))
             case Pull() | PullSince():
                 self._take_pull(message)
-            case Page() | PageSince() | Busy():
+            case Page() | PageSince() | Busy() if self._diffs.pages.expected:
                 await self._diffs.pages.put(message)
+            case Compared() | Offers() | Busy():
+                await self._diffs.comparer.answers.put(message)
+            case Compare() | Holdings():
+                self._enqueue(partial(self._comparisons.serve, message))
+            case Fetch():
+                serve = partial(repair.serve_fetch, offered=self._comparisons.offered)
+                self._enqueue(partial(serve, mesh.replica, channel, message))
+            case Position():
+                await self._positions.take(message)
             case _:
                 return
 
@@ -197,6 +234,11 @@ class RepairSession:
             )
         )
 
+    async def _serve_tombstones(self, request: TombPull) -> None:
+        await self._positions.tell(request.project)
+        if not self._mesh.positions.is_refused(self._channel.peer_id, request.project):
+            await self._mesh.tombstone_repair.serve(self._channel, request)
+
     def _take_pull(self, request: Pull | PullSince) -> None:
         """Queue a pull; those that start at the beginning are rate limited."""
         self._pulls.set_rates(*self._pull_rate())
@@ -209,7 +251,7 @@ class RepairSession:
     async def _serve_page(self, request: Pull | PullSince) -> None:
         mesh = self._mesh
         channel = self._channel
-        page = await mesh.diff_repair.serve(
+        page = await mesh.diff_lists.serve(
             channel, request, partial(reannounce, mesh.replica, mesh.cards)
         )
         if isinstance(page, Page | PageSince) and page.last:

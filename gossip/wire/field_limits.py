@@ -30,6 +30,9 @@ TOMBS_PER_PAGE = 256
 IDS_PER_PAGE = 1024
 REVISED_PER_PAGE = 512  # ids of new versions of memories
 IDS_PER_FETCH = 64
+RANGES_PER_PAGE = 64  # fingerprints in a comparison
+OFFERS_PER_PAGE = 256
+VERSION_BYTES = 24  # the id of a memory, and its timestamp as a signed big-endian number
 COPIES_PER_FRAME = 128
 ACKS_PER_FRAME = 512
 MAX_WORDS_ASKED = 64
@@ -47,6 +50,8 @@ Digest: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
 Signature: TypeAlias = Annotated[bytes, Meta(min_length=64, max_length=64)]
 Prefix: TypeAlias = Annotated[bytes, Meta(min_length=4, max_length=4)]  # of a node id
 Cursor: TypeAlias = Annotated[bytes, Meta(max_length=40)]
+Bound: TypeAlias = Annotated[bytes, Meta(max_length=16)]  # a memory id; empty: before the first
+Versions: TypeAlias = Annotated[bytes, Meta(max_length=IDS_PER_PAGE * VERSION_BYTES)]
 Chunk: TypeAlias = Annotated[bytes, Meta(max_length=MAX_CHUNK)]
 Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 Size: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_OBJECT)]

@@ -31,6 +31,7 @@ from gossip.wire.messages import (
     Message,
     Ping,
     Pong,
+    Position,
     Presences,
     ProjectKeys,
     Removed,
@@ -100,6 +101,12 @@ KEEPS_LEDGERS = "ledger-copies"
 EMBEDS_COPIES = "embeds"
 """The feature of a node that fetches diffs of another model, and embeds their texts itself."""
 
+COMPARES = "compare"
+"""The feature of a node that compares stores, and checks whether a peer went back in time."""
+
+RUN_PREFIX = "run:"
+"""Begins the feature that names this start of the sender; see `gossip/cores/twins.py`."""
+
 VERSION_PREFIX = "version:"
 """Begins the feature that names the sender's version of mnemesh, which is only shown to people."""
 
@@ -118,12 +125,13 @@ FEATURES = (
     KEEPS_COPIES,
     KEEPS_LEDGERS,
     EMBEDS_COPIES,
+    COMPARES,
 )
 """What this version advertises to every peer."""
 
 TYPES_WITHOUT_CONTENT: tuple[type[Message], ...] = (
     *(Bye, Busy, Ping, Pong, LinkState, Presences),
-    *(Tombs, TombsAck, TombPull, TombSynced, Deliver, Delivered),
+    *(Position, Tombs, TombsAck, TombPull, TombSynced, Deliver, Delivered),
     *(TombIds, TombFetch, TombRecords, TombOffer, TombOfferAck, TombWalk),
     *(CircuitOpen, CircuitData, CircuitCredit, CircuitClose),  # checked by their ends
     *(Acl, AclPull, AclPage, Cards),
@@ -208,6 +216,16 @@ def shares_roster(own: Hello, peer: Hello) -> bool:
 def shares_deltas(own: Hello, peer: Hello) -> bool:
     """Whether both ends of a link have the feature `deltas`."""
     return DELTAS in own.features and DELTAS in peer.features
+
+
+def compares(own: Hello, peer: Hello) -> bool:
+    """Whether both ends of a link have the feature `compare`, which builds on `deltas`."""
+    return COMPARES in own.features and COMPARES in peer.features and shares_deltas(own, peer)
+
+
+def run_of(hello: Hello) -> str | None:
+    """The id of the sender's run; None before 0.7."""
+    return next((each for each in hello.features if each.startswith(RUN_PREFIX)), None)
 
 
 def takes_batches(own: Hello, peer: Hello) -> bool:

@@ -30,11 +30,15 @@ from gossip.wire.field_limits import (
     MAX_QUESTION,
     MAX_RELAYS,
     MAX_REPLY_HITS,
+    OFFERS_PER_PAGE,
     PRESENCES_PER_PAGE,
     PROFILES_PER_PULL,
+    RANGES_PER_PAGE,
     REVISED_PER_PAGE,
     TOMBS_PER_PAGE,
+    VERSION_BYTES,
     Address,
+    Bound,
     Chunk,
     Conditions,
     Count,
@@ -58,6 +62,7 @@ from gossip.wire.field_limits import (
     Size,
     Texts,
     Version,
+    Versions,
     Words,
 )
 from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS, MAX_SELECTED
@@ -269,6 +274,16 @@ class Acks(_Fields, frozen=True, tag=15):
         tuple[tuple[Digest, AckStatus, ShortReason], ...], Meta(max_length=ACKS_PER_FRAME)
     ]
     nonce: Id16
+
+
+class Position(_Fields, frozen=True, tag=19):
+    """The times that show whether either node went back; see `gossip/cores/horizon.py`."""
+
+    project: Id16
+    synced_ms: Millis  # when the sender last pulled the receiver's deletions
+    with_anyone_ms: Millis  # when it last pulled those of any member
+    horizon_ms: Millis  # when the newest deletion record that it has discarded arrived
+    went_back: bool  # the sender knows that it did
 
 
 class Tombs(_Fields, frozen=True, tag=20):
@@ -528,6 +543,16 @@ class PageSince(_Fields, frozen=True, tag=55):
     withheld: bool  # diffs that are still in flight were left out; ask again later
 
 
+class PageOfVersions(PageSince, frozen=True, tag=56):
+    """A `PageSince` for a peer with the feature `compare`."""
+
+    versions: Versions  # of each diff in `ids`
+
+    def __post_init__(self) -> None:
+        if len(self.versions) != len(self.ids) * VERSION_BYTES:
+            raise ValueError("not one version for each diff")
+
+
 class DigestPull(_Fields, frozen=True, tag=60):
     """Requests the digest (compact summary) of what the peer's agents share in a project."""
 
@@ -670,6 +695,57 @@ class ForwardedProfile(_Fields, frozen=True, tag=82):
     sig: Signature
 
 
+class Compare(_Fields, frozen=True, tag=90):
+    """Fingerprints of the sender's shared memories in consecutive ranges of ids."""
+
+    number: Count  # repeated by the answer
+    project: Id16
+    of_users: bool  # the memories of end users, or else all others
+    after: Bound  # the first range begins after this id
+    # the last id of each range, and the fingerprint of its versions
+    ranges: Annotated[tuple[tuple[Id16, Id16], ...], Meta(max_length=RANGES_PER_PAGE)]
+
+
+class Compared(_Fields, frozen=True, tag=91):
+    """Answers a `Compare`."""
+
+    number: Count
+    # for each range, whether the sender has memories in it, and another fingerprint
+    differs: Annotated[tuple[bool, ...], Meta(max_length=RANGES_PER_PAGE)]
+
+
+class Holdings(_Fields, frozen=True, tag=92):
+    """All versions that the sender holds in a range; it asks for those that it lacks and wants."""
+
+    number: Count  # repeated by the answer
+    project: Id16
+    profile_version: Count  # 0 if the sender has no profile
+    of_users: bool
+    after: Bound
+    upto: Id16
+    held: Versions
+
+    def __post_init__(self) -> None:
+        if len(self.held) % VERSION_BYTES:
+            raise ValueError("a part of a version")
+
+
+class Offers(_Fields, frozen=True, tag=93):
+    """Answers a `Holdings`."""
+
+    number: Count
+    # memory id, version and diff id, which is empty if the sender has no signed form
+    offers: Annotated[
+        tuple[tuple[Id16, Count, Annotated[bytes, Meta(max_length=32)]], ...],
+        Meta(max_length=OFFERS_PER_PAGE),
+    ]
+    upto: Id16  # the id up to which the sender has looked
+
+    def __post_init__(self) -> None:
+        if any(len(diff_id) not in (0, 32) for _, _, diff_id in self.offers):
+            raise ValueError("a part of a diff id")
+
+
 class CircuitOpen(_Fields, frozen=True, tag=100):
     """Opens a circuit, a byte stream that carries a relayed link."""
 
@@ -714,6 +790,7 @@ Message: TypeAlias = (
     | Copies
     | Acks
     | Keep
+    | Position
     | Tombs
     | TombsAck
     | TombPull
@@ -742,6 +819,7 @@ Message: TypeAlias = (
     | FetchDone
     | PullSince
     | PageSince
+    | PageOfVersions
     | DigestPull
     | DigestMsg
     | Ask
@@ -754,6 +832,10 @@ Message: TypeAlias = (
     | ProfileVersions
     | ProfilePull
     | ForwardedProfile
+    | Compare
+    | Compared
+    | Holdings
+    | Offers
     | CircuitOpen
     | CircuitData
     | CircuitCredit

@@ -1773,6 +1773,7 @@ class Member(Record, frozen=True, kw_only=True):
     addresses: list[str]
     key_holder: list[str]
     version: str | None
+    in_step: bool | None
 
 
 class MemberDelivery(Record, frozen=True, kw_only=True):
@@ -1985,6 +1986,8 @@ class MeshStatus(Record, frozen=True, kw_only=True):
     relay_cache_bytes: int
     keeps_all: list[str]
     only_here: int | None
+    in_step: bool
+    fetched: int
 
 
 class MeshSummary(Record, frozen=True, kw_only=True):

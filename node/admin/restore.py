@@ -30,7 +30,7 @@ from gossip import service
 from gossip.wire.hello import KEEPS_LEDGERS
 from mnemesh.versions import is_older
 from node.access.tokens import SECRET_BYTES
-from node.admin import keyring_start
+from node.admin import keyring_start, went_back
 from node.admin.backup import (
     DUMP,
     FILES,
@@ -73,6 +73,8 @@ log = logging.getLogger(__name__)
 POLL_S: Final = 0.1
 LEDGER_S: Final = 20.0
 """Seconds for which a restored node waits for a peer that returns nothing more of its ledger."""
+MEMORIES_S: Final = 5.0
+"""Seconds for which it waits for the memories of its peers; the rest arrives while it serves."""
 GAVE_UP: Final = "restored_alone"
 """The key in `node_state` from when `--alone` ends the wait for peers until the next start."""
 WAITING: Final = (
@@ -112,17 +114,23 @@ class RestoreState(msgspec.Struct, frozen=True):
     """The last change of the keyring at the restore; it may have been an outdated copy."""
     outdated: tuple[str, ...] = ()
     """Memories that have text again which an edit had removed."""
+    in_step: bool = True
+    """Whether the node has fetched the shared memories that its peers hold."""
+    went_back: bool = False
+    """Whether its peers refuse it, because they have discarded deletions that it lacks."""
 
     @property
     def exit_code(self) -> int:
-        """0 when caught up, 2 while deletions are pending, 3 if the operator must repeat some.
+        """0 when caught up, 2 while it catches up, 3 if the operator must repeat deletions.
 
         5 if the ledger's file and the database differ.
         """
         if not self.agrees:
             return 5
+        if self.went_back:
+            return 3
         running = any(not reached(each.state, State.CERTIFIED) for each in self.repeated)
-        if self.waits or self.lost or self.replays or running:
+        if self.waits or self.lost or self.replays or running or not self.in_step:
             return 2
         return 3 if self.unknown == "all" or self.outdated else 0
 
@@ -154,17 +162,22 @@ async def _restore_state(tx: Tx, copied: int, leaf: bytes) -> RestoreState:
     last = await ledger.entry(tx, copied)
     unknown = await node_state.get(tx, node_state.UNKNOWN_DELETIONS)
     until = await node_state.get(tx, node_state.KNOWN_UNTIL)
+    waits = await node_state.get(tx, node_state.RESTORED) is not None
+    has_gone_back = await node_state.went_back(tx)
+    is_compared = await node_state.get(tx, node_state.UNCOMPARED) is None
     return RestoreState(
         entries=head.size if head else 0,
         copied=copied,
         agrees=copied == 0 or (last is not None and last.leaf == leaf),
-        waits=await node_state.get(tx, node_state.RESTORED) is not None,
+        waits=waits,
         repeated=tuple(RepeatedErasure(*each) for each in await erasures.repeated(tx)),
         lost=tuple(erasure_id for erasure_id, *_ in await erasures.lost(tx)),
         replays=await node_state.get(tx, node_state.UNREPLAYED) is not None,
         unknown=None if unknown is None else "private" if unknown else "all",
         known_until=None if until is None else datetime.fromisoformat(until.decode()),
         outdated=tuple(map(id_text, await revisions.outdated(tx))),
+        in_step=is_compared and not waits and not has_gone_back,
+        went_back=has_gone_back,
     )
 
 
@@ -316,6 +329,8 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
     if await services.db.read(node_state.get, node_state.RESTORED) is None:
         return True
     while missing := _without_deletions(services):
+        if went_back.is_known(services):  # no deletions will come, and the node says why
+            return True
         reason = WAITING.format(", ".join(missing))
         if services.lifecycle.not_ready != reason:
             services.lifecycle.wait(reason)
@@ -332,13 +347,28 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
     if lost := await notices.repeat_lost(ctx):
         await driver.resume(ctx)
     has_peers = bool(ledger_copies.keepers(services.access.current, services.local.node_id))
-    await services.db.transact(_caught_up, has_peers=has_peers)
+    agreement = services.mesh.agreement
+    with trio.move_on_after(MEMORIES_S):
+        await agreement.wait()
+    is_in_step = agreement.is_all_in_step()
+    await services.db.transact(_caught_up, has_peers=has_peers, is_in_step=is_in_step)
     log.info("the deletions since the backup are here", extra={"data": {"count": erased + lost}})
     return True
 
 
-async def _caught_up(tx: Tx, *, has_peers: bool) -> None:
+async def await_memories(services: Services) -> None:
+    """Note for `check_restore` when a restored node has fetched what its peers hold."""
+    db = services.db
+    with services.local.health.attempt("restore"):  # after a failure, the next start notes it
+        if await db.read(node_state.get, node_state.UNCOMPARED) is not None:
+            await services.mesh.agreement.wait()
+            await db.transact(node_state.drop, node_state.UNCOMPARED)
+
+
+async def _caught_up(tx: Tx, *, has_peers: bool, is_in_step: bool) -> None:
     await node_state.caught_up(tx)
+    if not is_in_step:
+        await node_state.put(tx, node_state.UNCOMPARED, b"1")
     if has_peers and await node_state.get(tx, node_state.UNKNOWN_DELETIONS) is not None:
         await node_state.put(tx, node_state.UNKNOWN_DELETIONS, node_state.FROM_PEERS)
 

@@ -327,9 +327,11 @@ class Call(msgspec.Struct, frozen=True):
         """
         if self.operation.need != OPEN:  # a health probe must not keep an idle node awake
             self.services.db.activity.stir()
-        if self.operation.need != OPEN and self.services.lifecycle.not_ready is not None:
-            if self.services.lifecycle.role is not Role.STANDBY:
-                raise Unavailable(self.services.lifecycle.not_ready)
+        lifecycle = self.services.lifecycle
+        if self.operation.need != OPEN and lifecycle.not_ready is not None:
+            explains_halt = lifecycle.is_halted and self.operation.about_process
+            if lifecycle.role is not Role.STANDBY and not explains_halt:
+                raise Unavailable(lifecycle.not_ready)
             if not self.operation.about_process:
                 raise NotActive("this process is a standby; send the request to the active node")
         self.check_lease()

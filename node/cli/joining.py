@@ -44,6 +44,9 @@ from node.process.workspace import Workspace
 from storage.model import id_text
 
 LISTEN: Final = "0.0.0.0:3851"
+CATCH_UP_S: Final = 30.0  # then `join` leaves the fetching of memories to the node
+STALLED_S: Final = 5.0  # or when none has arrived for this long
+PROGRESS_S: Final = 2.0
 LINK_S: Final = 30.0
 DIALLED_S: Final = 90.0
 """Seconds to wait for a member to dial a new node; members try at least once a minute."""
@@ -167,9 +170,9 @@ def join(
     """Join a project with a TICKET from `mnemesh invite` (- for standard input).
 
     Creates the workspace if needed, starts the node in the background unless it is running, and
-    returns once it is connected. Without --listen the node only makes outgoing connections, which
-    also works behind NAT. A new workspace gets the inviter's embedding model, and its own agent
-    shares with the project.
+    returns once it has the project's memories, or has fetched them for 30 seconds. Without --listen
+    the node only makes outgoing connections, which also works behind NAT. A new workspace gets the
+    inviter's embedding model, and its own agent shares with the project.
 
     TICKET may also be a file from `mnemesh project admit`, if no key holder can be reached.
 
@@ -237,19 +240,42 @@ def _finish(
 ) -> None:
     """Settle whether the node's own agent shares, and print the result."""
     sharing = offer_sharing(node, joined["project_id"], share, may_ask=not as_json)
+    mesh = _follow_catch_up(node, is_shown=not as_json)
+    is_in_step = mesh.get("in_step", True)  # an older node does not say
     if as_json:
-        print_json(joined | {"workspace": str(workspace.root), "url": node.url, "sharing": sharing})
+        place = {"workspace": str(workspace.root), "url": node.url}
+        print_json(joined | place | {"sharing": sharing, "in_step": is_in_step})
         return
+    status = with_path("mnemesh status", workspace)
+    state = "in step" if is_in_step else f"the rest follows in the background; see `{status}`"
     print_pairs(
         [
             ("joined", joined["project"]),
             *([("invited by", joined["inviter"])] if "inviter" in joined else []),
             ("name", joined["name"]),
+            ("memories", f"{mesh.get('fetched', 0):,} fetched, {state}"),
             ("workspace", workspace.root),
             ("http", node.url),
         ]
     )
     print_lines(sharing_lines(joined["project"], sharing, given_path()))
+
+
+def _follow_catch_up(node: Node, *, is_shown: bool) -> dict[str, Any]:
+    """Show how the project's memories arrive, for a while; returns the last state of the mesh."""
+    begun = shown_at = changed_at = time.monotonic()
+    fetched = 0
+    while True:
+        mesh: dict[str, Any] = node.call(Api.status)["mesh"]
+        now = time.monotonic()
+        if mesh.get("in_step", True) or now - begun > CATCH_UP_S or now - changed_at > STALLED_S:
+            return mesh
+        if mesh["fetched"] > fetched:
+            fetched, changed_at = mesh["fetched"], now
+            if is_shown and now - shown_at >= PROGRESS_S:
+                click.echo(f"fetching the project's memories: {fetched:,} so far", err=True)
+                shown_at = now
+        time.sleep(PAUSE_S)
 
 
 def _default_port() -> int:

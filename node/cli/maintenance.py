@@ -464,8 +464,8 @@ def restore_check(path: str | None, accept: bool, as_json: bool) -> None:
     """Check that erasures made since a backup have been reapplied after a restore.
 
     A restored node does this automatically before it serves requests: it repeats the deletions in
-    its keyring and its ledger, and fetches those of other nodes. This check works whether the node
-    is running or stopped.
+    its keyring and its ledger, and fetches those of other nodes. It then fetches the shared
+    memories that they hold. This check works whether the node is running or stopped.
 
     \b
     Example:
@@ -474,7 +474,7 @@ def restore_check(path: str | None, accept: bool, as_json: bool) -> None:
     \b
     Exit codes:
       0  nothing is missing
-      2  the node is still waiting for other nodes, or has deletions to repeat
+      2  the node is still catching up with other nodes, or has deletions to repeat
       3  nothing knows what was deleted since the backup, or an edit that removed text is lost
       5  the ledger and its copy in the workspace disagree
     """
@@ -489,10 +489,7 @@ def restore_check(path: str | None, accept: bool, as_json: bool) -> None:
         print_pairs(
             [
                 ("ledger", copy if found.agrees else f"{copy}: THEY DIFFER"),
-                (
-                    "other nodes",
-                    "waiting for their deletions" if found.waits else "nothing to wait for",
-                ),
+                ("other nodes", _other_nodes(found)),
                 ("erased again", "\n".join(repeated) or "nothing"),
                 ("to erase again", "\n".join(found.lost) or "nothing"),
                 *([("keyring", "its deletions wait for the first start")] if found.replays else []),
@@ -503,7 +500,17 @@ def restore_check(path: str | None, accept: bool, as_json: bool) -> None:
     click.get_current_context().exit(found.exit_code)
 
 
+def _other_nodes(found: RestoreState) -> str:
+    if found.went_back:
+        return "they refuse this node, which is too old to catch up; see `mnemesh status`"
+    if found.waits:
+        return "waiting for their deletions"
+    return "nothing to wait for" if found.in_step else "still fetching their memories"
+
+
 def _unknown_deletions(found: RestoreState) -> str:
+    if found.went_back:
+        return "those whose records the other nodes have discarded"
     if found.unknown is not None:
         return UNKNOWN_TEXTS[found.unknown]
     if found.known_until is None:

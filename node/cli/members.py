@@ -94,6 +94,7 @@ def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], mod
         _route(member, members),
         f"last contact {age(contact)} ago" if contact else never,
         None if member.get("version") in (None, VERSION) else f"version {member['version']}",
+        "not in step" if member.get("in_step") is False else None,
         f"backlog {member.get('backlog', 0):,}",
         None if member.get("model") in (None, model, model[:64]) else f"model {member['model']}",
     )
@@ -114,6 +115,9 @@ def members(answer: Answer) -> None:
     ahead; above 5, its new memories are rejected. `score` is its reputation with this node (at most
     50). Misbehaviour lowers it, and below -100 the member is disconnected for 10 minutes.
 
+    `in step` says whether this node has all that it wants of the member's memories. It is empty
+    until the two have compared them, which needs version 0.7 on both.
+
     \b
     Example:
       mnemesh members
@@ -123,6 +127,7 @@ def members(answer: Answer) -> None:
             "name": one.get("name"),
             "node": one["node_id"],
             "status": one["status"],
+            "in step": one.get("in_step"),
             "version": one.get("version"),
             "route": _route(one, answer["members"]),
             "contact": age(one["last_contact"]),

@@ -74,7 +74,8 @@ def status(
         print_json(answer)
     else:
         has_peers = answer["mesh"]["members"] and answer.get("role") != "standby"
-        members = node.call(Api.members)["members"] if has_peers else []
+        is_halted = not answer["ready"] and any(one["code"] == "went_back" for one in problems)
+        members = node.call(Api.members)["members"] if has_peers and not is_halted else []
         names = {one["node_id"]: one.get("name") for one in members}
         _print_problems(problems, names)
         for one in answer.get("warnings", ()):
@@ -189,6 +190,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Gossip address", mesh["listening"] or "none (outgoing connections only)"),
             ("Peers", peers),
             *(("", summary(one, members, answer["model"])) for one in members[:MAX_MEMBERS]),
+            *([("In step", mesh.get("in_step"))] if mesh["members"] else []),
             ("Quarantined", mesh["quarantined"]),
             ("Interests", interests),
             ("Waiting to be sent", f"{mesh.get('backlog', 0):,}"),

@@ -57,7 +57,7 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
     """Projects whose memories this node does not send, and peers that send none."""
     for project in mesh.replica.access.current.projects.values():
         cause = mesh.replica.quarantines.cause(project.project_id)
-        if project.project_id in mesh.links.roster.removed_by:
+        if project.project_id in mesh.links.roster.removed_by or cause is QuarantineCause.WENT_BACK:
             continue
         peers = mesh.members.of(project.project_id)
         is_waiting = cause in PASSIVE and peers and all(_is_away(mesh, each) for each in peers)
@@ -69,7 +69,8 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
                 "which are reachable",
                 project=project.name,
             )
-        paused = sorted(mesh.replica.quarantines.paused(project.project_id))
+        barred = mesh.replica.quarantines.barred(project.project_id)  # those went back
+        paused = sorted({*mesh.replica.quarantines.paused(project.project_id)}.difference(barred))
         for peer in [each for each in paused if not _is_away(mesh, each)][:MAX_LISTED]:
             yield NodeProblem(
                 "peer_paused",
@@ -79,8 +80,9 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
                 peer=peer.hex(),
                 project=project.name,
             )
+    refused = {peer for peer, _ in mesh.positions.verdicts}
     for peer, known in [*mesh.members.peers.items()]:
-        if known.quarantined and mesh.links.live(peer):
+        if known.quarantined and mesh.links.live(peer) and peer not in refused:
             yield NodeProblem(
                 "peer_quarantined",
                 "is in quarantine and is not sending memories",

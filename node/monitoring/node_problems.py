@@ -283,7 +283,7 @@ def configuration_problems(services: Services) -> Iterator[NodeProblem]:
 
 def start_problems(services: Services) -> Iterator[NodeProblem]:
     """A node that is not serving yet, or no longer."""
-    if services.lifecycle.not_ready is not None:
+    if services.lifecycle.not_ready is not None and not services.lifecycle.is_halted:
         yield NodeProblem(
             "not_ready",
             f"the node is {services.lifecycle.not_ready}",

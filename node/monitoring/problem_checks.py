@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final
 
 from node.embed import embedder_health
-from node.monitoring import mesh_problems, node_problems, server_problems
+from node.monitoring import agreement_problems, mesh_problems, node_problems, server_problems
 from node.process.roles import Role
 from node.services import Services
 from node.telemetry.metrics import set_counts
@@ -42,6 +42,9 @@ async def _find(services: Services) -> list[NodeProblem]:
         *node_problems.retention_problems(services),
         *[each async for each in node_problems.keyring_problems(services)],
         *server_problems.rollback_problems(services),
+        *agreement_problems.went_back_problems(mesh),
+        *agreement_problems.twin_problems(mesh),
+        *agreement_problems.missing_problems(mesh),
         *mesh_problems.quarantine_problems(mesh),  # sending is paused: deletions may be missing
         *mesh_problems.membership_problems(mesh),
         *mesh_problems.address_problems(services),

@@ -25,6 +25,8 @@ class Lifecycle:
         """Why a reader answers nothing itself."""
         self.restart_due = trio.Event()
         """Set when the node must load itself again, to join its first mesh."""
+        self.is_halted = False
+        """Whether the process goes on only to report why it serves nothing."""
         self._is_ending = False
         self._on_role = on_role
         on_role(self.role)
@@ -65,6 +67,11 @@ class Lifecycle:
         """Refuse requests for good, before a stop or a new start."""
         self.not_ready = reason
         self._is_ending = True
+
+    def halt(self, reason: str) -> None:
+        """Refuse requests for good, except those about the process itself."""
+        self.end(reason)
+        self.is_halted = True
 
     def _become(self, role: Role) -> None:
         self.role = role

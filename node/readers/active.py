@@ -115,6 +115,8 @@ class _Publisher:
                 self._address,
                 services.local.identity.certificate_der,
                 any(map(services.mesh.lacks_copies, services.access.current.projects)),
+                services.mesh.agreement.is_all_in_step(),
+                services.lifecycle.not_ready if services.lifecycle.is_halted else None,
             )
             sealed = link.seal(services.authority, record)
             if self._published != (term, sealed):

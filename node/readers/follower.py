@@ -135,6 +135,9 @@ class Follower:
     @property
     def refusal(self) -> str | None:
         """Why the reader answers nothing itself, or None. From any thread."""
+        record = self.active.record
+        if record is not None and record.refusal is not None:
+            return record.refusal
         if self.has_lease and (self._is_cut_off or not self._is_behind):
             return None
         return self.fault or BEHIND

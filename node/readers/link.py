@@ -62,6 +62,10 @@ class Published(msgspec.Struct, frozen=True):
     certificate: bytes
     lacks_copies: bool = False
     """Whether it does not keep everything of some project."""
+    is_in_step: bool = True
+    """Whether it has fetched what it wants in all projects."""
+    refusal: str | None = None
+    """Why nothing may be served from the database."""
 
 
 class Greeting(msgspec.Struct, frozen=True):
@@ -178,6 +182,11 @@ class ActiveNode:
     def lacks_copies(self) -> bool:
         """Whether the active node does not keep everything of some project."""
         return self.record is not None and self.record.lacks_copies
+
+    @property
+    def is_in_step(self) -> bool:
+        """Whether the active node has fetched what it wants in all projects."""
+        return self.record is None or self.record.is_in_step
 
     def is_replaced(self, connection: Connection) -> bool:
         """Whether a connection leads to a node that is no longer active."""

@@ -152,6 +152,7 @@ async def open_reader(
         db.has_lease = lambda: follower.has_lease
         services.search.is_catching_up = lambda _: follower.active.is_catching_up
         services.search.lacks_copies = lambda _: follower.active.lacks_copies
+        services.search.is_in_step = lambda _: follower.active.is_in_step
         await follower.load()
         yield follower
 

@@ -395,6 +395,7 @@ class _Parts:
             query_embedder=self.query_embedder,
             reranker=self.reranker,
             is_catching_up=self.mesh.replica.quarantines.is_catching_up,
+            is_in_step=self.mesh.agreement.is_in_step,
             lacks_copies=self.mesh.lacks_copies,
             last_walks=self.last_walks,
         )

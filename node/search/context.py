@@ -12,7 +12,7 @@ from node.process.fair_queue import CallerLocks
 from node.search.prepared_query import AccessMasks
 from node.search.settings import SearchSettings
 from node.search.walk_report import WalkReport
-from storage.model import AgentId, ProjectId, Resident
+from storage.model import AgentId, ProjectId, ReadPolicy, Resident, Viewer
 
 
 @dataclass(kw_only=True)
@@ -29,12 +29,19 @@ class SearchContext(IndexContext):
     """Whether this node may lack deletions that peers made in a project. Thread-safe."""
     lacks_copies: Callable[[ProjectId | None], bool]
     """Whether other members of a project may have memories that this node has not. Thread-safe."""
+    is_in_step: Callable[[ProjectId | None], bool]
+    """Whether this node has fetched all that it wants from a project's members. Thread-safe."""
     last_walks: dict[AgentId, WalkReport]
     """The last knowledge graph traversal of each agent."""
     metadata_searches: CallerLocks = field(default_factory=CallerLocks)
     """Held while metadata is searched."""
     masks: AccessMasks = field(default_factory=AccessMasks)
     """Cached masks of what each viewer may see in the hot graph."""
+
+    def may_miss_copies(self, viewer: Viewer) -> bool:
+        """Whether an agent could read shared memories that this node has yet to fetch."""
+        reads_others = viewer.policy is not ReadPolicy.ISOLATED
+        return reads_others and not self.is_in_step(viewer.project)
 
     def is_unconfirmed(self, memory: Resident) -> bool:
         """Whether a memory is a copy that its home may have deleted without this node knowing."""

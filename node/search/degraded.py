@@ -9,6 +9,8 @@ COLD_NOT_SEARCHED: Final = "cold: not searched"
 """The cold index could not be used, so some cold memories were left out."""
 CATCHING_UP: Final = "copies: catching up"
 """Some hits are copies, and this node may not have received all deletions of its peers."""
+NOT_IN_STEP: Final = "copies: not in step"
+"""Other members may hold shared memories that this node has yet to fetch."""
 MESH_PARTIAL: Final = "mesh: partial"
 
 _SENTENCES: Final = {
@@ -16,6 +18,7 @@ _SENTENCES: Final = {
         "this node has not caught up with the others: results marked unconfirmed are copies that "
         "their authors may have deleted"
     ),
+    NOT_IN_STEP: "incomplete: this node is not in step with the others, and may lack memories",
     MESH_PARTIAL: "incomplete: answers of other nodes are missing",
 }
 

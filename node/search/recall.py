@@ -25,7 +25,7 @@ import trio
 from gossip.questions.ask_driver import MeshAnswer
 from node.search.cold_speakers import speakers_in_index
 from node.search.context import SearchContext
-from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED
+from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED, NOT_IN_STEP
 from node.search.final_order import FinalHits, current_first, final_hits
 from node.search.hits import RecallHit
 from node.search.prepared_query import PreparedQuery
@@ -117,7 +117,7 @@ async def _recall_by_vector(
         degraded = degraded_searches(context) or (COLD_NOT_SEARCHED,)
     return RecallResult(
         hits,
-        degraded=(*degraded, *_catching_up(context, hits)),
+        degraded=(*degraded, *_catching_up(context, prepared, hits)),
         weak=bool(nearest) and not hits,
         stages=(Stage("hot", time.perf_counter() - started, len(hits)),),
     )
@@ -151,7 +151,11 @@ async def _recall_by_all_signals(
     stages.note("fuse", max(time.perf_counter() - started - timed_s, 0.0), len(hits))
     result = RecallResult(
         tuple(hits),
-        degraded=(*prepared.degraded, *sorted(stages.degraded), *_catching_up(context, hits)),
+        degraded=(
+            *prepared.degraded,
+            *sorted(stages.degraded),
+            *_catching_up(context, prepared, hits),
+        ),
         weak=not hits and found.has_candidates,
         walk=() if walk is None else tuple(walk.claims),
         stages=tuple(stages.done.values()),
@@ -267,10 +271,15 @@ async def reranked(
     )
 
 
-def _catching_up(context: SearchContext, hits: Sequence[RecallHit]) -> tuple[str, ...]:
-    """The entry for `degraded` if a hit is a copy that its author may have deleted."""
+def _catching_up(
+    context: SearchContext, prepared: PreparedQuery, hits: Sequence[RecallHit]
+) -> list[str]:
+    """The entries for `degraded` if a hit is a copy that may be deleted, or copies are missing."""
     copies = [hit.memory for hit in hits if hit.memory.foreign]
-    return (CATCHING_UP,) if any(map(context.is_unconfirmed, copies)) else ()
+    entries = [CATCHING_UP] if any(map(context.is_unconfirmed, copies)) else []
+    if context.may_miss_copies(prepared.viewer):
+        entries.append(NOT_IN_STEP)
+    return entries
 
 
 async def _reread_with_speakers(

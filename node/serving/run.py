@@ -25,7 +25,7 @@ from erasure import driver, notices, physical_schedule
 from gossip import service
 from gossip.drain import drain
 from node.access.cluster_keys import HOW, cluster_key
-from node.admin import restore
+from node.admin import restore, went_back
 from node.agentport import listener
 from node.asgi.server import serve
 from node.config.load import Config, load_config
@@ -294,6 +294,7 @@ async def _serve(
             bound = await listeners.start(partial(service.run, services.mesh, down_ms=down_ms))
             for address in bound:
                 announce(f"peers: {address}")
+            await workers.start(went_back.watch, services, announce)
             await workers.start(driver.run, services.erasure)
             await _start_physical(workers, services)
             if not was_standby:
@@ -304,6 +305,7 @@ async def _serve(
                     announce(f"agents: {address}")
                 _become_ready(services, signals, announce)
                 listeners.start_soon(active.serve, services, http.port)
+                workers.start_soon(restore.await_memories, services)
             await signals.stop.wait()
             _begin_stop(services.lifecycle, announce)
             await drain(services.mesh)

@@ -331,6 +331,8 @@ export const T = {
     status: "Status",
     link: "Connection",
     via: "through",
+    inStep: "In step",
+    steps: { true: "yes", false: "no" },
     backlog: "Backlog",
     drawing: {
       title: "Links of this node",

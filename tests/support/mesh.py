@@ -20,7 +20,7 @@ import pytest
 import trio
 
 from gossip import service
-from gossip.drivers.copies.diff_repair import DiffPuller, Pulled
+from gossip.drivers.copies.diff_repair import DiffPuller, Exchange, Pulled
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.links import Links
 from gossip.drivers.links.transport import dial
@@ -33,6 +33,7 @@ from gossip.settings import (
     RepairSettings,
 )
 from gossip.wire.hello import FEATURES
+from node.admin import restore
 from node.agents.projects import ProjectDirectory
 from node.memory.forget import forget
 from node.memory.writing.drafts import Draft
@@ -257,6 +258,7 @@ class MeshNode(Opened):
             self.wall,
         )
         self.mesh.hellos.features = self.features
+        await restore.quarantine_content(self.services)
         self.counted.follow(self.services)
         await self.services.workers.clock_reserve.extend()
 
@@ -451,11 +453,23 @@ def walks_only(monkeypatch: pytest.MonkeyPatch) -> None:
     which can overtake a walk.
     """
 
-    async def pull_nothing(*_: object) -> Pulled:
+    async def pull_nothing(_puller: DiffPuller, _project: ProjectId, exchange: Exchange) -> Pulled:
         await trio.lowlevel.checkpoint()
+        exchange.comparisons.is_checked = True
         return Pulled()
 
-    monkeypatch.setattr(DiffPuller, "pull", pull_nothing)
+    monkeypatch.setattr(DiffPuller, "_pull_and_compare", pull_nothing)
+
+
+@pytest.fixture
+def signs_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A home whose diff is gone has nothing to give, so a later member's copy is from a holder."""
+
+    async def sign_nothing(*_: object) -> int:
+        await trio.lowlevel.checkpoint()
+        return 0
+
+    monkeypatch.setattr("gossip.drivers.copies.comparison_server.sign_again", sign_nothing)
 
 
 @pytest.fixture

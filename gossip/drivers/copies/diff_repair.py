@@ -1,61 +1,48 @@
-"""Repair of diffs: a node pulls the ids of those that its profile wants, and fetches what it lacks.
+"""Repair of memories: a node pulls the ids of new diffs, and now and then compares whole stores.
 
-A node numbers the diffs that it stores, and a peer asks for those after its saved mark. The mark
-holds for one set of interests; when they change, the peer starts over. Set reconciliation would
-need both sides to compare their whole store with the profile to agree on a fingerprint, whereas a
-mark costs nothing while nothing changes.
+A node numbers the diffs that it stores, and a peer asks for those after its saved mark, which costs
+nothing while nothing changes. The mark holds for one set of interests; when they change, the peer
+starts over. Diffs expire, and a mark says nothing about what either node has lost since. So a
+comparison follows the pull after a start, an absence or a change of interests, and about daily.
 
-Peers without the feature `deltas` list all live diffs in every round.
+A peer without the feature `compare` gets a `full` pull in place of each comparison. One without
+`deltas` lists all live diffs in every round.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
-from functools import partial
-from typing import TypeVar
+from itertools import compress
 
 import msgspec
 import trio
 
-from gossip.cores.affinity import quantise_stored, wants_each
+from gossip.cores import comparison
+from gossip.cores.comparison import Comparisons
 from gossip.cores.diff_cursor import TAU_TOLERANCE_PPM, DiffCursor, interests_hash
-from gossip.cores.profile import KnownProfiles, Profile
-from gossip.cores.quarantine import Quarantines
+from gossip.cores.profile import Profile
+from gossip.drivers.copies.comparer import Comparer, Postponed
+from gossip.drivers.copies.diff_lists import DAY_MS, HOUR_MS, RETRY_MS
 from gossip.drivers.deletions.tombstone_repair import SavedMarks
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.pending_replies import PendingReplies
 from gossip.drivers.links.transfers import Transfers
+from gossip.members import Members
+from gossip.replica import Replica
 from gossip.wire.field_limits import IDS_PER_FETCH
-from gossip.wire.hello import EMBEDS_COPIES, KNOWS_USERS, shares_deltas
-from gossip.wire.messages import Busy, Page, PageSince, Pull, PullSince
-from storage.identity import clock
-from storage.model import Hlc, MemoryId, NodeId, ProjectId
-from storage.postgres.cached_read import CachedRead
-from storage.postgres.pool import Database, Tx
+from gossip.wire.hello import KNOWS_USERS, compares, shares_deltas
+from gossip.wire.messages import Busy, Page, PageOfVersions, PageSince, Pull, PullSince
+from storage.model import NodeId, ProjectId
+from storage.postgres.pool import Tx
 from storage.rows.memory import memories
-from storage.rows.mesh import diffs, repair
-from storage.rows.mesh.diffs import DiffSummary
-from storage.rows.mesh.repair import DiffMark, Marks, NumberedDiff
+from storage.rows.mesh import diffs, held_versions, repair
+from storage.rows.mesh.repair import DiffMark, Marks
 
-SCAN_PAGE = 1_000
-"""Diffs that are compared with the profile of a peer per batch."""
-SCANS_PER_PAGE = 8
-"""Batches after which a page ends even if it is not full."""
-PAGE_IDS = 512
-"""Maximum number of ids in one answer to a pull."""
 MAX_PAGES = 1_024
 """Maximum number of pages that one repair of a project requests."""
-RETRY_MS = 1_000
-"""Time after which a peer may repeat a pull that cannot be answered now."""
-FLIGHT_MS = 30_000
-"""Age from which a diff is listed even if its walk has not reached the peer."""
-MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
-MAX_HLC = 2**63 - 1  # highest hybrid logical clock timestamp
-
-Row = TypeVar("Row", DiffSummary, NumberedDiff)
+MINUTE_MS = 60_000
 
 
 class Pulled(msgspec.Struct):
@@ -66,6 +53,7 @@ class Pulled(msgspec.Struct):
     retry_ms: int | None = None  # set if the peer was busy: milliseconds until the next attempt
     cut: bool = False  # stopped at the page limit
     again_ms: int | None = None  # milliseconds until diffs that are still missing are due again
+    compare_ms: int | None = None  # milliseconds until the next comparison
 
     @property
     def verdict(self) -> str:
@@ -77,53 +65,61 @@ class Pulled(msgspec.Struct):
 
 @dataclass(slots=True)
 class Exchange:
-    """The repair of one project with one peer, across links. Times are monotonic."""
+    """The repair of one project with one peer, across links."""
 
-    pulled_ms: int | None = None  # the last pull that left no gap; None: the next one is full
-    restart_at_ms: int = 0  # changed interests do not restart the pulls before this
+    pulled_ms: int = 0  # wall time of the last attempt to pull that the peer answered
+    restart_at_ms: int = 0  # monotonic; changed interests do not restart the pulls before this
     has_new_agent: bool = False  # unless this is set
-    signed_ms: int | None = None  # when diffs were last signed for the peer
-    owes_signing: bool = False  # the peer has sent a full pull since
-    is_behind: bool = False  # the running pull has found more missing diffs than one fetch takes
+    has_backlog: bool = False  # the running pull has found more missing diffs than one fetch takes
+    is_comparable: bool = False  # the peer has the feature `compare` and this node's model
     cursor: DiffCursor = field(default_factory=DiffCursor)
+    comparisons: Comparisons = field(default_factory=Comparisons)
     pulling: trio.Lock = field(default_factory=trio.Lock)  # two links may overlap
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether this node is catching up with the peer, or has failed to."""
+        return self.has_backlog or self.comparisons.is_behind
 
-@dataclass(kw_only=True)
+    def doubt(self) -> None:
+        """Forget that the two were in step, and compare again."""
+        self.comparisons.is_checked = False
+        self.comparisons.start_over()
+
+    def delay_restart(self, mono_ms: int, effort: int) -> None:
+        """The larger the peer's store, the less often changed interests have it read again."""
+        self.restart_at_ms = max(self.restart_at_ms, mono_ms + min(HOUR_MS, effort * MINUTE_MS))
+
+
+@dataclass(eq=False)
 class DiffRepair:
-    """What the links of a node share, and its answers to pulls."""
+    """What the links of a node share."""
 
-    db: Database
-    node_id: NodeId
+    replica: Replica
+    members: Members
     marks: SavedMarks
-    profiles: KnownProfiles
-    quarantines: Quarantines
-    wall: Callable[[], datetime]
-    mono_ms: Callable[[], int]
     expects_copies: Callable[[], bool]  # whether a burst is arriving here
-    diff_grace_h: int = 24
-    tombstones_kept_d: int = 90
+    fetched: int = 0  # memories that repair has brought since the start
 
     def __post_init__(self) -> None:
-        self.transfers = Transfers(IDS_PER_FETCH, self.mono_ms)
+        self.transfers = Transfers(IDS_PER_FETCH, self.replica.mono_ms)
         self.exchanges: defaultdict[tuple[NodeId, ProjectId], Exchange] = defaultdict(Exchange)
-        self._newest = CachedRead(self.db, repair.last_diffs, "diffs", "members")
 
     def want_older(self, project: ProjectId) -> None:
         """Have the next pulls look at all memories again, as a new agent needs."""
-        for (_, each), exchange in self.exchanges.items():
-            if each == project:
-                exchange.pulled_ms = None
-                exchange.has_new_agent = True
+        for exchange in self._of_project(project).values():
+            exchange.comparisons.start_over()
+            exchange.has_new_agent = True
 
-    def is_behind(self, project: ProjectId) -> bool:
-        """Whether many diffs are being fetched, as after joining. Thread-safe."""
-        return any(key[1] == project and each.is_behind for key, each in [*self.exchanges.items()])
+    def ahead(self, project: ProjectId) -> set[NodeId]:
+        """The members that are known to hold memories which this node wants and lacks."""
+        return {peer for peer, each in self._of_project(project).items() if each.is_behind}
 
     def retry_missing(self) -> None:
         """Have the next pulls ask again for the diffs that could not be stored."""
         for exchange in self.exchanges.values():
             exchange.cursor.reset()
+            exchange.comparisons.retry_missing()
 
     def forget(self, peer: NodeId) -> None:
         """Drop the state of a removed member."""
@@ -131,164 +127,29 @@ class DiffRepair:
             del self.exchanges[key]
 
     def mark_absent(self, peer: NodeId) -> None:
-        """Make the next pulls from a peer full, since its diffs may expire before then."""
+        """Compare with a peer when it returns, since its diffs may expire before then."""
         for (each, _), exchange in self.exchanges.items():
             if each == peer:
-                exchange.pulled_ms = None
+                exchange.doubt()
 
-    async def serve(
-        self,
-        channel: PeerChannel,
-        request: Pull | PullSince,
-        sign_expired: Callable[[ProjectId, Profile], Awaitable[object]],
-    ) -> Page | PageSince | Busy:
-        """The next ids of diffs that match the peer's profile, at most 512.
+    def mark_out_of_touch(self, project: ProjectId) -> None:
+        """Compare with every member again, after an absence of this node."""
+        for exchange in self._of_project(project).values():
+            exchange.doubt()
 
-        Returns Busy in quarantine or while that version of the profile is unknown here, since an
-        empty page would mean that nothing is missing. `sign_expired` signs diffs for this node's
-        memories that have none; it runs at most once an hour for each peer and project.
-        """
-        peer = channel.peer_id
-        project = request.project
-        profile = self.profiles.get(peer, project)
-        if (
-            project not in channel.shared_projects
-            or not self.quarantines.may_send_to(project, peer)
-            or profile is None
-            or profile.version != request.profile_version
-        ):
-            return Busy(RETRY_MS)
-        exchange = self.exchanges[peer, project]
-        now = self.mono_ms()
-        exchange.owes_signing |= request.full and (
-            isinstance(request, PullSince) or not request.after
-        )
-        signed_ms = exchange.signed_ms
-        if exchange.owes_signing and (signed_ms is None or now - signed_ms >= HOUR_MS):
-            exchange.signed_ms = now
-            exchange.owes_signing = False
-            try:
-                await sign_expired(project, profile)
-            except BaseException:
-                exchange.signed_ms = signed_ms
-                exchange.owes_signing = True
-                raise
-        with_users = KNOWS_USERS in channel.hello.features
-        if isinstance(request, Pull):
-            return await self._list_all(peer, request, profile, with_users)
-        embeds = EMBEDS_COPIES in channel.hello.features
-        return await self._list_since(peer, request, profile, with_users, embeds)
+    def period_ms(self, peer: NodeId, project: ProjectId) -> int:
+        """A day for a neighbour. The others take turns, so that the cost has a bound."""
+        if self.members.overlay.is_standing(peer):
+            return DAY_MS
+        links = self.replica.settings.membership.links
+        return DAY_MS * max(1, len(self.members.of(project)) // links)
 
-    async def _list_since(
-        self, peer: NodeId, request: PullSince, profile: Profile, with_users: bool, embeds: bool
-    ) -> PageSince:
-        project = request.project
-        upto = request.after_seq
-        top, issued = (await self._newest.get()).get(project, (0, upto))
-        listing = _Listing(profile)
-        if upto > issued:  # this database went back in time
-            return PageSince(project, upto, (), (), 0, True, False)
-        if upto < top:
-            await self.db.changes.wait_for_writers("diffs")  # they may hold numbers below `top`
-        read = partial(
-            repair.diffs_since,
-            upto=top,
-            limit=SCAN_PAGE,
-            node_id=self.node_id,
-            peer_id=peer,
-            fresh_hlc=clock.from_millis(clock.wall_ms(self.wall) - FLIGHT_MS),
-            kept_since=self._kept_since(),
-            now=self.wall(),
-            with_users=with_users,
-            model=profile.model if embeds else None,
-        )
-        for _ in range(SCANS_PER_PAGE):
-            if upto >= top or listing.is_full:
-                break
-            rows = await self.db.read_committed(read, project, upto)
-            listed = [_in_model(row, profile.model) for row in rows if row.is_listed]
-            if (last := listing.fill(listed)) is not None:
-                upto = last.seq
-            else:
-                upto = rows[-1].seq if len(rows) == SCAN_PAGE else top
-        ids = tuple(listing.wanted)
-        revised = tuple(listing.revised)
-        return PageSince(
-            project, request.after_seq, ids, revised, upto, upto >= top, listing.withheld
-        )
-
-    async def _list_all(
-        self, peer: NodeId, request: Pull, profile: Profile, with_users: bool
-    ) -> Page:
-        project = request.project
-        listing = _Listing(profile)
-        place = diffs.START
-        if len(request.after) == 40:
-            place = min(int.from_bytes(request.after[:8], "big"), MAX_HLC), request.after[8:]
-        while True:
-            if request.full:
-                old = peer, self._kept_since(), self.wall(), with_users
-                rows = await self.db.read(diffs.full_page, project, place, SCAN_PAGE, *old)
-            else:
-                rows = await self.db.read(diffs.page, project, place, SCAN_PAGE, with_users)
-            last = listing.fill(rows)
-            if last is not None or len(rows) < SCAN_PAGE:
-                cursor = clock.to_bytes(last.hlc) + last.diff_id if last else b""
-                return Page(
-                    project, tuple(listing.wanted), tuple(listing.revised), cursor, not last
-                )
-            place = rows[-1].hlc, rows[-1].diff_id
-
-    def _kept_since(self) -> Hlc:
-        """The oldest copies that are passed on; the tombstones of older ones may be gone."""
-        oldest_ms = clock.wall_ms(self.wall) - self.tombstones_kept_d * DAY_MS + HOUR_MS
-        return clock.from_millis(max(0, oldest_ms))
-
-
-def _in_model(row: NumberedDiff, model: str) -> NumberedDiff:
-    """The row as the peer will see it once it has embedded the text, if it has to."""
-    if row.vector is None:
-        return row
-    q = quantise_stored(row.vector)
-    return row._replace(q8=q.raw, model=model)
-
-
-@dataclass(slots=True)
-class _Listing:
-    """The ids of one page."""
-
-    profile: Profile
-    wanted: list[bytes] = field(default_factory=list)
-    revised: list[tuple[bytes, MemoryId]] = field(default_factory=list)
-    withheld: bool = False
-
-    @property
-    def is_full(self) -> bool:
-        return len(self.wanted) + len(self.revised) >= PAGE_IDS
-
-    def fill(self, rows: Sequence[Row]) -> Row | None:
-        """Add rows; returns the one that filled the page, if any."""
-        for row, matches in self._matches(rows):
-            if matches and isinstance(row, NumberedDiff) and row.is_in_flight:
-                self.withheld = True
-            elif matches:
-                self.wanted.append(row.diff_id)
-            elif row.kind == "revise":
-                self.revised.append((row.diff_id, row.memory_id))
-            if self.is_full:
-                return row
-        return None
-
-    def _matches(self, rows: Sequence[Row]) -> Iterator[tuple[Row, bool]]:
-        profile = self.profile
-        rows = [row for row in rows if row.model == profile.model]
-        matching = wants_each(profile.interests, [row.q8 for row in rows], profile.tau_ppm)
-        for row, matches in zip(rows, matching, strict=True):
-            yield row, matches or (not row.of_user and len(row.q8) == profile.keep_all_dim)
+    def _of_project(self, project: ProjectId) -> dict[NodeId, Exchange]:
+        return {key[0]: each for key, each in self.exchanges.items() if key[1] == project}
 
 
 class DiffPuller:
-    """Pulls diffs over one link. `fetch` requests diffs by id and returns how many were stored."""
+    """Repairs over one link. `fetch` requests diffs by id and returns how many were stored."""
 
     def __init__(
         self,
@@ -297,43 +158,85 @@ class DiffPuller:
         fetch: Callable[[Sequence[bytes]], Awaitable[int]],
     ) -> None:
         self.pages = PendingReplies[Page | PageSince | Busy]()
+        self.comparer = Comparer(shared.replica, shared.transfers, channel, fetch)
         self._shared = shared
+        self._replica = shared.replica
         self._channel = channel
         self._fetch = fetch
         self._started: set[ProjectId] = set()
 
-    async def pull(self, profile: Profile) -> Pulled:
-        """Fetch the diffs that this node's profile wants and it lacks. Raises trio.TooSlowError."""
-        shared = self._shared
+    async def pull(self, project: ProjectId) -> Pulled | None:
+        """Fetch what this node wants and lacks; None if the two exchange no memories.
+
+        Raises trio.TooSlowError.
+        """
         channel = self._channel
-        project = profile.project
-        if shared.expects_copies():
+        exchange = self._shared.exchanges[channel.peer_id, project]
+        if channel.tombstones_only or self._replica.model[:64] not in channel.hello.models:
+            exchange.is_comparable = False
+            exchange.comparisons = Comparisons(is_checked=True)
+            return None
+        if self._shared.expects_copies():
             return Pulled(again_ms=RETRY_MS)
-        exchange = shared.exchanges[channel.peer_id, project]
-        has_deltas = shares_deltas(channel.own, channel.hello)
+        if exchange.is_comparable != compares(channel.own, channel.hello):  # as after an upgrade
+            exchange.is_comparable = not exchange.is_comparable
+            exchange.doubt()
         if project not in self._started:
             self._started.add(project)
             exchange.cursor.reset()
-            if not has_deltas:
-                exchange.pulled_ms = None
-        pull = self._pull_since if has_deltas else self._pull_all
+            exchange.comparisons.retry_missing()
         async with exchange.pulling:
             try:
-                with self.pages.expecting():
-                    return await pull(profile, exchange)
+                return await self._pull_and_compare(project, exchange)
             finally:
-                exchange.is_behind = False
+                exchange.has_backlog = False
 
-    async def _pull_since(self, profile: Profile, exchange: Exchange) -> Pulled:
-        shared = self._shared
+    async def _pull_and_compare(self, project: ProjectId, exchange: Exchange) -> Pulled:
+        replica = self._replica
+        comparisons = exchange.comparisons
+        profile = replica.own_profile(project)
+        wall_ms = replica.now().wall_ms
+        # After half of the grace period, some diffs that this node never saw may soon be deleted.
+        if wall_ms - exchange.pulled_ms > max(HOUR_MS, replica.diff_grace_h * HOUR_MS // 2):
+            exchange.doubt()
+        mark = None if profile is None else await self._valid_mark(profile, exchange)
+        progress = comparisons.progress
+        is_due = not comparisons.due_in_ms(wall_ms)
+
+        pulled = Pulled()
+        if profile is not None and mark is not None:
+            full = is_due and not exchange.is_comparable
+            with self.pages.expecting():
+                if shares_deltas(self._channel.own, self._channel.hello):
+                    pulled = await self._pull_since(profile, exchange, mark, full=full)
+                else:
+                    pulled = await self._pull_all(profile, exchange, full=full)
+                    progress.missing = pulled.asked - pulled.kept  # no cursor returns to them
+        if pulled.retry_ms is not None:
+            return pulled
+        exchange.pulled_ms = wall_ms
+
+        if is_due and exchange.is_comparable:
+            try:
+                await self.comparer.run(project, comparisons, progress)
+            except Postponed as pause:
+                pulled.retry_ms = pause.retry_ms
+                return pulled
+            replica.hooks.count("repair_sessions_total", "compared")
+            exchange.delay_restart(replica.mono_ms(), progress.effort)
+        if is_due:
+            period_ms = self._shared.period_ms(self._channel.peer_id, project)
+            comparisons.end(progress, replica.now().wall_ms, period_ms)
+        pulled.compare_ms = comparisons.due_in_ms(replica.now().wall_ms)
+        return pulled
+
+    async def _pull_since(
+        self, profile: Profile, exchange: Exchange, mark: DiffMark, *, full: bool
+    ) -> Pulled:
         project = profile.project
         cursor = exchange.cursor
-        mark = await self._valid_mark(profile, exchange)
-        now = shared.mono_ms()
+        now = self._replica.mono_ms()
         start = after = cursor.start(mark.seq, now)
-        # After half of the grace period, some diffs that this node never saw may soon be deleted.
-        longest_ms = max(HOUR_MS, shared.diff_grace_h * HOUR_MS // 2)
-        full = exchange.pulled_ms is None or now - exchange.pulled_ms > longest_ms
         pulled = Pulled()
         for pages in range(MAX_PAGES):
             await self._channel.send(PullSince(project, profile.version, after, full and not pages))
@@ -351,15 +254,13 @@ class DiffPuller:
                 continue
             is_complete = await self._obtain(page, pulled, exchange) and not page.withheld
             after = page.upto_seq
-            if cursor.advance(after, shared.mono_ms(), is_complete=is_complete):
+            if cursor.advance(after, self._replica.mono_ms(), is_complete=is_complete):
                 mark = await self._save(project, mark, seq=after)
             if page.last:
-                if start == 0:  # the larger the peer's store, the less often it is read again
-                    exchange.restart_at_ms = now + min(HOUR_MS, pages * MINUTE_MS)
-                if cursor.retry_at_ms is None or exchange.pulled_ms is None:
-                    exchange.pulled_ms = now
+                if start == 0:
+                    exchange.delay_restart(now, pages)
                 if cursor.retry_at_ms is not None:
-                    pulled.again_ms = cursor.retry_at_ms - shared.mono_ms()
+                    pulled.again_ms = cursor.retry_at_ms - self._replica.mono_ms()
                 return pulled
         pulled.cut = True
         return pulled
@@ -374,9 +275,9 @@ class DiffPuller:
             if profile.tau_ppm <= mark.tau_ppm + TAU_TOLERANCE_PPM:
                 return mark
             return await self._save(project, mark, tau_ppm=profile.tau_ppm)
-        if shared.mono_ms() < exchange.restart_at_ms and not exchange.has_new_agent:
+        if self._replica.mono_ms() < exchange.restart_at_ms and not exchange.has_new_agent:
             return await self._save(project, mark, interests=b"")
-        exchange.pulled_ms = None
+        exchange.comparisons.start_over()
         exchange.has_new_agent = False
         exchange.cursor.reset()
         return await self._save(project, mark, seq=0, interests=interests, tau_ppm=profile.tau_ppm)
@@ -384,14 +285,11 @@ class DiffPuller:
     async def _save(self, project: ProjectId, old: DiffMark, **changes: object) -> DiffMark:
         new = msgspec.structs.replace(old, **changes)
         if new != old:
-            await self._shared.db.transact(repair.set_diffs, self._channel.peer_id, project, new)
+            await self._replica.db.transact(repair.set_diffs, self._channel.peer_id, project, new)
         return new
 
-    async def _pull_all(self, profile: Profile, exchange: Exchange) -> Pulled:
-        """The first pull of a link, and then one an hour, includes memories of expired diffs."""
+    async def _pull_all(self, profile: Profile, exchange: Exchange, *, full: bool) -> Pulled:
         project = profile.project
-        now = self._shared.mono_ms()
-        full = exchange.pulled_ms is None or now - exchange.pulled_ms >= HOUR_MS
         pulled = Pulled()
         cursor = b""
         for _ in range(MAX_PAGES):
@@ -402,8 +300,6 @@ class DiffPuller:
                 return pulled
             await self._obtain(page, pulled, exchange)
             if page.last:
-                if full and pulled.kept == pulled.asked:
-                    exchange.pulled_ms = now
                 return pulled
             if not isinstance(page, Page) or page.project != project or page.next <= cursor:
                 break
@@ -413,7 +309,7 @@ class DiffPuller:
 
     async def _obtain(self, page: Page | PageSince, pulled: Pulled, exchange: Exchange) -> bool:
         """Fetch what a page lists and this node lacks; True if all of it is stored now."""
-        db = self._shared.db
+        db = self._replica.db
         gaps = pulled.asked - pulled.kept
 
         async def take(claimed: list[bytes]) -> None:
@@ -424,7 +320,7 @@ class DiffPuller:
 
         if page.ids or page.revised:
             lacking = await db.read(_missing_ids, page)
-            exchange.is_behind |= len(lacking) > IDS_PER_FETCH
+            exchange.has_backlog |= len(lacking) > IDS_PER_FETCH
             await self._shared.transfers.obtain(self._channel.peer_id, lacking, take)
         return pulled.asked - pulled.kept == gaps
 
@@ -432,6 +328,11 @@ class DiffPuller:
 async def _missing_ids(tx: Tx, page: Page | PageSince) -> list[bytes]:
     """Ids of a page that this node must fetch."""
     held = {row.id for row in await memories.by_ids(tx, [each for _, each in page.revised])}
-    asked = [*page.ids, *(diff_id for diff_id, memory_id in page.revised if memory_id in held)]
+    wanted = [*page.ids]
+    if isinstance(page, PageOfVersions):  # a version that was signed again has a new diff id
+        versions = [*comparison.unpack(page.versions)]
+        lacking = await held_versions.lacking(tx, dict(sorted(versions)))
+        wanted = [*compress(wanted, (memory_id in lacking for memory_id, _ in versions))]
+    asked = [*wanted, *(diff_id for diff_id, memory_id in page.revised if memory_id in held)]
     known = await diffs.known(tx, asked)
     return [diff_id for diff_id in dict.fromkeys(asked) if diff_id not in known]

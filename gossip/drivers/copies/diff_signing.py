@@ -1,8 +1,7 @@
 """Signs the diffs of local memories, and re-signs them for members that joined later.
 
-Diffs expire; memories do not. Once an hour a peer may request all memories that match its
-interests. Local memories that it is not known to have then get a new diff, which is not pushed (its
-energy, the forwarding budget, is 0) but pulled by anti-entropy repair. So do
+Diffs expire; memories do not. When a comparison shows that a peer lacks a local memory, the memory
+gets a new diff, which is not pushed (its energy, the forwarding budget, is 0) but fetched. So do
 memories that were signed with the vectors of an embedding model that the node no longer uses.
 """
 
@@ -157,7 +156,8 @@ async def reannounce(
 ) -> int:
     """Sign diffs for memories that a peer wants but that have no diff; returns their number.
 
-    `profile` lists the peer's interests. Memories that it is known to store are omitted.
+    This is for peers before 0.7, which cannot say what they lack. `profile` lists their interests.
+    Memories that the peer has confirmed are omitted, or each of its starts would fetch them all.
     """
     made = 0
     after = b""

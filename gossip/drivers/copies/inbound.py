@@ -34,12 +34,21 @@ from storage.identity.records import (
 )
 from storage.items.values import ITEM, item_content
 from storage.metadata import parse_metadata
-from storage.model import MAX_AHEAD, Memory, MemoryId, MemoryKind, NodeId, Scope, ScopeKind
+from storage.model import (
+    MAX_AHEAD,
+    Memory,
+    MemoryId,
+    MemoryKind,
+    NodeId,
+    Scope,
+    ScopeKind,
+    Visibility,
+)
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge import derived_memories
-from storage.rows.memory import corrections, memories, revisions
+from storage.rows.memory import corrections, history, memories, revisions
 from storage.rows.memory.memories import StoredMemory
 from storage.rows.mesh import diffs, withdrawals
 from storage.users import check_user_id
@@ -49,6 +58,7 @@ CREATED_AHEAD_MS = 86_400_000
 COPY_IN_TRANSIT = timedelta(minutes=1)
 """How long a copy may wait in queues. The ack of a later tombstone can overtake it there, so only
 an older ack shows that the sender knew of the deletion."""
+WITHDRAWN_SINCE = "archived, because it was no longer shared when the node was restored"
 
 
 class CopyRefused(InvalidInput):
@@ -300,7 +310,7 @@ async def store_diff(
     return StoredMemory(memory, inbound.vector)
 
 
-def _home(replica: Replica, record: DiffBody) -> NodeId:
+def home_of(replica: Replica, record: DiffBody) -> NodeId:
     """The home in the agent's signed record; a diff that predates it can name any member."""
     return replica.access.current.home_of(record.agent, record.project) or record.origin
 
@@ -319,7 +329,7 @@ def diff_row(replica: Replica, inbound: Inbound, now: datetime) -> diffs.DiffRow
         agent_epoch=record.agent_epoch,
         project_epoch=record.project_epoch,
         memory_id=record.memory,
-        origin_node=_home(replica, record)
+        origin_node=home_of(replica, record)
         if record.origin == replica.node.node_id
         else record.origin,
         hlc=inbound.hlc,
@@ -372,7 +382,7 @@ def as_memory(
         created_at=created,
         updated_at=now,
         updated_by="peer",
-        origin_node=replica.node.node_id if is_home else _home(replica, record),
+        origin_node=replica.node.node_id if is_home else home_of(replica, record),
         agent_epoch=record.agent_epoch,
         project_epoch=record.project_epoch,
         hlc=inbound.hlc,
@@ -432,21 +442,44 @@ async def apply_withdrawal(
         memory_id=record.memory,
     )
     # Waits for transactions that are storing a copy.
-    if not await withdrawals.put(tx, revision.as_row(record, wire)):
+    if not await withdrawals.put(tx, revision.as_row(record, wire), replica.node.wall()):
         return []
     older = [
         row
         for row in await memories.by_ids(tx, [record.memory], lock=True)
         if row.agent_id == record.agent and row.hlc < version
     ]
-    if replica.node.keys.has_agent(record.agent):
-        older = []  # the home keeps the text of what it withdrew
-    await tombstone.purge_with_derived(tx, replica.node, older, actor=f"peer:{peer.hex()}")
+    actor = f"peer:{peer.hex()}"
+    if replica.node.keys.has_agent(record.agent):  # the home keeps the text of what it withdrew
+        older = [row for row in older if row.is_shared]
+        for row in older:
+            await _archive(tx, replace(row, hlc=version, updated_by=actor), replica.node.wall())
+    else:
+        await tombstone.purge_with_derived(tx, replica.node, older, actor=actor)
     await diffs.purge_older(tx, record.memory, version)
     await revision.send_to_holders(
         tx, replica.node, record.memory, record.project, version, exclude=[record.origin, peer]
     )
     return [row.id for row in older]
+
+
+async def _archive(tx: Tx, row: Memory, now: datetime) -> None:
+    """Hide a memory that this node withdrew after the state to which it was restored.
+
+    A withdrawal does not say whether the memory was deleted, replaced, archived or made private.
+    Archiving serves none of these again, and can be undone.
+    """
+    archived = replace(row, visibility=Visibility.ARCHIVED, updated_at=now)
+    await memories.change(tx, archived)
+    await history.record(
+        tx,
+        archived,
+        "updated",
+        now=now,
+        changed_by=row.updated_by,
+        reason=WITHDRAWN_SINCE,
+        metadata={"changed": ["visibility"]},
+    )
 
 
 def checked_content(inbound: Inbound, content: bytes) -> str:

@@ -7,7 +7,7 @@ copies neither start nor continue a walk.
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import timedelta
 from functools import cache
 
@@ -20,6 +20,7 @@ from gossip.drivers.copies.inbound import (
     Outdated,
     check_row_not_deleted,
     classify_refusal,
+    home_of,
     lock_and_check,
     normal_text,
     store_diff,
@@ -27,7 +28,7 @@ from gossip.drivers.copies.inbound import (
 from gossip.drivers.copies.walk_rows import Committed, store_new
 from gossip.drivers.links.channel import PeerChannel
 from gossip.replica import Replica
-from gossip.wire.hello import KNOWS_USERS
+from gossip.wire.hello import KNOWS_USERS, compares
 from gossip.wire.messages import (
     AckStatus,
     Copy,
@@ -64,12 +65,15 @@ class Received(msgspec.Struct, frozen=True, eq=False):
     must_keep: bool = False  # its home needs another holder
 
 
-async def serve_fetch(replica: Replica, channel: PeerChannel, request: Fetch) -> None:
+async def serve_fetch(
+    replica: Replica, channel: PeerChannel, request: Fetch, offered: Collection[bytes] = ()
+) -> None:
     """Send diffs by id. Delivery rows are committed before the first frame.
 
-    Each memory is checked again before it is sent; a deleted one is reported as missing.
+    Each memory is checked again before it is sent; a deleted one is reported as missing. The
+    peer's profile must want the diffs, unless a comparison has `offered` them.
     """
-    ready = await replica.db.transact(_record_served, replica, channel, request.ids)
+    ready = await replica.db.transact(_record_served, replica, channel, request.ids, offered)
     sent: set[bytes] = set()
     for signed in await replica.db.read_committed(_still_shared, replica, ready):
         await channel.send(Copy(signed.body, signed.sig, REPAIR_HOP, True))
@@ -81,7 +85,7 @@ async def serve_fetch(replica: Replica, channel: PeerChannel, request: Fetch) ->
 
 async def ask_to_keep(replica: Replica, channel: PeerChannel, ids: Sequence[bytes]) -> None:
     """As `serve_fetch`, for diffs that the peer is to store whatever its interests."""
-    ready = await replica.db.transact(_record_served, replica, channel, ids, unasked=True)
+    ready = await replica.db.transact(_record_served, replica, channel, ids, ids)
     for signed in await replica.db.read_committed(_still_shared, replica, ready):
         await channel.send(Keep(signed.body, signed.sig))
 
@@ -103,14 +107,14 @@ async def send_revision(replica: Replica, channel: PeerChannel, item: OutboxItem
 
 
 async def wants(replica: Replica, inbound: Inbound) -> bool:
-    """Whether to store a diff: it matches this node's profile, or another version is known."""
+    """Whether to store a diff: the profile wants it, it is this node's, or its memory is known."""
     own = replica.own_profile(inbound.record.project)
     if own is not None and own.wants(inbound.q, of_user=inbound.of_user):
         return True
     record = inbound.record
-    return record.kind == REVISE and (
-        await replica.db.read(withdrawals.known_version, record.memory, record.agent) is not None
-    )
+    if home_of(replica, record) == replica.node.node_id:
+        return True
+    return await replica.db.read(withdrawals.known_version, record.memory, record.agent) is not None
 
 
 async def embedded(replica: Replica, copies: Sequence[Received]) -> list[Received]:
@@ -146,7 +150,7 @@ async def store_copies(
     plain: dict[MemoryId, Received] = {}
     for each in copies:
         inbound = each.inbound
-        if each.content is None or _is_too_old(replica, peer, inbound):
+        if each.content is None:
             continue
         if inbound.record.model != replica.model:  # a batch has one model for diffs and vectors
             continue
@@ -173,10 +177,15 @@ async def store_copies(
     ]
 
 
-def _is_too_old(replica: Replica, peer: NodeId, inbound: Inbound) -> bool:
-    """Whether a copy that does not come from its home may have a tombstone that was collected."""
+def is_too_old(replica: Replica, channel: PeerChannel, inbound: Inbound) -> bool:
+    """Whether a copy may have a tombstone that was discarded, and its sender may have gone back.
+
+    That can be ruled out only for a peer that sends its position. Of the others, homes are trusted.
+    """
+    if compares(channel.own, channel.hello) or channel.peer_id == inbound.record.origin:
+        return False
     age_ms = clock.wall_ms(replica.node.wall) - clock.millis(inbound.hlc)
-    return age_ms > replica.tombstones_kept_d * DAY_MS and peer != inbound.record.origin
+    return age_ms > replica.tombstones_kept_d * DAY_MS
 
 
 async def store_copy(
@@ -193,8 +202,6 @@ async def store_copy(
     """
     if content is None or not (must_keep or await wants(replica, inbound)):
         return AckStatus.RELAYED, ""  # received, but not stored
-    if _is_too_old(replica, peer, inbound):
-        return AckStatus.REFUSED, Refusal.EXPIRED_CLOCK.value
     replica.db.check_space()
     try:
         stored = await replica.db.transact(_store, replica, inbound, content, peer)
@@ -223,7 +230,14 @@ async def _store(
     tx: Tx, replica: Replica, inbound: Inbound, content: str, peer: NodeId
 ) -> StoredMemory | None:
     await lock_and_check(tx, replica, inbound)
-    return await store_diff(tx, replica, inbound, content, sender=peer)
+    stored = await store_diff(tx, replica, inbound, content, sender=peer)
+    record = inbound.record
+    if stored is not None and stored.memory.origin_node == replica.node.node_id:
+        # A restored home has lost its record of the copy, which a deletion must reach.
+        await deliveries.put_holder(
+            tx, record.memory, peer, record.project, record.agent, state="stored"
+        )
+    return stored
 
 
 async def _refuse_permanently(tx: Tx, replica: Replica, inbound: Inbound) -> None:
@@ -233,12 +247,16 @@ async def _refuse_permanently(tx: Tx, replica: Replica, inbound: Inbound) -> Non
 
 
 async def _record_served(
-    tx: Tx, replica: Replica, channel: PeerChannel, ids: Sequence[bytes], *, unasked: bool = False
+    tx: Tx,
+    replica: Replica,
+    channel: PeerChannel,
+    ids: Sequence[bytes],
+    offered: Collection[bytes] = (),
 ) -> list[SignedDiff]:
     """Insert delivery and holder rows for the diffs that may be sent; returns them, oldest first.
 
-    The memories' rows are locked, so a concurrent deletion finds the new holders. With `unasked`,
-    the peer's profile need not want them.
+    The memories' rows are locked, so a concurrent deletion finds the new holders. The peer's
+    profile need not want those that were `offered`.
     """
     peer = channel.peer_id
     found = [
@@ -256,7 +274,8 @@ async def _record_served(
             continue
         if row.user_id is not None and KNOWS_USERS not in channel.hello.features:
             continue
-        if unasked or signed.kind == REVISE or await _wanted_by(tx, replica, peer, signed, row):
+        is_due = signed.diff_id in offered or signed.kind == REVISE
+        if is_due or await _wanted_by(tx, replica, peer, signed, row):
             due.append((signed, row))
     ready = await _not_deleted(tx, replica, await _not_erased(tx, replica, due))
     served = [

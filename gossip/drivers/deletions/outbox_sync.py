@@ -17,6 +17,7 @@ from erasure.selection import is_fenced
 from erasure.tombstone import SignedTombstone
 from gossip.cores.limits import PeerEvent
 from gossip.cores.skipped import DRIFT
+from gossip.cores.twins import TWIN
 from gossip.drivers.copies import inbound
 from gossip.drivers.copies.relay_cache import RelayCache
 from gossip.drivers.deletions.tombstone_repair import TombstoneRepair
@@ -101,6 +102,7 @@ class Deletions:
     tombstone_repair: TombstoneRepair
     retry_unverified: Callable[[], None]
     outbox_due: Notifier
+    has_twin: Callable[[NodeId], bool]
 
     async def apply(self, peer: NodeId, wires: Sequence[bytes]) -> dict[bytes, str]:
         """Apply a page of tombstones, withdrawals and fences; returns why any were refused.
@@ -229,6 +231,8 @@ class Deletions:
                     return journal.RESTORING
                 case Topic.NOTICE:
                     return await notices.accept_notice(replica.erasure, body, peer)
+                case Topic.DOCUMENT if self.has_twin(peer):  # a receipt speaks for one machine
+                    return f"refused:{TWIN}"
                 case Topic.DOCUMENT:
                     return await receipts.record_document(replica.erasure, peer, body)
                 case Topic.LEDGER_HEAD:

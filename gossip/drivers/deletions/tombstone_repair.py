@@ -167,7 +167,7 @@ class TombstoneRepair:
     ) -> bool:
         """Whether this node has the tombstones of each neighbour that it has synced with before."""
         return self._quarantines.may_send_content(project) and all(
-            self.is_settled(peer, project)
+            self.is_settled(peer, project) or peer in self._quarantines.barred(project)
             for peer in self._neighbours(project)
             if peer != asker and (peer, project) in known
         )

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from gossip.cores.quarantine import Quarantines
 from gossip.cores.roster import Roster
@@ -13,6 +14,7 @@ from gossip.wire.hello import (
     FEATURES,
     PROTOCOL_VERSION,
     ROTATED_KEY,
+    RUN_PREFIX,
     VERSION_PREFIX,
 )
 from gossip.wire.messages import Hello
@@ -33,6 +35,7 @@ class Hellos:
     officer_nodes: Callable[[], Collection[NodeId]]
     version: str  # of mnemesh
     features: tuple[str, ...] = FEATURES
+    run_id: str = field(default_factory=lambda: secrets.token_hex(8))
 
     def make(self, nonce: bytes, peer: NodeId) -> Hello:
         """The first message of this node on a new link."""
@@ -58,6 +61,7 @@ class Hellos:
         extras = {
             ANSWERS_OFFICERS: peer in self.officer_nodes(),
             f"{VERSION_PREFIX}{self.version}"[:64]: True,
+            f"{RUN_PREFIX}{self.run_id}": True,
             ROTATED_KEY: self.roster.rotated_key is not None,
         }
         return (*self.features, *(name for name, applies in extras.items() if applies))

@@ -14,8 +14,10 @@ from datetime import UTC, datetime
 import trio
 
 from gossip.cores.roster import Roster
+from gossip.cores.twins import TWIN, Twins
 from gossip.drivers.links.channel import ChannelLimits, LinkError, PeerChannel
 from gossip.drivers.links.tls import PinnedCertificates
+from gossip.wire.hello import run_of
 from gossip.wire.messages import Hello
 from storage.model import NodeId, ProjectId
 
@@ -68,6 +70,7 @@ class Links:
     listen: Callable[[str], Awaitable[None]] | None = None
     bound: tuple[str, ...] = ()  # host:port of each listener
     may_serve: Callable[[], bool] = lambda: True  # False while a standby may have taken over
+    twins: Twins = field(default_factory=Twins)
     _live: dict[NodeId, list[PeerChannel]] = field(default_factory=dict)
     _half_open: Counter[str] = field(default_factory=Counter)  # handshakes by IP address
 
@@ -97,6 +100,10 @@ class Links:
         """Whether a node has a link that runs through no relay."""
         return any(channel.relay is None for channel in self.live(node))
 
+    def has_twin(self, node: NodeId) -> bool:
+        """Whether two machines use the identity of a member."""
+        return bool(self.twins.addresses(node, trio.current_time()))
+
     async def close_duplicate(self, channel: PeerChannel, silent_s: float) -> bool:
         """Close all links to a peer but one; False when `channel` was closed.
 
@@ -110,14 +117,18 @@ class Links:
         def rank(link: PeerChannel) -> tuple[bool, NodeId]:
             return link.relay is not None, own if link.outbound else peer
 
+        for each in self.live(peer):
+            if (run_id := run_of(each.hello)) is not None:
+                self.twins.heard(peer, run_id, each.address, each.received_at)
+        reason = TWIN if self.has_twin(peer) else "duplicate"
         for other in self.live(peer):
             if other is channel:
                 continue
             silent = trio.current_time() - other.received_at > silent_s
             if silent or rank(channel) <= rank(other):
-                await other.aclose("duplicate")
+                await other.aclose(reason)
             else:
-                await channel.aclose("duplicate")
+                await channel.aclose(reason)
                 return False
         return not channel.closed
 
@@ -145,6 +156,8 @@ class Links:
 
     def remove(self, channel: PeerChannel) -> None:
         """Remove a link; does nothing for an unknown one."""
+        if channel.end_reason == TWIN and not self.has_twin(channel.peer_id):
+            self.twins.told(channel.peer_id, trio.current_time())
         channels = self._live.get(channel.peer_id, [])
         if channel in channels:
             channels.remove(channel)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from gossip.cores.comparison import LAST_ID
 from gossip.cores.limits import Traffic
 from gossip.wire.messages import (
     Acks,
@@ -11,6 +12,7 @@ from gossip.wire.messages import (
     Ask,
     Cards,
     CircuitOpen,
+    Compare,
     Content,
     Copies,
     Copy,
@@ -19,13 +21,16 @@ from gossip.wire.messages import (
     DigestPull,
     Fetch,
     ForwardedProfile,
+    Holdings,
     Keep,
     KeyHandover,
     MemberRecords,
     Message,
+    Offers,
     OfficerTell,
     PageSince,
     Ping,
+    Position,
     Presences,
     ProfileMsg,
     ProfilePull,
@@ -52,14 +57,16 @@ SMALL_BYTES = 64
 PRESENCE_BYTES = 1_024
 """Bytes charged for a presence, whose signature costs more than its size."""
 ACK_BYTES = 48
-TOMB_PULL_COST = 4
-"""Requests charged for a pull of tombstones, since its answer can be long."""
+LONG_REQUEST_COST = 4
+"""Requests charged for a pull of tombstones or a step of a comparison, which read many rows."""
 
 
 def is_use(message: Message) -> bool:
     """Whether a message shows work in progress, which keeps an on-demand link open."""
     if isinstance(message, PageSince | TombIds):
         return not message.last
+    if isinstance(message, Offers):
+        return message.upto != LAST_ID
     return isinstance(
         message, Copy | Copies | Keep | Fetch | Content | WantContent | Deliver | OfficerTell
     )
@@ -135,9 +142,9 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             traffic = Traffic.REQUEST
         case TombIds():
             size = max(SMALL_BYTES, 16 * len(message.ids))
-        case TombOffer() | TombFetch() | PullSince():
+        case TombOffer() | TombFetch() | PullSince() | Position():
             traffic = Traffic.REQUEST
-        case TombPull():
+        case TombPull() | Compare() | Holdings():
             traffic = Traffic.REQUEST
-            n = TOMB_PULL_COST
+            n = LONG_REQUEST_COST
     return traffic, size, n

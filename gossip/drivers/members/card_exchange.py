@@ -71,14 +71,6 @@ class CardExchange:
         wires = [card.wire for card in _cards(self.replica, projects)]
         return [Cards(page) for page in paginate(wires, CARDS_PER_PAGE)]
 
-    def of_removed_homes(self, project_id: ProjectId) -> list[Cards]:
-        """The cards of agents whose home was removed and can no longer send them itself."""
-        project = self.replica.access.current.projects[project_id]
-        wires = [
-            card.wire for card in project.cards.values() if card.home_node not in project.nodes
-        ]
-        return [Cards(page) for page in paginate(wires, CARDS_PER_PAGE)]
-
     async def issue_missing(self, writers: Iterable[tuple[AgentId, ProjectId]]) -> None:
         """Issue and send the cards that agents of this node lack before they share in a project.
 

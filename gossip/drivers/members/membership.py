@@ -26,7 +26,7 @@ from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures, user_scopes
-from storage.rows.mesh import outbox, peers
+from storage.rows.mesh import horizons, outbox, peers
 from storage.signers import agent_cards
 
 log = logging.getLogger(__name__)
@@ -201,5 +201,6 @@ async def _put_members(tx: Tx, replica: Replica) -> None:
     """Update member rows, reopened projects and missing cards from the access lists."""
     for project in replica.access.current.projects.values():
         await peers.put_members(tx, project.project_id, {*project.nodes, *project.acl.retired})
+        await horizons.note_joined(tx, project.project_id, replica.now().wall_ms)
     await replica.node.scopes.follow_reopenings(tx, replica.access.current)
     await agent_cards.issue_missing(tx, replica.node)

@@ -32,6 +32,7 @@ from node.api.operation import Call, operation, project_label
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
 from node.config.load import ConfigError
+from node.monitoring.agreement_problems import went_back_problems
 from node.monitoring.mesh_problems import quarantine_problems
 from node.privacy.operations.erasures import READERS
 from node.privacy.operations.holdings import RetentionPeriod
@@ -134,6 +135,7 @@ class Member(Result):
     addresses: list[str]  # `address` and the others at which it is dialled
     key_holder: list[str]  # the projects whose key it holds
     version: str | None  # of mnemesh; null if it has had no link since this node started
+    in_step: bool | None  # whether this node has all that it wants from there; null if not compared
 
 
 class Quarantine(Result):
@@ -312,10 +314,11 @@ async def members(call: Call, given: Nothing) -> MemberList:
             addresses=mesh.links.roster.addresses_of(each.node_id, access),
             key_holder=sorted(name for name, nodes in holders if each.node_id in nodes),
             version=views.member_version(mesh, each.node_id),
+            in_step=mesh.agreement.with_member(each.node_id),
         )
         for each in views.members(mesh)
     ]
-    paused = quarantine_problems(mesh)
+    paused = [*went_back_problems(mesh), *quarantine_problems(mesh)]
     return MemberList(
         listed, [Quarantine(one.project, one.peer, one.text, one.todo) for one in paused]
     )

@@ -20,6 +20,7 @@ from node.api.inputs import Input, Names, Nothing
 from node.api.operation import Call, operation
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
+from node.monitoring.agreement_problems import catch_up_warnings
 from node.monitoring.mesh_problems import erasure_warnings, key_warnings
 from node.monitoring.problem_checks import check_problems
 from node.monitoring.sharing_hints import sharing_warnings
@@ -133,6 +134,8 @@ class MeshStatus(Result):
     keeps_all: list[str]  # the projects in which this node wants every shared memory
     # shared memories that no other node has confirmed, up to 100,000 a project; None if unknown
     only_here: int | None
+    in_step: bool  # whether it has compared its memories with the members', and lacks none
+    fetched: int  # memories that it has fetched to catch up since it started
 
 
 class ProblemInfo(Result):
@@ -289,8 +292,10 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
 
 
 async def _warnings(call: Call) -> list[NodeProblem]:
+    is_active = call.services.lifecycle.role is Role.ACTIVE
     return [
         *await erasure_warnings(call.services),
+        *(catch_up_warnings(call.services.mesh) if is_active else ()),
         *key_warnings(call.services.mesh),
         *await sharing_warnings(call.services),
     ]

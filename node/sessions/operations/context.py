@@ -30,7 +30,7 @@ from node.api.results import Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
 from node.process.roles import Role
 from node.search import recall as local
-from node.search.degraded import CATCHING_UP
+from node.search.degraded import CATCHING_UP, NOT_IN_STEP
 from node.search.operations.recall import (
     HitFilters,
     RecallInput,
@@ -268,6 +268,8 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     degraded += filled.degraded
     if any(each.memory and search.is_unconfirmed(each.memory) for each in packing.entries):
         degraded.append(CATCHING_UP)
+    if search.may_miss_copies(search.agents.viewer(agent)):
+        degraded.append(NOT_IN_STEP)
     mesh = UNSET if found.mesh is None else mesh_summary(found, found.mesh, explain=False)
     return PromptContext(
         packing.text(), packing.tokens, parts, filled.omitted, list(dict.fromkeys(degraded)), mesh

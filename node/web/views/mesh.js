@@ -59,6 +59,7 @@ export default function Mesh({ query }) {
         [T.mesh.node, (row) => html`<${NodeName} mesh=${mesh} id=${row.node_id} />`, "lead"],
         [T.mesh.status, (row) => html`<span class=${`state ${row.status}`}>${row.status}</span>`],
         [T.mesh.link, (row) => (row.relay ? html`${T.mesh.via} <${NodeName} mesh=${mesh} id=${row.relay} />` : row.connection || (row.status === "alive" ? T.mesh.drawing.routes.onDemand : "–"))],
+        [T.mesh.inStep, (row) => T.mesh.steps[row.in_step] ?? "–"],
         [T.mesh.backlog, (row) => number(row.backlog)],
         [T.mesh.contact, (row) => html`<${When} at=${row.last_contact} />`],
         [T.mesh.projects, (row) => row.projects.join(", ")],

@@ -627,6 +627,7 @@ CREATE TABLE public.tombstones (
     created_at timestamp with time zone NOT NULL,
     purged_at timestamp with time zone,
     agent_handle public.digest32 NOT NULL,
+    missed_until timestamp with time zone,
     CONSTRAINT tombstones_cause_check CHECK ((cause = ANY (ARRAY['forget'::text, 'erase'::text, 'supersede'::text])))
 );
 
@@ -1674,6 +1675,13 @@ CREATE TABLE public.holders (
     CONSTRAINT holders_state_check CHECK ((state = ANY (ARRAY['possible'::text, 'stored'::text, 'none'::text, 'purged'::text])))
 );
 
+CREATE TABLE public.horizons (
+    project_id public.id16 NOT NULL,
+    joined_ms bigint NOT NULL,
+    synced_ms bigint NOT NULL,
+    horizon_ms bigint DEFAULT 0 NOT NULL
+);
+
 CREATE TABLE public.issued_tokens (
     token_id text NOT NULL,
     role text NOT NULL,
@@ -2123,7 +2131,9 @@ CREATE TABLE public.sync_marks (
     received_recv_seq bigint DEFAULT 0 NOT NULL,
     diffs_seq bigint DEFAULT 0 NOT NULL,
     diffs_interests bytea DEFAULT '\x'::bytea NOT NULL,
-    diffs_tau_ppm integer DEFAULT 0 NOT NULL
+    diffs_tau_ppm integer DEFAULT 0 NOT NULL,
+    synced_ms bigint,
+    reported_ms bigint
 );
 
 CREATE TABLE public.withdrawals (
@@ -2134,7 +2144,9 @@ CREATE TABLE public.withdrawals (
     project_epoch integer NOT NULL,
     hlc bigint NOT NULL,
     wire bytea NOT NULL,
-    recv_seq bigint NOT NULL
+    recv_seq bigint NOT NULL,
+    received_at timestamp with time zone,
+    missed_until timestamp with time zone
 );
 ALTER TABLE ONLY public.withdrawals ALTER COLUMN wire SET STATISTICS 0;
 
@@ -2267,6 +2279,9 @@ ALTER TABLE ONLY public.graphs
 
 ALTER TABLE ONLY public.holders
     ADD CONSTRAINT holders_pkey PRIMARY KEY (memory_id, peer_id);
+
+ALTER TABLE ONLY public.horizons
+    ADD CONSTRAINT horizons_pkey PRIMARY KEY (project_id);
 
 ALTER TABLE ONLY public.issued_tokens
     ADD CONSTRAINT issued_tokens_pkey PRIMARY KEY (token_id);
@@ -2553,6 +2568,8 @@ ALTER INDEX public.issued_tokens_user_digest ALTER COLUMN 1 SET STATISTICS 0;
 CREATE INDEX memories_agent ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC);
 
 CREATE INDEX memories_changed ON public.memories USING btree (changed) WHERE (changed IS NOT NULL);
+
+CREATE INDEX memories_compared ON public.memories USING btree (project_id, ((user_id IS NOT NULL)), id) WHERE ((announced_at IS NOT NULL) AND (deleted_at IS NULL) AND (visibility = 'global'::text) AND ((superseded_by IS NULL) OR corrected));
 
 CREATE INDEX memories_corrections ON public.memories USING btree (id) WHERE ((superseded_by IS NOT NULL) OR (corrects IS NOT NULL));
 

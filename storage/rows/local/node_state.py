@@ -37,6 +37,10 @@ CLOCK_AHEAD = "clock_ahead"
 """The key that has a value while most peers' clocks are more than 60 s behind this node's."""
 RESTORED = "restored"
 """The key that exists from a restore until the node has fetched the deletions of its peers."""
+UNCOMPARED = "uncompared"
+"""The key that exists from a restore until the node has fetched the memories of its peers."""
+SERVES_OUTDATED = "serves_outdated"
+"""The key that exists once the operator has decided to use a node that went back."""
 UNREPLAYED = "unreplayed"
 """The key that exists from a restore with a keyring until the node has repeated its journal."""
 UNKNOWN_DELETIONS = "unknown_deletions"
@@ -51,6 +55,8 @@ TICKETS = "ticket:"
 """The prefix of the keys of issued tickets."""
 GAP = 1_000_000_000
 """Upper bound on the number of deletions on a node between a backup and its restore."""
+NUMBERS_PER_MS = 1_000
+"""Upper bound on the diffs and deletion records that a node stores in a millisecond."""
 
 
 class DatabaseRestored(StartRefused):
@@ -175,7 +181,10 @@ async def mark_restored(tx: Tx, *, catch_up: bool) -> None:
         await put(tx, RESTORED, b"1")
     else:
         await caught_up(tx)
+        await drop(tx, UNCOMPARED)
         await tx.execute(SQL.drop_join_quarantines)
+        if await tx.execute(SQL.drop_final_quarantines):
+            await put(tx, SERVES_OUTDATED, b"1")
 
 
 async def skip_deletion_numbers(tx: Tx) -> None:
@@ -183,9 +192,22 @@ async def skip_deletion_numbers(tx: Tx) -> None:
     await tx.fetchval(SQL.skip_numbers, gap=GAP)
 
 
+async def number_from_time(tx: Tx, now_ms: int) -> None:
+    """Go on with sequence numbers that no earlier run can have used, since they follow the clock.
+
+    A disk image that was put back would otherwise number new records below the marks of its peers.
+    """
+    await tx.fetchval(SQL.raise_numbers, least=now_ms * NUMBERS_PER_MS)
+
+
 async def lacks_memories(tx: Tx, ids: Sequence[MemoryId]) -> bool:
     """Whether one of these memories has neither a row nor a record of its deletion."""
     return bool(await tx.fetchval(SQL.lacks_memories, ids=list(ids)))
+
+
+async def went_back(tx: Tx) -> bool:
+    """Whether the node has learnt that it is older than deletions which its peers discarded."""
+    return bool(await tx.fetchval(SQL.has_final_quarantine))
 
 
 async def caught_up(tx: Tx) -> None:

@@ -9,13 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 
-from storage.identity import clock
 from storage.model import Memory, MemoryId, NodeId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import derived_memories
 from storage.rows.memory import memories
-from storage.rows.mesh import withdrawals
+from storage.rows.mesh import horizons, withdrawals
 from storage.rows.privacy import holds
 
 SQL = load("retention")
@@ -183,11 +182,12 @@ async def collect_tombstones(
 
     Withdrawals (revocations of sharing) of that age are deleted likewise. Returns the memory ids of
     the tombstones. A project's tombstones are deleted in timestamp order; the timestamp reached is
-    saved as the project's floor, which never decreases.
+    saved as the project's floor, which never decreases. Its horizon rises, too.
     """
-    stamp = clock.from_millis(int(before.timestamp() * 1000))
-    await withdrawals.collect(tx, node_id, stamp, limit)
+    arrivals = await withdrawals.collect(tx, node_id, before, limit)
     rows = await tx.fetch(SQL.collect_tombstones, node_id=node_id, before=before, limit=limit)
+    arrivals += [(row["project_id"], row["created_at"]) for row in rows if row["is_signed"]]
+    await horizons.note_discarded(tx, arrivals)
     gone = [row["memory_id"] for row in rows]
     if gone:
         await tx.execute(SQL.delete_selected, ids=gone)  # records that an erasure covered them

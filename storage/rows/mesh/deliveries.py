@@ -159,7 +159,7 @@ async def put_possible_holders(tx: Tx, sent: Sequence[tuple[PeerDelivery, AgentI
 
 
 async def set_holder_states(tx: Tx, states: Mapping[tuple[MemoryId, NodeId], str]) -> None:
-    """Set the states of copies as their peers reported them: `stored` or `none`."""
+    """Set the states of copies as their peers reported them."""
     if states:
         await tx.execute(
             SQL.set_holder_states,

@@ -156,7 +156,7 @@ async def full_page(
     now: datetime,
     with_users: bool = True,
 ) -> list[DiffSummary]:
-    """As `page`, with the kept diffs of copies that a peer is not known to have."""
+    """As `page`, with the kept diffs of copies, except those of the peer's own memories."""
     rows = await tx.fetch(
         SQL.full_page,
         project_id=project_id,

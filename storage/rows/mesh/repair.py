@@ -32,6 +32,8 @@ class Marks(msgspec.Struct, frozen=True):
     acked: int = 0  # the peer has the deletion records of this node up to this number
     received: int = 0  # this node has those of the peer
     diffs: DiffMark = DiffMark()
+    synced_ms: int | None = None  # when this node last pulled the peer's deletion records
+    reported_ms: int | None = None  # when the peer last pulled this node's, by its own clock
 
 
 class NumberedDiff(NamedTuple):
@@ -42,6 +44,7 @@ class NumberedDiff(NamedTuple):
     q8: bytes
     model: str
     memory_id: MemoryId
+    hlc: Hlc
     kind: str
     of_user: bool  # the memory belongs to an end user
     is_listed: bool  # False: not for this peer, whatever it wants
@@ -64,15 +67,16 @@ def record_id(wire: bytes) -> bytes:
 async def marks(tx: Tx) -> dict[tuple[NodeId, ProjectId], Marks]:
     """The marks of every peer that ever exchanged tombstones of a project with this node."""
     return {
-        (peer, project): Marks(acked, received, DiffMark(*diffs))
-        for peer, project, acked, received, *diffs in await tx.fetch(SQL.marks)
+        (peer, project): Marks(acked, received, DiffMark(*diffs), synced, reported)
+        for peer, project, acked, received, synced, reported, *diffs in await tx.fetch(SQL.marks)
     }
 
 
 async def set_acked(tx: Tx, peer_id: NodeId, project_id: ProjectId, seq: int) -> None:
     """Record that the peer has all tombstones of this node up to `seq`.
 
-    A smaller number than before is stored, too: the peer restored a backup.
+    A smaller number than before is stored, too: the peer restored a backup, and the records that
+    it lacks again must not be discarded. Its position has shown that none of them is gone yet.
     """
     await tx.execute(SQL.set_acked, peer_id=peer_id, project_id=project_id, seq=seq)
 

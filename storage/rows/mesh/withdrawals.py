@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
+from datetime import datetime
 
 from storage.model import AgentId, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
@@ -30,10 +31,11 @@ class Withdrawal:
     wire: bytes
 
 
-async def put(tx: Tx, withdrawal: Withdrawal) -> bool:
+async def put(tx: Tx, withdrawal: Withdrawal, received_at: datetime | None = None) -> bool:
     """Store a withdrawal; False when the memory has one that is at least as new."""
     await tombstones.lock(tx)
-    if await tx.fetchval(SQL.upsert_withdrawal, **asdict(withdrawal)) is None:
+    columns = asdict(withdrawal)
+    if await tx.fetchval(SQL.upsert_withdrawal, **columns, received_at=received_at) is None:
         return False
     tx.log_deletion("withdrawal", withdrawal)
     return True
@@ -61,6 +63,12 @@ async def drop(tx: Tx, ids: Sequence[MemoryId]) -> None:
     await tx.execute(SQL.delete_withdrawals, ids=list(ids))
 
 
-async def collect(tx: Tx, node_id: NodeId, before: Hlc, limit: int) -> int:
-    """Delete old withdrawals that all members have and whose memory is gone; returns the count."""
-    return await tx.execute(SQL.collect_withdrawals, node_id=node_id, before=before, limit=limit)
+async def collect(
+    tx: Tx, node_id: NodeId, before: datetime, limit: int
+) -> list[tuple[ProjectId, datetime]]:
+    """Delete old withdrawals that all members have and whose memory is gone.
+
+    Returns the project of each, and when it arrived here.
+    """
+    rows = await tx.fetch(SQL.collect_withdrawals, node_id=node_id, before=before, limit=limit)
+    return [(row["project_id"], row["arrived_at"]) for row in rows]

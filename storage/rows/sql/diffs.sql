@@ -33,7 +33,7 @@ ORDER BY d.hlc, d.diff_id
 LIMIT :limit;
 
 -- name: full_page
--- As `page`, with the kept diffs since a timestamp whose memories a peer is not known to have.
+-- As `page`, with the kept diffs since a timestamp, except those of the peer's own memories.
 SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind,
        coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user
 FROM diffs d
@@ -44,9 +44,7 @@ WHERE d.project_id = :project_id
   AND (d.drop_after < 'infinity'
        OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
            AND EXISTS (SELECT FROM live_rows m
-                       WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now))
-           AND NOT EXISTS (SELECT FROM holders h
-                           WHERE h.memory_id = d.memory_id AND h.peer_id = :peer_id AND h.state = 'stored')))
+                       WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now))))
 ORDER BY d.hlc, d.diff_id
 LIMIT :limit;
 

@@ -87,6 +87,18 @@ FROM public.schema_migrations m ORDER BY m.version DESC LIMIT 1;
 -- restore.
 SELECT setval('recv_seq', nextval('recv_seq') + :gap);
 
+-- name: raise_numbers
+-- Advance that sequence to a number, unless it is beyond it.
+SELECT setval('recv_seq', :least) WHERE nextval('recv_seq') < :least;
+
+-- name: has_final_quarantine
+-- Whether the node has saved that it went back.
+SELECT EXISTS (SELECT FROM node_state WHERE key LIKE 'quarantine:%' AND value = 'went_back');
+
+-- name: drop_final_quarantines
+-- Delete the saved quarantines of a node that went back.
+DELETE FROM node_state WHERE key LIKE 'quarantine:%' AND value = 'went_back';
+
 -- name: drop_join_quarantines
 -- Delete the saved quarantines that end only with the tombstones of a member that is in sync.
 DELETE FROM node_state WHERE key LIKE 'quarantine:%' AND value = 'joined';

@@ -3,7 +3,8 @@
 
 -- name: marks
 -- The marks of all peers in all projects.
-SELECT peer_id, project_id, acked_recv_seq, received_recv_seq, diffs_seq, diffs_interests, diffs_tau_ppm
+SELECT peer_id, project_id, acked_recv_seq, received_recv_seq, synced_ms, reported_ms,
+       diffs_seq, diffs_interests, diffs_tau_ppm
 FROM sync_marks;
 
 -- name: set_acked
@@ -53,24 +54,17 @@ FROM (SELECT DISTINCT project_id FROM members) p;
 
 -- name: diffs_since
 -- A project's diffs in a range of numbers. Not listed are those of tombstoned memories, and the kept
--- diffs of copies that are too old or that the peer is known to have. A fresh diff is in flight if
--- its walk has yet to start here, or the peer has not answered its copy. A memory that is signed only
+-- diffs of copies from before `kept_since` or of the peer's own memories. A memory that is signed only
 -- for other models than `model` comes with this node's vector.
-SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.kind,
+SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.hlc, d.kind,
        coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user,
        (:with_users OR (SELECT u.user_id FROM memories u WHERE u.id = d.memory_id) IS NULL)
        AND (SELECT true FROM tombstones t WHERE t.memory_id = d.memory_id LIMIT 1) IS NULL
        AND (d.drop_after < 'infinity'
             OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
                 AND EXISTS (SELECT FROM live_rows m
-                            WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now))
-                AND (SELECT h.state FROM holders h WHERE h.memory_id = d.memory_id AND h.peer_id = :peer_id)
-                    IS DISTINCT FROM 'stored')) AS is_listed,
-       CASE WHEN d.hlc < :fresh_hlc THEN false
-            WHEN (SELECT true FROM seen s WHERE s.diff_id = d.diff_id) IS NULL THEN d.origin_node = :node_id
-            ELSE coalesce((SELECT v.status = 'intent' FROM deliveries v
-                           WHERE v.diff_id = d.diff_id AND v.recipient = :peer_id ORDER BY v.seq DESC LIMIT 1), false)
-       END AS is_in_flight,
+                            WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now)))) AS is_listed,
+       {in_flight} AS is_in_flight,
        CASE WHEN d.model <> :model::text THEN (
            SELECT e.vector FROM embeddings e
            WHERE e.memory_id = d.memory_id AND e.model = :model

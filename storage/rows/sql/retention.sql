@@ -253,7 +253,7 @@ WITH acked AS MATERIALIZED (
     GROUP BY m.project_id
 ), judged AS MATERIALIZED (
     SELECT t.memory_id, t.recv_seq, t.project_id, t.hlc,
-           t.created_at < :before AND t.purged_at IS NOT NULL
+           greatest(t.created_at, t.missed_until) < :before AND t.purged_at IS NOT NULL
            AND NOT (t.cause = 'erase' AND EXISTS (SELECT FROM memories m WHERE m.id = t.memory_id))
            AND t.recv_seq <= coalesce(a.seq, t.recv_seq)
            AND (t.home_node = :node_id OR EXISTS (
@@ -287,7 +287,7 @@ WITH acked AS MATERIALIZED (
 )
 DELETE FROM tombstones t USING due
 WHERE t.recv_seq = due.recv_seq AND t.purged_at IS NOT NULL AND t.created_at < :before
-RETURNING t.memory_id;
+RETURNING t.memory_id, t.project_id, t.created_at, t.wire IS NOT NULL AS is_signed;
 
 -- name: delete_selected
 -- Delete the records that these memories were selected for an erasure.
@@ -304,7 +304,9 @@ DELETE FROM deliveries WHERE memory_id = ANY (:ids::bytea[]);
 -- name: count_due
 -- Overdue rows by step, and how many of them are deferred: exempt, or needed until every member has
 -- the deletion.
-WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions), due AS (
+WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions), missed AS MATERIALIZED (
+    SELECT project_id, min(hlc) AS hlc FROM tombstones WHERE missed_until >= :tombstones GROUP BY project_id
+), due AS (
     SELECT CASE WHEN m.deleted_at IS NULL THEN 'expired_memories' ELSE 'soft_deleted' END AS step,
            EXISTS (SELECT FROM exempt k WHERE k.memory_id = m.id
                    OR k.ext_id = CASE k.kind WHEN 'agent' THEN m.agent_id ELSE m.project_id END) AS stays
@@ -364,6 +366,7 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     FROM session_contexts c JOIN sessions s ON s.id = c.session_id WHERE c.created_at < :recalls
     UNION ALL
     SELECT 'tombstone_records', t.purged_at IS NULL
+           OR coalesce(t.hlc >= (SELECT hlc FROM missed WHERE missed.project_id = t.project_id), false)
            OR (t.cause = 'erase' AND EXISTS (SELECT FROM memories m WHERE m.id = t.memory_id))
            OR EXISTS (
                SELECT FROM members m LEFT JOIN sync_marks s ON s.peer_id = m.node_id AND s.project_id = m.project_id

@@ -4,11 +4,11 @@
 -- name: upsert_withdrawal
 -- Insert a withdrawal or replace an older one of the memory; no row when the stored one is at least
 -- as new.
-INSERT INTO withdrawals (memory_id, agent_id, project_id, agent_epoch, project_epoch, hlc, wire, recv_seq)
-VALUES (:memory_id, :agent_id, :project_id, :agent_epoch, :project_epoch, :hlc, :wire, nextval('recv_seq'))
+INSERT INTO withdrawals (memory_id, agent_id, project_id, agent_epoch, project_epoch, hlc, wire, recv_seq, received_at)
+VALUES (:memory_id, :agent_id, :project_id, :agent_epoch, :project_epoch, :hlc, :wire, nextval('recv_seq'), :received_at)
 ON CONFLICT (memory_id, agent_id) DO UPDATE SET
     project_id = excluded.project_id, agent_epoch = excluded.agent_epoch, project_epoch = excluded.project_epoch,
-    hlc = excluded.hlc, wire = excluded.wire, recv_seq = excluded.recv_seq
+    hlc = excluded.hlc, wire = excluded.wire, recv_seq = excluded.recv_seq, received_at = excluded.received_at
     WHERE withdrawals.hlc < excluded.hlc
 RETURNING recv_seq;
 
@@ -41,8 +41,10 @@ WITH acked AS MATERIALIZED (
     GROUP BY m.project_id
 ), due AS MATERIALIZED (
     SELECT w.memory_id, w.agent_id FROM withdrawals w LEFT JOIN acked a ON a.project_id = w.project_id
-    WHERE w.hlc < :before AND w.recv_seq <= coalesce(a.seq, w.recv_seq)
+    WHERE greatest(to_timestamp((w.hlc >> 16) / 1000.0), w.received_at, w.missed_until) < :before
+      AND w.recv_seq <= coalesce(a.seq, w.recv_seq)
       AND NOT EXISTS (SELECT FROM memories m WHERE m.id = w.memory_id)
     ORDER BY w.recv_seq LIMIT :limit
 )
-DELETE FROM withdrawals w USING due WHERE w.memory_id = due.memory_id AND w.agent_id = due.agent_id;
+DELETE FROM withdrawals w USING due WHERE w.memory_id = due.memory_id AND w.agent_id = due.agent_id
+RETURNING w.project_id, coalesce(w.received_at, to_timestamp((w.hlc >> 16) / 1000.0)) AS arrived_at;

@@ -83,8 +83,8 @@ OTHER_TABLES = {
     "written again by the repeated erasure": """erasure_batches erasure_items erasure_leaves
         erasure_recipients erasure_requests erasures""",
     "has a copy in the workspace or in the process": "ledger ledger_head node_files",
-    "comes from peers": """agent_cards gossip_floors holders ledger_copies ledger_forks members
-        outbox peers profiles seen sync_marks witnessed_heads""",
+    "comes from peers": """agent_cards gossip_floors holders horizons ledger_copies ledger_forks
+        members outbox peers profiles seen sync_marks witnessed_heads""",
 }
 
 BEFORE = " ".join(f"remember:{n}" for n in (*range(9), *range(9)))

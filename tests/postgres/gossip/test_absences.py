@@ -65,9 +65,9 @@ async def test_any_holder_passes_on_old_memories_and_their_deletion(
     await late.linked(holder)
 
     async def has_pulled() -> bool:
-        return late.mesh.diff_repair.exchanges[holder.id, project].pulled_ms is not None
+        return late.mesh.diff_repair.exchanges[holder.id, project].comparisons.is_checked
 
-    await until(has_pulled, "a full pull for other interests")
+    await until(has_pulled, "a comparison for other interests")
     await late.agent("florist", ROSES, project)
     await holds(late, set(ids))
 

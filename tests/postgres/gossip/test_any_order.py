@@ -10,7 +10,7 @@ import random
 import pytest
 
 from gossip.cores.affinity import from_q8
-from gossip.drivers.copies import diff_repair
+from gossip.drivers.copies import diff_lists
 from storage.model import AgentProfile, MemoryId
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
@@ -75,7 +75,7 @@ class History:
 async def test_after_any_history_each_node_holds_what_it_wants_and_nothing_forgotten(
     town: Town, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(diff_repair, "FLIGHT_MS", 1_000)  # a stop can cut a copy in flight
+    monkeypatch.setattr(diff_lists, "FLIGHT_MS", 1_000)  # a stop can cut a copy in flight
     print(f"SEED={seed}")
     nodes = [await town.node(name) for name in "abc"]
     project = await town.join("p", *nodes)

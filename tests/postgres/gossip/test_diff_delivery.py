@@ -129,8 +129,8 @@ async def test_what_was_published_while_a_node_was_down_comes_by_repair(town: To
 async def test_repair_goes_through_more_than_one_page(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gossip.drivers.copies.diff_repair.PAGE_IDS", 16)
-    monkeypatch.setattr("gossip.drivers.copies.diff_repair.SCAN_PAGE", 10)
+    monkeypatch.setattr("gossip.drivers.copies.diff_lists.PAGE_IDS", 16)
+    monkeypatch.setattr("gossip.drivers.copies.diff_lists.SCAN_PAGE", 10)
     a, b, writer, _ = await pair(town, ONE_TRY)
     await b.stop()
     ids = await a.remember_many(writer, [f"{WORDS} number {n}" for n in range(90)])

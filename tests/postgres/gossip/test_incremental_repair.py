@@ -11,7 +11,7 @@ import trio
 import trio.lowlevel
 
 from gossip.cores import claims
-from gossip.drivers.copies import diff_repair
+from gossip.drivers.copies import diff_lists
 from gossip.drivers.deletions.tombstone_repair import TombstonePuller
 from gossip.drivers.links.channel import PeerChannel
 from gossip.wire.hello import DELTAS, FEATURES
@@ -176,7 +176,7 @@ async def test_new_interests_bring_diffs_from_before_the_mark(town: Town) -> Non
 async def test_a_page_skips_neither_a_late_commit_nor_a_copy_in_flight(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(diff_repair, "FLIGHT_MS", 3_600_000)
+    monkeypatch.setattr(diff_lists, "FLIGHT_MS", 3_600_000)
     a, b, writer, project = await pair(town, settings=SLOW_REPAIR)
     await a.remember_many(writer, [f"{WORDS} {n}" for n in range(2)])
     await stores(a, f"deliveries WHERE status = 'stored' AND recipient = {lit(b.id)}", 2)
@@ -189,7 +189,7 @@ async def test_a_page_skips_neither_a_late_commit_nor_a_copy_in_flight(
 
     async def page(after: int) -> Any:
         request = PullSince(project, profile.version, after, False)
-        return await a.mesh.diff_repair.serve(channel, request, sign_nothing)
+        return await a.mesh.diff_lists.serve(channel, request, sign_nothing)
 
     first = await page(0)
     assert (len(first.ids), first.withheld, first.last) == (2, False, True)

@@ -76,7 +76,6 @@ async def test_an_erasure_since_the_backup_has_its_evidence_and_pending_bytes_ag
     async def open_restored(db: Database) -> None:
         await db.transact(node_state.mark_restored, catch_up=True)
         await open_services(db)
-        await restore.quarantine_content(lost.services)
 
     monkeypatch.setattr(lost, "_open", open_restored)
     await start(lost)

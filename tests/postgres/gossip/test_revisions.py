@@ -193,6 +193,7 @@ async def test_a_forget_after_changes_ends_every_copy(town: Town) -> None:
     await until(gone, "the copy is gone")
 
 
+@pytest.mark.usefixtures("signs_once")
 async def test_a_copy_that_another_node_sent_on_gets_the_new_version(town: Town) -> None:
     """The home does not know of the copy at c and has no link to it."""
     a, b, c = [await town.node(name, settings=SLOW_REPAIR) for name in "abc"]
@@ -202,7 +203,6 @@ async def test_a_copy_that_another_node_sent_on_gets_the_new_version(town: Town)
     await a.linked(b)
     memory = await shared(a, b, writer)
     await a.change(f"DELETE FROM diffs WHERE memory_id = {lit(memory.id)}")
-    a.mesh.diff_repair.exchanges[c.id, project].signed_ms = a.mesh.replica.mono_ms()
     await town.admit("p", a, c)
     await c.agent("florist", ROSES, project)
     await c.linked(a, b)

@@ -83,6 +83,7 @@ async def test_a_second_forget_writes_no_further_row(town: Town) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("signs_once")
 async def test_a_forwarded_copy_is_reached_through_the_node_that_forwarded_it(
     town: Town,
 ) -> None:
@@ -97,7 +98,6 @@ async def test_a_forwarded_copy_is_reached_through_the_node_that_forwarded_it(
 
     # a has nothing to give c: its announcement is gone, and it may not make another
     await a.change(f"DELETE FROM diffs WHERE memory_id = {lit(memory.id)}")
-    a.mesh.diff_repair.exchanges[c.id, project].signed_ms = a.mesh.replica.mono_ms()
     await town.admit("p", a, c)
     await c.agent("florist", ROSES, project)
     await c.linked(a, b)

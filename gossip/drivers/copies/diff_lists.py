@@ -1,0 +1,215 @@
+"""Answers the pulls of peers with the ids of the diffs that they want; see `diff_repair.py`.
+
+Peers with the feature `compare` get only the diffs that have not expired, and find older memories
+by comparison. Earlier releases send a `full` pull instead, for which this node has to guess what
+they lack.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TypeVar
+
+from gossip.cores import comparison
+from gossip.cores.affinity import quantise_stored, wants_each
+from gossip.cores.profile import Profile
+from gossip.drivers.links.channel import PeerChannel
+from gossip.replica import Replica
+from gossip.wire.hello import EMBEDS_COPIES, KNOWS_USERS, compares
+from gossip.wire.messages import Busy, Page, PageOfVersions, PageSince, Pull, PullSince
+from storage.identity import clock
+from storage.model import Hlc, MemoryId, NodeId, ProjectId
+from storage.postgres.cached_read import CachedRead
+from storage.rows.mesh import diffs, repair
+from storage.rows.mesh.diffs import DiffSummary
+from storage.rows.mesh.repair import NumberedDiff
+
+SCAN_PAGE = 1_000
+"""Diffs that are compared with the profile of a peer per batch."""
+SCANS_PER_PAGE = 8
+"""Batches after which a page ends even if it is not full."""
+PAGE_IDS = 512
+"""Maximum number of ids in one answer to a pull."""
+RETRY_MS = 1_000
+"""Time after which a peer may repeat a request that cannot be answered now."""
+FLIGHT_MS = 30_000
+"""Age from which a diff is listed even if its walk has not reached the peer."""
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
+MAX_HLC = 2**63 - 1  # highest hybrid logical clock timestamp
+
+Row = TypeVar("Row", DiffSummary, NumberedDiff)
+
+
+def fresh_since(replica: Replica) -> Hlc:
+    """The oldest version that a walk may still be bringing to a peer."""
+    return clock.from_millis(replica.now().wall_ms - FLIGHT_MS)
+
+
+class DiffLists:
+    """Lists this node's diffs for all links."""
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+        self._newest = CachedRead(replica.db, repair.last_diffs, "diffs", "members")
+        self._signed_ms: dict[tuple[NodeId, ProjectId], int] = {}  # monotonic
+        self._owed: set[tuple[NodeId, ProjectId]] = set()  # full pulls since then
+
+    async def serve(
+        self,
+        channel: PeerChannel,
+        request: Pull | PullSince,
+        sign_expired: Callable[[ProjectId, Profile], Awaitable[object]],
+    ) -> Page | PageSince | Busy:
+        """The next ids of diffs that match the peer's profile, at most 512.
+
+        Returns Busy in quarantine or while that version of the profile is unknown here, since an
+        empty page would mean that nothing is missing. `sign_expired` signs diffs for this node's
+        memories that have none; it runs at most once an hour for each peer and project.
+        """
+        replica = self._replica
+        peer = channel.peer_id
+        project = request.project
+        profile = replica.profiles.get(peer, project)
+        if (
+            project not in channel.shared_projects
+            or not replica.quarantines.may_send_to(project, peer)
+            or profile is None
+            or profile.version != request.profile_version
+        ):
+            return Busy(RETRY_MS)
+        if request.full and (isinstance(request, PullSince) or not request.after):
+            self._owed.add((peer, project))
+        await self._sign_if_owed((peer, project), partial(sign_expired, project, profile))
+        with_users = KNOWS_USERS in channel.hello.features
+        if isinstance(request, Pull):
+            return await self._list_all(peer, request, profile, with_users)
+        return await self._list_since(channel, request, profile, with_users)
+
+    async def _sign_if_owed(
+        self, pair: tuple[NodeId, ProjectId], sign: Callable[[], Awaitable[object]]
+    ) -> None:
+        now = self._replica.mono_ms()
+        if pair not in self._owed or now - self._signed_ms.get(pair, now - HOUR_MS) < HOUR_MS:
+            return
+        self._signed_ms[pair] = now
+        try:
+            await sign()
+        except BaseException:
+            del self._signed_ms[pair]
+            raise
+        self._owed.discard(pair)
+
+    async def _list_since(
+        self, channel: PeerChannel, request: PullSince, profile: Profile, with_users: bool
+    ) -> PageSince:
+        is_comparing = compares(channel.own, channel.hello)
+        project = request.project
+        upto = request.after_seq
+        top, issued = (await self._newest.get()).get(project, (0, upto))
+        listing = _Listing(profile)
+        if upto > issued:  # this database went back in time
+            return PageSince(project, upto, (), (), 0, True, False)
+        if upto < top:
+            await self._replica.db.changes.wait_for_writers(
+                "diffs"
+            )  # they may hold numbers below `top`
+        read = partial(
+            repair.diffs_since,
+            upto=top,
+            limit=SCAN_PAGE,
+            node_id=self._replica.node.node_id,
+            peer_id=channel.peer_id,
+            fresh_hlc=fresh_since(self._replica),
+            kept_since=MAX_HLC if is_comparing else self._kept_since(),
+            now=self._replica.node.wall(),
+            with_users=with_users,
+            model=profile.model if EMBEDS_COPIES in channel.hello.features else None,
+        )
+        for _ in range(SCANS_PER_PAGE):
+            if upto >= top or listing.is_full:
+                break
+            rows = await self._replica.db.read_committed(read, project, upto)
+            listed = [_in_model(row, profile.model) for row in rows if row.is_listed]
+            if (last := listing.fill(listed)) is not None:
+                upto = last.seq
+            else:
+                upto = rows[-1].seq if len(rows) == SCAN_PAGE else top
+        ids = tuple(listing.wanted)
+        revised = tuple(listing.revised)
+        fields = project, request.after_seq, ids, revised, upto, upto >= top, listing.withheld
+        if is_comparing and ids:
+            return PageOfVersions(*fields, comparison.pack(listing.wanted.values()))
+        return PageSince(*fields)
+
+    async def _list_all(
+        self, peer: NodeId, request: Pull, profile: Profile, with_users: bool
+    ) -> Page:
+        project = request.project
+        listing = _Listing(profile)
+        place = diffs.START
+        if len(request.after) == 40:
+            place = min(int.from_bytes(request.after[:8], "big"), MAX_HLC), request.after[8:]
+        while True:
+            if request.full:
+                old = peer, self._kept_since(), self._replica.node.wall(), with_users
+                rows = await self._replica.db.read(diffs.full_page, project, place, SCAN_PAGE, *old)
+            else:
+                rows = await self._replica.db.read(
+                    diffs.page, project, place, SCAN_PAGE, with_users
+                )
+            last = listing.fill(rows)
+            if last is not None or len(rows) < SCAN_PAGE:
+                cursor = clock.to_bytes(last.hlc) + last.diff_id if last else b""
+                return Page(
+                    project, tuple(listing.wanted), tuple(listing.revised), cursor, not last
+                )
+            place = rows[-1].hlc, rows[-1].diff_id
+
+    def _kept_since(self) -> Hlc:
+        """The oldest copies that an earlier release takes from anyone but their home."""
+        oldest_ms = self._replica.now().wall_ms - self._replica.tombstones_kept_d * DAY_MS + HOUR_MS
+        return clock.from_millis(max(0, oldest_ms))
+
+
+def _in_model(row: NumberedDiff, model: str) -> NumberedDiff:
+    """The row as the peer will see it once it has embedded the text, if it has to."""
+    if row.vector is None:
+        return row
+    q = quantise_stored(row.vector)
+    return row._replace(q8=q.raw, model=model)
+
+
+@dataclass(slots=True)
+class _Listing:
+    """The ids of one page."""
+
+    profile: Profile
+    wanted: dict[bytes, tuple[MemoryId, Hlc]] = field(default_factory=dict)  # by diff id
+    revised: list[tuple[bytes, MemoryId]] = field(default_factory=list)
+    withheld: bool = False
+
+    @property
+    def is_full(self) -> bool:
+        return len(self.wanted) + len(self.revised) >= PAGE_IDS
+
+    def fill(self, rows: Sequence[Row]) -> Row | None:
+        """Add rows; returns the one that filled the page, if any."""
+        for row, matches in self._matches(rows):
+            if matches and isinstance(row, NumberedDiff) and row.is_in_flight:
+                self.withheld = True
+            elif matches:
+                self.wanted[row.diff_id] = row.memory_id, row.hlc
+            elif row.kind == "revise":
+                self.revised.append((row.diff_id, row.memory_id))
+            if self.is_full:
+                return row
+        return None
+
+    def _matches(self, rows: Sequence[Row]) -> Iterator[tuple[Row, bool]]:
+        profile = self.profile
+        rows = [row for row in rows if row.model == profile.model]
+        matching = wants_each(profile.interests, [row.q8 for row in rows], profile.tau_ppm)
+        for row, matches in zip(rows, matching, strict=True):
+            yield row, matches or (not row.of_user and len(row.q8) == profile.keep_all_dim)

@@ -148,6 +148,8 @@ def recall(
             hit["content"].append(f"\n{safe(hit['claim'])}", "dim")
         elif hit["source_id"] is not None:
             hit["content"].append(f"\nfrom {safe(hit['source_id'])}", "dim")
+        if rivals := hit.get("conflicts_with"):
+            hit["content"].append(f"\nconflicts with {safe(', '.join(rivals))}", "yellow")
     for rule in answer.get("constraints", ()):
         click.echo(f"rule for {safe(rule['entity'])}: {safe(rule['content'])}")
     if not hits and answer["meta"]["weak"]:

@@ -28,7 +28,7 @@ SHOWN: Final = (
         "pinned",
     ),
     *("created_at", "expires_at", "metadata", "sequence", "position", "scope", "superseded_by"),
-    *("superseded_at", "source_type", "source_id", "version", "unconfirmed"),
+    *("superseded_at", "source_type", "source_id", "version", "unconfirmed", "conflicts_with"),
 )
 """Memory fields included in results; the other HTTP fields are of little use to a model. `sequence`
 names the conversation or file of a memory, and `scope` is a label of the agent's choice."""
@@ -100,6 +100,9 @@ def as_text(memory: Mapping[str, Any]) -> str:
         facts.append(f"replaced on {memory['superseded_at'][:10]}")
     if "unconfirmed" in memory:
         facts.append("unconfirmed copy")
+    if "conflicts_with" in memory:
+        rivals = ", ".join(memory["conflicts_with"])
+        facts.append(f"conflicts with {rivals} until one memory replaces them all")
     if "characters" in memory:
         facts.append(
             f"truncated from {memory['characters']} characters; use get_memory for the full text"

@@ -11,6 +11,8 @@ CATCHING_UP: Final = "copies: catching up"
 """Some hits are copies, and this node may not have received all deletions of its peers."""
 NOT_IN_STEP: Final = "copies: not in step"
 """Other members may hold shared memories that this node has yet to fetch."""
+CONFLICTS_UNCHECKED: Final = "conflicts: not checked"
+"""The database did not say in time whether the corrections among the hits have rivals."""
 MESH_PARTIAL: Final = "mesh: partial"
 
 _SENTENCES: Final = {

@@ -77,6 +77,8 @@ class RecallHit:
     """Whether the model cannot read the question's script, so the cosine says little."""
     rewordings: tuple[MemoryId, ...] = ()
     """The hits that were folded into it."""
+    conflicts_with: tuple[MemoryId, ...] = ()
+    """Other corrections of what it corrects; see `conflicts.py`."""
 
     @property
     def relevance(self) -> float:

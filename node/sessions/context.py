@@ -13,13 +13,13 @@ The opening is the part of a context that tells where the last session ended.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
 import msgspec
 
-from node.search.degraded import COLD_NOT_SEARCHED
+from node.search.degraded import COLD_NOT_SEARCHED, CONFLICTS_UNCHECKED
 from node.search.recall import RecallResult
 from node.sessions.candidates import Candidates
 from node.sessions.chooser import Chooser
@@ -135,17 +135,25 @@ async def fill(
     floor = context.settings.relevance_floor
     offers = Offers(candidates, recalls, wanted, hidden, floor, is_early=is_early)
 
+    degraded: list[str] = []
+
+    async def read_conflicts(memories: Iterable[Resident]) -> None:
+        if wanted.filters.as_of is None and not await entries.read_conflicts(memories):
+            degraded.append(CONFLICTS_UNCHECKED)
+
     async def load_opening() -> Opening:
         found = await context.db.read(
             read_opening, entries, wanted.filters, hidden, wanted.sections
         )
         await reader.read_texts(candidates, candidates.exchanges_of(found.ids))
+        await read_conflicts(found.newest)
         return found
 
     opening = await load_opening() if background.has_opening and wanted.with_opening else None
     for depth in SHORTLIST_DEPTHS:
         shortlist = Shortlist(offers, depth)
         await reader.read_texts(candidates, shortlist.is_listed)
+        await read_conflicts(candidates.memories.values())
         profile = profile_of(entries, background.claims, candidates, wanted.filters)
         chooser = Chooser(entries, offers, profile)
         packing = chooser.packing
@@ -174,7 +182,8 @@ async def fill(
         omitted += shortlist.count_unlisted_statements()
     # Excluded entries are removed only now, so that no weaker entry has taken their room.
     packing.remove(wanted.exclude)
-    degraded = [COLD_NOT_SEARCHED] if reader.lacks_older_history else []
+    if reader.lacks_older_history:
+        degraded.append(COLD_NOT_SEARCHED)
     return Filled(packing, omitted, profile, candidates, degraded)
 
 

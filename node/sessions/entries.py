@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
 import msgspec
 
+from node.search.conflicts import Rivals, rivals_of
 from node.search.context import SearchContext
 from node.sessions.packing import Entry, Section
 from storage.filters import CONVERSATION, repository_of
@@ -21,6 +22,8 @@ class Entries(msgspec.Struct, frozen=True):
     context: SearchContext
     agent: AgentProfile
     repository: str | None = None
+    rivals: Rivals = msgspec.field(default_factory=dict)
+    """The conflicts of the memories that have been read so far."""
 
     def resident(self, row: Memory) -> Resident:
         return Resident.of(row, self.context.node.node_id)
@@ -42,6 +45,12 @@ class Entries(msgspec.Struct, frozen=True):
             found |= dict.fromkeys(missing) | {row.id: self.resident(row) for row in rows}
         return list(filter(None, found.values()))
 
+    async def read_conflicts(self, memories: Iterable[Resident]) -> bool:
+        """Find the conflicts that the entries of these memories show; False if that fails."""
+        rivals = await rivals_of(self.context, self.agent, memories)
+        self.rivals.update(rivals or {})
+        return rivals is not None
+
     def of(
         self, section: Section, memory: Resident, path: str = "", score: float | None = None
     ) -> Entry:
@@ -61,6 +70,7 @@ class Entries(msgspec.Struct, frozen=True):
             (details.sequence or "", details.position or 0),
             score,
             memory,
+            conflicts_with=self.rivals.get(memory.id, ()) if details.is_successor else (),
         )
 
     def _origin(self, memory: Resident) -> str:

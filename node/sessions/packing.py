@@ -61,10 +61,12 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
     is_excerpt: bool = False
     """Whether `content` is less than the memory's text."""
     shows_label: bool = True
+    conflicts_with: Sequence[MemoryId] = ()
+    """Other corrections of what its memory corrects."""
 
     @cached_property
     def key(self) -> str:
-        """Identifies the entry in every context, until its memory changes."""
+        """Identifies the entry in every context, until its memory or its conflicts change."""
         if not self.is_excerpt:
             return self.whole_key
         # One byte of a checksum tells most passages of equal length apart, and reveals no text.
@@ -77,7 +79,7 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
 
     def _key(self, excerpt: str | None) -> str:
         version = f"{excerpt}:{self.memory.version if self.memory else self.at}".encode()
-        return blake2b(b"".join((*self.ids, version)), digest_size=6).hexdigest()
+        return blake2b(b"".join((*self.ids, *self.conflicts_with, version)), digest_size=6).hexdigest()
 
     @property
     def moment(self) -> tuple[datetime, tuple[str, int]]:
@@ -93,7 +95,8 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
     @cached_property
     def line(self) -> str:
         label = f"{' '.join(self.label.split())}: " if self.label and self.shows_label else ""
-        line = f"- {label}{self.content.strip()}"
+        mark = "[conflicts with another correction] " if self.conflicts_with else ""
+        line = f"- {mark}{label}{self.content.strip()}"
         if "<" in line:
             line = _TAG.sub("&lt;", line)
         return line if line.isprintable() else _LINE_BREAK.sub("\n  ", line)

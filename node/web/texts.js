@@ -278,6 +278,7 @@ export const T = {
     constraints: "Constraints",
     asked: (mesh) => `${mesh.answered} of ${mesh.asked} nodes answered.${mesh.unreachable ? ` ${mesh.unreachable} of ${mesh.members} could not be reached.` : ""}`,
     foreign: "from node",
+    conflict: "conflicts with another correction of the same memory",
     unconfirmed: "unconfirmed: its author may have deleted it while this node was out of touch",
     unverified: "signature not verified",
   },

@@ -157,6 +157,8 @@ class HitInfo(HitRecord):
     # a copy that its author may have deleted; set until this node has caught up with its peers
     unconfirmed: Omittable[bool] = UNSET
     explain: Omittable[dict[str, Signal]] = UNSET
+    # ids of current memories that replace the same one as this hit, but say something else
+    conflicts_with: Omittable[list[str]] = UNSET
 
 
 class HistoryEvent(Result):
@@ -306,6 +308,7 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         words=round(hit.words, 6),
         relevance=round(hit.relevance, 6),
         rewordings=[*map(id_text, hit.rewordings)] or UNSET,
+        conflicts_with=[*map(id_text, hit.conflicts_with)] or UNSET,
         claim=hit.claim or UNSET,
         unconfirmed=(hit.tier != "mesh" and services.search.is_unconfirmed(hit.memory)) or UNSET,
         around=[memory_info(services, row) for row in hit.around] or UNSET,

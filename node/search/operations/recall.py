@@ -38,6 +38,7 @@ from node.api.operation import Call, count_call, operation
 from node.api.route import Route
 from node.search import recall as local
 from node.search.hits import RecallHit
+from node.search.conflicts import with_conflicts
 from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
 from node.search.operations.results import Recalled, recalled
@@ -206,7 +207,11 @@ def _recalled(call: Call, given: RecallInput, found: RecallResult) -> Recalled:
 )
 async def recall(call: Call, given: RecallInput) -> RecallResult:
     """Search memories by text or vector."""
-    return await recall_within_reach(call, given, query_of(call, given))
+    query = query_of(call, given)
+    found = await recall_within_reach(call, given, query)
+    if query.agent.project_id is None or query.as_of is not None:
+        return found
+    return await with_conflicts(call.services.search, query.agent, found)
 
 
 async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery) -> RecallResult:

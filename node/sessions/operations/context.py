@@ -153,6 +153,7 @@ class ContextPart(Result):
     key: Omittable[str] = UNSET
     agent: Omittable[str] = UNSET
     node: Omittable[str] = UNSET
+    conflicts_with: Omittable[list[str]] = UNSET  # as for a hit
 
 
 class PromptContext(Result):
@@ -347,6 +348,7 @@ def _part(entries: Entries, entry: Entry) -> ContextPart:
         entry.key,
         (other and agents.display_name(other)) or UNSET,
         (other and agents.node_name(other)) or UNSET,
+        [*map(id_text, entry.conflicts_with)] or UNSET,
     )
 
 

@@ -67,6 +67,7 @@ function Hit({ hit, open }) {
       ${facts.map((fact) => html`<bdi>${fact}</bdi> · `)}<${When} at=${hit.created_at} />
       ${hit.home && hit.foreign && ` · ${T.recall.foreign} ${short(hit.home)}`}
       ${hit.unconfirmed && ` · ${T.recall.unconfirmed}`}
+      ${hit.conflicts_with && ` · ${T.recall.conflict}`}
       ${hit.verified === false && ` · ${T.recall.unverified}`}
       ${hit.tier !== "mesh" && html` <button class="link" onClick=${() => open(hit)}>${T.recall.details}</button>`}
     </p>

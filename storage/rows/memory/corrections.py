@@ -100,3 +100,11 @@ async def claims(
     """What the corrections of any of these memories name, with their project and user."""
     rows = await tx.fetch(SQL.claims, ids=list(ids), now=now)
     return {(one, row["project_id"], row["user_id"]) for row in rows for one in row["corrects"]}
+
+
+async def siblings(
+    tx: Tx, ids: Collection[MemoryId], named: Collection[MemoryId], now: datetime
+) -> list[Memory]:
+    """The current shared corrections of the `named` memories, and of what `ids` replace."""
+    rows = await tx.fetch(SQL.siblings, ids=list(ids), named=list(named), now=now)
+    return [*map(memories.from_row, rows)]

@@ -88,3 +88,14 @@ WHERE m.id = v.id;
 -- The corrections in force that name any of these memories.
 SELECT c.project_id, c.user_id, c.corrects FROM live_rows c
 WHERE c.corrects && :ids::bytea[] AND c.corrects IS NOT NULL AND memory_shared(c, c.project_id, :now);
+
+-- name: siblings
+-- The current shared corrections that replace one of `named`, or anything that one of `ids` replaces.
+SELECT c.* FROM (
+    SELECT id FROM memories WHERE corrects IS NOT NULL AND corrects && (
+        SELECT :named::bytea[] || ARRAY(SELECT unnest(m.corrects) FROM memories m WHERE m.id = ANY (:ids::bytea[])))
+    OFFSET 0
+) found CROSS JOIN LATERAL (
+    SELECT * FROM live_rows l
+    WHERE l.id = found.id AND l.superseded_by IS NULL AND memory_shared(l, l.project_id, :now) OFFSET 0
+) c;

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hmac
 import secrets
 import uuid
 from collections.abc import Callable, Iterator
@@ -17,10 +16,9 @@ from storage.health import Health
 from storage.identity.clock import HybridClock
 from storage.identity.keyring import KeyStore, NodeIdentity
 from storage.model import Handle, NodeId, Scope
+from storage.rows.deletion.mark_keys import MarkKeys
 from storage.rows.deletion.removal_marks import Removal
 from storage.rows.deletion.scopes import Scopes
-
-MARK_LABEL = b"mnemesh/removal-marks/v1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,17 +40,17 @@ class LocalNode:
     health: Health = field(default_factory=Health)
     node_id: NodeId = field(init=False)
     """16 bytes, a hash of the node's public key."""
-    mark_key: bytes = field(init=False, repr=False)
-    """The key of the hashes that removals leave."""
+    mark_keys: MarkKeys = field(init=False, repr=False)
+    """The keys of the hashes that removals leave."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "node_id", self.identity.node_id)
         secret = self.identity.private_key.private_bytes_raw()
-        object.__setattr__(self, "mark_key", hmac.digest(secret, MARK_LABEL, "sha256"))
+        object.__setattr__(self, "mark_keys", MarkKeys(secret))
 
     def removal(self, erasure_id: str = "") -> Removal:
         """A removal that takes place now."""
-        return Removal(self.mark_key, self.clock.now(), self.wall(), erasure_id)
+        return Removal(self.mark_keys, self.clock.now(), self.wall(), erasure_id)
 
     def handle(self, scope: Scope) -> Handle:
         """The pseudonym of a scope in this mesh."""

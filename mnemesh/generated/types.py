@@ -545,6 +545,7 @@ class ContextPart(Record, frozen=True, kw_only=True):
     key: str | None = None
     agent: str | None = None
     node: str | None = None
+    conflicts_with: list[str] | None = None
 
 
 class ContradictionInfo(Record, frozen=True, kw_only=True):
@@ -1346,6 +1347,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     verified: bool | None = None
     unconfirmed: bool | None = None
     explain: dict[str, Signal] | None = None
+    conflicts_with: list[str] | None = None
     user_id: str | None = None
     node: str | None = None
 

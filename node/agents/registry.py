@@ -98,6 +98,7 @@ class AgentRegistry:
 
     async def load(self) -> None:
         """Read all agents; creates `default` at the first start."""
+        await self._node.mark_keys.load(self._db)
         for agent in await self._db.read(registry.agents):
             self._agents.put(agent)
         for move in (await self._db.read(scopes.moves)).values():

@@ -13,13 +13,16 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from mnemesh.versions import is_older
 from node.cli.calls import Answer, argument, calls
 from node.cli.command_group import EXISTING_FILE, CommandGroup, Failure, json_option
-from node.cli.node_api import Api, Node, with_node
+from node.cli.members import member_id
+from node.cli.node_api import Api, Node, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_option
 from node.cli.privacy.holdings import report_lines
 from node.cli.terminal import print_json, print_lines, print_pairs, safe, table
 from node.text_files import open_text, parse_json
+from node.version import MOVES_SESSIONS
 
 MAX_FIRST: Final = 1 << 16
 """Maximum bytes of a key file, or of the first line of an `agent move` file."""
@@ -148,13 +151,13 @@ def agent_report(answer: Answer) -> None:
     "to",
     required=True,
     metavar="NODE",
-    help="Hex id of the new home node (see `mnemesh members`); it must be in the agent's project.",
+    help="Name or id of the new home (see `mnemesh members`); it must be in the agent's project.",
 )
 @output_option("Write the agent to FILE, readable only by you.")
 @force_option
 @with_node
 def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> None:
-    """Move an agent and its memories to another node.
+    """Move an agent with its memories and sessions to another node.
 
     From then on, this node rejects the agent's writes with `not_home`. FILE contains the agent's
     private key and memories: copy it securely to the other node, adopt it there, then delete it.
@@ -165,18 +168,32 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
 
     \b
     Example:
-      host1  mnemesh agent move ann --to 4be1... -o ann.move
+      host1  mnemesh agent move ann --to host2 -o ann.move
       host2  mnemesh agent adopt ann.move
     """
-    count = -2  # excludes the header (the agent) and the trailer (this count)
+    home = member_id(node, to)
+    count = 0
     with (
         new_file(output, force=force) as file,
-        node.stream(Api.move_agent, name, to=to) as lines,
+        node.stream(Api.move_agent, name, to=home) as lines,
     ):
         for line in lines:
             file.write(f"{line}\n".encode())
-            count += 1
+            count += "memory" in parse_json(line)
+    _warn_if_outdated(node, home)
     click.echo(f"{count:,} memories in {output}; now run `mnemesh agent adopt` on {to}", err=True)
+
+
+def _warn_if_outdated(node: Node, home: str) -> None:
+    response = node.send(Api.members)
+    for member in read_json(response)["members"] if response.is_success else ():
+        version = member.get("version")
+        if member["node_id"] == home and version and is_older(version, MOVES_SESSIONS):
+            warning = (
+                f"warning: the new home runs version {version}, so sessions and the record of "
+                "removed texts stay behind; to move them too, upgrade it and repeat this command"
+            )
+            click.echo(safe(warning), err=True)
 
 
 @agent.command("adopt")

@@ -1,4 +1,4 @@
-"""Moves an agent to another node, with its key, its settings (profile) and its memories.
+"""Moves an agent to another node, with its key, its settings, its memories and its sessions.
 
 The old home refuses writes from the start of the move and keeps all data until it sees a newer card
 from the new home. Each step can be retried after a crash. What is erased meanwhile is still in the
@@ -45,7 +45,15 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, scopes, tombstones, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.knowledge import derived_memories, graphs
-from storage.rows.memory import history, memories, memory_lists, new_memories, revisions, sessions
+from storage.rows.memory import (
+    history,
+    memories,
+    memory_lists,
+    moved_state,
+    new_memories,
+    revisions,
+    sessions,
+)
 from storage.rows.memory.memories import StoredMemory
 from storage.rows.memory.new_memories import SourceState
 from storage.rows.mesh import deliveries, registry, withdrawals
@@ -279,6 +287,7 @@ async def adopt_agent(
         cards = await context.db.read(registry.cards_of, agent_id)
         _check_clock(context, max([after, *(card.hlc for card in cards)]))
         agent = await context.registry.adopt(replace(profile, id=agent_id), key)
+    await context.db.transact(moved_state.sessions_from_turns, agent_id)
     node_id = context.node.node_id
     while await context.db.transact(memories.take_over, agent_id, node_id, PAGE):
         continue
@@ -328,6 +337,7 @@ async def _follow_card(context: WriteContext, agent_id: AgentId) -> None:
     while gone := await context.db.transact(_delete_unshared, context, agent_id):
         await context.residency.forget(gone)
     await context.db.transact(sessions.delete_of_agent, agent_id)
+    await context.db.transact(moved_state.drop_texts, agent_id)
     await context.db.transact(registry.remove_agent, agent_id)
     context.agents.arrived(agent_id)  # at its new home: drops the cached profile
     keys.remove_agent(agent_id)

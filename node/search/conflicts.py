@@ -88,7 +88,9 @@ async def rivals_of(
         if visible(resident, viewer, to_ms(now)):
             known[row.id] = Correction(resident, frozenset(row.corrects))
     rivals = {
-        memory_id: tuple(key for key in sorted(known) if known[memory_id].conflicts_with(known[key]))
+        memory_id: tuple(
+            key for key in sorted(known) if known[memory_id].conflicts_with(known[key])
+        )
         for memory_id in shown.keys() & known.keys()
     }
     return {memory_id: others for memory_id, others in rivals.items() if others}

@@ -79,7 +79,9 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
 
     def _key(self, excerpt: str | None) -> str:
         version = f"{excerpt}:{self.memory.version if self.memory else self.at}".encode()
-        return blake2b(b"".join((*self.ids, *self.conflicts_with, version)), digest_size=6).hexdigest()
+        return blake2b(
+            b"".join((*self.ids, *self.conflicts_with, version)), digest_size=6
+        ).hexdigest()
 
     @property
     def moment(self) -> tuple[datetime, tuple[str, int]]:

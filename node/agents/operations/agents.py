@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any, ClassVar, Final, Literal
 
@@ -11,6 +11,8 @@ import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import Field
 
+from gossip.views import member_version
+from mnemesh.versions import is_older
 from node.access.authority import AUTHENTICATED
 from node.access.tokens import Permission
 from node.agents.directory import MAX_NAME
@@ -31,13 +33,14 @@ from node.api.route import MAX_IMPORT, NDJSON, Reply, Route
 from node.memory import agent_moves as moving
 from node.memory import agent_removal as removal
 from node.memory.agent_moves import (
-    MovedMemory,
     MovingAgent,
     hand_over,
     has_moved_on,
     leaving_memories,
     take_memories,
 )
+from node.memory.moved_state import leaving_state, take_state
+from node.version import MOVES_SESSIONS
 from storage.errors import Conflict
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.model import AgentProfile, ReadPolicy, id_text, version_text
@@ -239,13 +242,17 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
         raise Conflict("the node's own agent cannot move")
     context = call.services.writing
     leaving = await hand_over(context, agent, bytes.fromhex(given.to))
-    return Reply(stream=move_lines(leaving, leaving_memories(context, agent.id)), media_type=NDJSON)
+    parts: list[AsyncIterator[Sequence[msgspec.Struct]]] = [leaving_memories(context, agent.id)]
+    version = member_version(call.services.mesh, leaving.home)
+    if version is None or not is_older(version, MOVES_SESSIONS):  # else it would refuse the file
+        parts.append(leaving_state(context, agent))
+    return Reply(stream=move_lines(leaving, *parts), media_type=NDJSON)
 
 
 async def move_lines(
-    agent: MovingAgent, pages: AsyncIterator[list[MovedMemory]]
+    agent: MovingAgent, *parts: AsyncIterator[Sequence[msgspec.Struct]]
 ) -> AsyncGenerator[bytes, None]:
-    """A moving agent as JSON Lines: the input of `adopt_agent`, its memories, and their count."""
+    """A moving agent as JSON Lines: the input of `adopt_agent`, its rows, and their count."""
     profile = agent.profile
     first = {
         "key": agent.key.private_bytes_raw().hex(),
@@ -259,9 +266,10 @@ async def move_lines(
     }
     yield encode({name: value for name, value in first.items() if value is not None}) + b"\n"
     count = 0
-    async for page in pages:
-        yield b"".join(msgspec.json.encode(each) + b"\n" for each in page)
-        count += len(page)
+    for pages in parts:
+        async for page in pages:
+            yield b"".join(msgspec.json.encode(each) + b"\n" for each in page)
+            count += len(page)
     yield encode({"memories": count}) + b"\n"
 
 
@@ -281,7 +289,11 @@ async def adopt_agent(call: Call, given: AdoptInput) -> AgentAdopted:
         if await has_moved_on(services.index, newest):
             raise Conflict("the agent has since moved again")
     if given.memories is not None:
-        return AgentAdopted(None, *await take_memories(services.index, agent_id, given.memories))
+        memories = [line for line in given.memories if "kind" not in line]
+        state = [line for line in given.memories if "kind" in line]
+        stored, refused = await take_memories(services.index, agent_id, memories)
+        refused += await take_state(services.index, agent_id, given.name, state)
+        return AgentAdopted(None, stored, refused)
     if given.project is not None:
         project_id = call.project(given.project)
     elif newest is not None:

@@ -9,7 +9,6 @@ which the import reports; a missed one would share a secret.
 from __future__ import annotations
 
 import asyncio
-import hmac
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -31,7 +30,6 @@ from storage.postgres.pool import Tx
 from storage.rows.memory import imported, new_memories
 from storage.rows.memory.imported import Hidden, Imported
 
-KEY_LABEL: Final = b"mnemesh/import/forgotten/v1"
 _STRICTNESS: Final = (Visibility.GLOBAL, Visibility.PRIVATE, Visibility.ARCHIVED, None)
 """None stands for a text that is not stored at all."""
 
@@ -187,6 +185,5 @@ async def marks_to_keep(
 
 
 def _key(context: IndexContext, agent_id: AgentId) -> bytes:
-    """Derived from the node's key, which is not in the database."""
-    secret = context.node.identity.private_key.private_bytes_raw()
-    return hmac.digest(secret, KEY_LABEL + agent_id, "sha256")
+    agent = context.agents.get(agent_id)
+    return context.node.mark_keys.of_agent(agent.name if agent else "", agent_id).of_imports

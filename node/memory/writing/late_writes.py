@@ -26,7 +26,7 @@ def marks_of(context: WriteContext, agent_id: AgentId, user_id: str | None) -> O
     """What makes the marks of an agent and its user."""
     agent = context.agents.get(agent_id)
     name = id_text(agent_id) if agent is None else agent.name
-    return OwnerMarks(context.node.mark_key, name, user_id)
+    return OwnerMarks.of(context.node.mark_keys, name, user_id)
 
 
 def owner_marks(context: WriteContext, draft: Draft) -> list[bytes]:

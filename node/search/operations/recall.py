@@ -37,8 +37,8 @@ from node.api.inputs import (
 from node.api.operation import Call, count_call, operation
 from node.api.route import Route
 from node.search import recall as local
-from node.search.hits import RecallHit
 from node.search.conflicts import with_conflicts
+from node.search.hits import RecallHit
 from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
 from node.search.operations.results import Recalled, recalled

@@ -1981,7 +1981,8 @@ CREATE TABLE public.removal_marks (
     mark bytea NOT NULL,
     erasure_id text NOT NULL,
     stamp bigint NOT NULL,
-    expires_at timestamp with time zone NOT NULL
+    expires_at timestamp with time zone NOT NULL,
+    agent_mark bytea
 );
 
 CREATE VIEW public.retention_exemptions AS

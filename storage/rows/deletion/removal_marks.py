@@ -4,7 +4,7 @@ A chat sends its whole history again, and a proxy may deliver a write late. A fo
 the text, which recognise exactly that text. An erasure and a deleted session must leave nothing
 that is derived from a text, so they mark only the session's key, idempotency keys and the owner.
 
-The key of the hashes is derived from the node's key, which is not in the database.
+The key of the hashes is not in the database; see `mark_keys.py`.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import msgspec
 from storage.model import Hlc, MemoryId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
+from storage.rows.deletion.mark_keys import MarkKeys
 
 SQL = load("removal_marks")
 WRITE_PERIOD: Final = timedelta(days=1)
@@ -26,6 +27,13 @@ WRITE_PERIOD: Final = timedelta(days=1)
 SESSION_PERIOD: Final = timedelta(days=365)
 """How long a chat can be continued without bringing back its removed turns."""
 MARK_BYTES: Final = 12
+
+
+class Kept(NamedTuple):
+    """How long a mark is kept, and with which agent it moves."""
+
+    until: datetime
+    agent_mark: bytes
 
 
 class OwnerMarks(msgspec.Struct, frozen=True):
@@ -37,6 +45,19 @@ class OwnerMarks(msgspec.Struct, frozen=True):
     node_key: bytes
     agent_name: str
     user_id: str | None
+
+    @classmethod
+    def of(cls, keys: MarkKeys, agent_name: str, user_id: str | None) -> OwnerMarks:
+        """For an agent of this node."""
+        return cls(*keys.of_writes(agent_name), user_id)
+
+    def agent(self) -> bytes:
+        """Stands for the agent, whatever the user."""
+        return msgspec.structs.replace(self, user_id=None)._hash("agent")
+
+    def until(self, expiry: datetime) -> Kept:
+        """What is stored with a mark of this owner."""
+        return Kept(expiry, self.agent())
 
     def owner(self) -> bytes:
         """Stands for any write of this owner."""
@@ -64,15 +85,15 @@ class OwnerMarks(msgspec.Struct, frozen=True):
 
 
 class Removal(NamedTuple):
-    """When something is removed, and the key for its marks."""
+    """When something is removed, and the keys for its marks."""
 
-    node_key: bytes
+    keys: MarkKeys
     stamp: Hlc
     now: datetime
     erasure_id: str = ""
 
     def marks_of(self, row: Record) -> OwnerMarks:
-        return OwnerMarks(self.node_key, row["agent"], row["user_id"])
+        return OwnerMarks.of(self.keys, row["agent"], row["user_id"])
 
 
 class SessionRemovals(NamedTuple):
@@ -95,8 +116,8 @@ class ForgottenTurn(NamedTuple):
 async def mark_forgotten(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> None:
     """Leave the marks of memories that this transaction is about to purge."""
     texts: list[dict[str, Any]] = []
-    kept: dict[bytes, datetime] = {}
-    logged: dict[bytes, datetime] = {}
+    kept: dict[bytes, Kept] = {}
+    logged: dict[bytes, Kept] = {}
     for row in await tx.fetch(SQL.memories, ids=list(ids)):
         is_long_deleted = row["deleted_at"] and row["deleted_at"] < removal.now - WRITE_PERIOD
         if is_long_deleted and not row["is_turn"]:
@@ -111,7 +132,7 @@ async def mark_forgotten(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> N
             mark = removal.marks_of(row).idempotency_key(row["idempotency_key"])
             kept[mark] = without_text[mark]
     await tx.executemany(SQL.add_texts, texts)
-    await _add(tx, removal, kept)
+    await add(tx, removal, kept)
     # The log of deletions outlasts erasures, so it gets no mark of a text. A database that loses
     # this transaction treats the memories as erased instead.
     if logged:
@@ -122,32 +143,35 @@ async def mark_erased(
     tx: Tx, removal: Removal, ids: Sequence[MemoryId], *, with_owner: bool
 ) -> None:
     """Leave the marks of memories that an erasure is about to delete."""
-    expiries: dict[bytes, datetime] = {}
+    expiries: dict[bytes, Kept] = {}
     for row in await tx.fetch(SQL.keys_of_memories, ids=list(ids)):
         expiries |= _marks_without_text(removal, row, with_owner=with_owner)
-    await _add(tx, removal, expiries)
+    await add(tx, removal, expiries)
 
 
 async def mark_sessions(tx: Tx, removal: Removal, ids: Sequence[bytes]) -> None:
     """For sessions that are about to be deleted, replace the marks of their texts by one each."""
     rows = await tx.fetch(SQL.sessions, ids=list(ids))
-    marks = [removal.marks_of(row).session(row["key"]) for row in rows]
-    await tx.execute(SQL.drop_texts_of_sessions, marks=marks)
-    await _add(tx, removal, dict.fromkeys(marks, removal.now + SESSION_PERIOD))
+    expiries = {}
+    for row in rows:
+        marks = removal.marks_of(row)
+        expiries[marks.session(row["key"])] = marks.until(removal.now + SESSION_PERIOD)
+    await tx.execute(SQL.drop_texts_of_sessions, marks=list(expiries))
+    await add(tx, removal, expiries)
 
 
-def _marks_without_text(
-    removal: Removal, row: Record, *, with_owner: bool
-) -> dict[bytes, datetime]:
+def _marks_without_text(removal: Removal, row: Record, *, with_owner: bool) -> dict[bytes, Kept]:
     """The marks of a memory's owner, idempotency key and session, each with its expiry."""
     marks = removal.marks_of(row)
     expiries = {}
     if with_owner:
-        expiries[marks.owner()] = removal.now + WRITE_PERIOD
+        expiries[marks.owner()] = marks.until(removal.now + WRITE_PERIOD)
     if row["idempotency_key"]:
-        expiries[marks.idempotency_key(row["idempotency_key"])] = removal.now + WRITE_PERIOD
+        expiries[marks.idempotency_key(row["idempotency_key"])] = marks.until(
+            removal.now + WRITE_PERIOD
+        )
     if row["is_turn"] and row["sequence"]:
-        expiries[marks.session(row["sequence"])] = removal.now + SESSION_PERIOD
+        expiries[marks.session(row["sequence"])] = marks.until(removal.now + SESSION_PERIOD)
     return expiries
 
 
@@ -175,23 +199,26 @@ def _marks_of_texts(removal: Removal, row: Record) -> list[dict[str, Any]]:
     ]
 
 
-def _entry(removal: Removal, expiries: Mapping[bytes, datetime]) -> dict[str, Any]:
+def _entry(removal: Removal, expiries: Mapping[bytes, Kept]) -> dict[str, Any]:
     return {
         "erasure_id": removal.erasure_id,
         "stamp": removal.stamp,
         "marks": list(expiries),
-        "expiries": list(expiries.values()),
+        "expiries": [each.until for each in expiries.values()],
+        "agent_marks": [each.agent_mark for each in expiries.values()],
     }
 
 
-async def _add(tx: Tx, removal: Removal, expiries: Mapping[bytes, datetime]) -> None:
+async def add(tx: Tx, removal: Removal, expiries: Mapping[bytes, Kept]) -> None:
+    """Store marks, or renew them."""
     if expiries:
         await store(tx, _entry(removal, expiries))
 
 
 async def store(tx: Tx, entry: Mapping[str, Any]) -> None:
     """Store marks, given as in the log of deletions. Idempotent."""
-    await tx.execute(SQL.add, **entry)
+    columns = {"agent_marks": [], **entry}  # an entry from before 0.7 has none
+    await tx.execute(SQL.add, **columns)
     tx.log_deletion("marks", entry)
 
 

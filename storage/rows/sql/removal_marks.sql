@@ -35,11 +35,13 @@ VALUES (:agent_id, :project_id, :user_id, :write_mark, :key_mark, :session_mark,
 
 -- name: add
 -- Store marks, or renew them. The order keeps two removals from deadlocking.
-INSERT INTO removal_marks AS r (mark, erasure_id, stamp, expires_at)
-SELECT mark, :erasure_id, :stamp, expires_at
-FROM unnest(:marks::bytea[], :expiries::timestamptz[]) AS given (mark, expires_at) ORDER BY mark
+INSERT INTO removal_marks AS r (mark, erasure_id, stamp, expires_at, agent_mark)
+SELECT mark, :erasure_id, :stamp, expires_at, agent_mark
+FROM unnest(:marks::bytea[], :expiries::timestamptz[], :agent_marks::bytea[]) AS given (mark, expires_at, agent_mark)
+ORDER BY mark
 ON CONFLICT (mark, erasure_id) DO UPDATE
-SET stamp = greatest(r.stamp, excluded.stamp), expires_at = greatest(r.expires_at, excluded.expires_at);
+SET stamp = greatest(r.stamp, excluded.stamp), expires_at = greatest(r.expires_at, excluded.expires_at),
+    agent_mark = coalesce(excluded.agent_mark, r.agent_mark);
 
 -- name: drop_texts_of_sessions
 -- Delete the marks of the texts of these sessions.

@@ -1,0 +1,126 @@
+"""The rows that move with an agent besides its memories: sessions, and the marks of removals."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from datetime import datetime
+from typing import Annotated, Final, TypeVar
+
+import msgspec
+from msgspec import Meta, structs
+
+from storage.model import AgentId
+from storage.postgres.pool import Database, Record, Tx
+from storage.postgres.queries import load
+from storage.rows.deletion.removal_marks import MARK_BYTES
+
+SQL = load("moved_state")
+PAGE: Final = 500
+
+Id = Annotated[bytes, Meta(min_length=16, max_length=16)]
+Mark = Annotated[bytes, Meta(min_length=MARK_BYTES, max_length=MARK_BYTES)]
+Position = Annotated[int, Meta(ge=0, lt=2**31)]
+Stamp = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+Time = Annotated[datetime, Meta(tz=True)]
+
+
+class MovedRow(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="kind"):
+    """A line of a move file."""
+
+
+class OwnedRow(MovedRow, frozen=True):
+    """One that the erasure of its project or user deletes."""
+
+    project_id: Id | None
+    user_id: str | None
+
+
+class MovedSession(OwnedRow, frozen=True, tag="session"):
+    """A row of `sessions`, without what refers to the knowledge graph."""
+
+    key: str
+    harness: str | None
+    started_at: Time
+    active_at: Time
+    ended_at: Time | None
+    next_position: Position
+    summarised_to: Position
+    extract: Sequence[Position]
+    gets_only_new: bool
+
+
+class ForgottenText(OwnedRow, frozen=True, tag="forgotten_text"):
+    """A row of `forgotten_texts`."""
+
+    write_mark: Mark
+    key_mark: Mark | None
+    session_mark: Mark | None
+    turn_mark: Mark | None
+    position: Position | None
+    said_at: Time | None
+    stamp: Stamp
+    expires_at: Time
+
+
+class ForgottenImport(OwnedRow, frozen=True, tag="forgotten_import"):
+    """What keeps the text of a forgotten memory out of imports."""
+
+    memory_id: Id
+    marks: Sequence[bytes]
+    created_at: Time
+
+
+class RemovalMark(MovedRow, frozen=True, tag="removal_mark"):
+    """A row of `removal_marks`."""
+
+    mark: Mark
+    stamp: Stamp
+    expires_at: Time
+
+
+Row = TypeVar("Row", bound=MovedRow)
+
+_PAGES: Final = {
+    MovedSession: SQL.sessions,
+    ForgottenText: SQL.texts,
+    ForgottenImport: SQL.imports,
+    RemovalMark: SQL.marks,
+}
+_INSERTS: Final = {
+    MovedSession: SQL.put_session,
+    ForgottenText: SQL.put_text,
+    ForgottenImport: SQL.put_import,
+}
+
+
+async def pages(db: Database, kind: type[Row], **whose: object) -> AsyncIterator[list[Row]]:
+    """All rows of one kind; `whose` are the parameters by which its query selects an agent."""
+
+    async def read(tx: Tx, after: object) -> Sequence[Record]:
+        return await tx.fetch(_PAGES[kind], after=after, limit=PAGE, **whose)
+
+    after = None
+    while rows := await db.read(read, after):
+        yield [kind(*values) for _, *values in rows]
+        after = rows[-1]["place"]
+
+
+async def put(tx: Tx, agent_id: AgentId, row: OwnedRow) -> None:
+    """Store a row of an agent that moves here. Idempotent."""
+    await tx.execute(_INSERTS[type(row)], agent_id=agent_id, **structs.asdict(row))
+
+
+async def has_turns(tx: Tx, agent_id: AgentId, session: MovedSession) -> bool:
+    """Whether a turn of the session is stored here."""
+    whose = {"agent_id": agent_id, "user_id": session.user_id}
+    return bool(await tx.fetchval(SQL.has_turns, key=session.key, **whose))
+
+
+async def sessions_from_turns(tx: Tx, agent_id: AgentId) -> None:
+    """Make the sessions of an agent that came without them: from a key, or an earlier release."""
+    await tx.execute(SQL.sessions_from_turns, agent_id=agent_id)
+
+
+async def drop_texts(tx: Tx, agent_id: AgentId) -> None:
+    """Delete the marks of the forgotten texts of an agent that has left."""
+    await tx.execute(SQL.drop_texts, agent_id=agent_id)

@@ -26,7 +26,7 @@ class Agreement:
         self._repair = repair
         self._positions = positions
         self._in_step: set[ProjectId] = set()
-        self._updated = Notifier()
+        self.updated = Notifier()
         self._quarantined: set[ProjectId] = set()
 
     def is_in_step(self, project: ProjectId | None) -> bool:
@@ -40,7 +40,7 @@ class Agreement:
     async def wait(self) -> None:
         """Return when the node is in step in every project."""
         while not self.is_all_in_step():
-            await self._updated.event.wait()
+            await self.updated.event.wait()
 
     def with_member(self, peer: NodeId) -> bool | None:
         """Whether this node has what it wants of a member's memories; None if that is unknown."""
@@ -73,7 +73,7 @@ class Agreement:
         self._quarantined = quarantined
         projects = self._replica.access.current.projects.keys() - quarantined
         self._in_step = set(filter(self._has_caught_up, projects))
-        self._updated.notify()
+        self.updated.notify()
 
     def _has_caught_up(self, project: ProjectId) -> bool:
         if self._positions.is_doubted(project):

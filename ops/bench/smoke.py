@@ -37,6 +37,7 @@ SMALLEST: Final = {
         "--part burst --size 20",
         "--part tombstones --size 3",
         "--part missed --size 20",
+        "--part agreement --size 200",
         "--part liveness --size 12",
         "--part idle --size 2",
     ],

@@ -222,7 +222,7 @@ class CopyExchange:
         must_keep = isinstance(copy, Keep) and record.origin == self._peer and not inbound.of_user
         if not (asked or must_keep or record.kind == repair.REVISE):
             self._replica.hooks.count("refused_total", "unasked")
-        elif repair.is_too_old(self._replica, self._channel, inbound):
+        elif repair.is_too_old(self._replica, self._channel, inbound, asked=asked):
             self._refuse_repaired(diff_id, Refusal.EXPIRED_CLOCK)
         elif record.content is None and (
             must_keep

@@ -425,8 +425,9 @@ async def apply_withdrawal(
 ) -> list[MemoryId]:
     """Delete older versions of a withdrawn memory and refuse them from now on; returns the ids.
 
-    Stored even if this node never had the memory. Idempotent. Raises ScopeErased and Tombstoned,
-    and WrongOwner if the memory belongs to another agent or project.
+    The memory's home archives it instead. The withdrawal is stored even if this node never had the
+    memory. Idempotent. Raises ScopeErased and Tombstoned, and WrongOwner if the memory belongs to
+    another agent or project.
     """
     version = clock.from_bytes(record.hlc)
     await derived_memories.lock_graphs(tx, [record.memory])

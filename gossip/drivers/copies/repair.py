@@ -177,12 +177,12 @@ async def store_copies(
     ]
 
 
-def is_too_old(replica: Replica, channel: PeerChannel, inbound: Inbound) -> bool:
+def is_too_old(replica: Replica, channel: PeerChannel, inbound: Inbound, *, asked: bool) -> bool:
     """Whether a copy may have a tombstone that was discarded, and its sender may have gone back.
 
-    That can be ruled out only for a peer that sends its position. Of the others, homes are trusted.
+    Such a copy is taken from its home, and if this node `asked` a peer that sends its position.
     """
-    if compares(channel.own, channel.hello) or channel.peer_id == inbound.record.origin:
+    if channel.peer_id == inbound.record.origin or (asked and compares(channel.own, channel.hello)):
         return False
     age_ms = clock.wall_ms(replica.node.wall) - clock.millis(inbound.hlc)
     return age_ms > replica.tombstones_kept_d * DAY_MS

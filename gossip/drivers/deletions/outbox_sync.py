@@ -271,7 +271,10 @@ class Deletions:
             self.relay.drop_memories(
                 [(body.memory, agent) for body, _, w in valid if w not in void]
             )
-            if gone:
+            if gone and replica.node.keys.has_agent(valid[0][0].agent):
+                archived = await replica.db.read(memories.with_vectors, gone, replica.model)
+                await replica.hooks.stored(archived)
+            elif gone:
                 await replica.hooks.forgotten(gone)
             self.outbox_due.notify()
         for body, _, wire in received:

@@ -19,8 +19,10 @@ from typing import Any, Final
 import msgspec
 import trio
 
+from gossip import service
 from gossip.drivers.links import transport
 from gossip.drivers.links.handshake import Connection
+from gossip.gossip_context import GossipContext
 from node.cli.main import main
 from ops.bench.gossip.frame_sizes import SEGMENT
 from storage.postgres.pool import Database
@@ -40,17 +42,34 @@ class Costs(msgspec.Struct):
     queries: dict[str, int]  # transactions, by the function of gossip that began them
 
 
-def costs_of(workspace: Path) -> Costs:
-    """Ask the node of a workspace."""
+def costs_of(workspace: Path, *, compare: bool = False) -> Costs:
+    """Ask the node of a workspace; with `compare`, after it has compared with its members."""
     with socket.socket(socket.AF_UNIX) as client:
         client.connect(str(workspace / SOCKET))
+        client.sendall(bytes([compare]))
         return msgspec.json.decode(client.makefile("rb").read(), type=Costs)
+
+
+async def _compare(mesh: GossipContext) -> None:
+    """Make all comparisons due, and wait for their end."""
+    exchanges = mesh.diff_repair.exchanges.values()
+    for exchange in exchanges:
+        exchange.doubt()
+    mesh.repair_due.notify()
+    while not all(each.comparisons.is_checked for each in exchanges):
+        await mesh.agreement.updated.event.wait()
 
 
 def _install(workspace: Path) -> None:
     sockets: list[trio.socket.SocketType] = []
     queries: Counter[str] = Counter()
     over_tcp = transport._over_tcp
+    running: list[tuple[GossipContext, trio.lowlevel.TrioToken]] = []
+    run_gossip = service.run
+
+    async def run_noted(mesh: GossipContext, **options: Any) -> None:
+        running.append((mesh, trio.lowlevel.current_trio_token()))
+        await run_gossip(mesh, **options)
 
     def noted(tcp: trio.SocketStream) -> Connection:
         sockets.append(tcp.socket)
@@ -77,11 +96,15 @@ def _install(workspace: Path) -> None:
     def serve() -> None:
         while True:
             with listener.accept()[0] as client:
+                if any(client.recv(1)):
+                    mesh, token = running[-1]
+                    trio.from_thread.run(_compare, mesh, trio_token=token)
                 clocks = time.monotonic(), time.process_time()
                 costs = Costs(*clocks, sum(map(sent, sockets)), len(sockets), dict(queries))
                 client.sendall(msgspec.json.encode(costs))
 
     transport._over_tcp = noted
+    service.run = run_noted
     for name in ("read", "read_committed", "transact", "autocommit"):
         setattr(Database, name, counted(getattr(Database, name)))
     (workspace / SOCKET).unlink(missing_ok=True)

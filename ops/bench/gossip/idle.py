@@ -69,7 +69,7 @@ def measure(result: Result, options: Options) -> None:
         nodes = [_node(root, number) for number in range(size)]
         for node in nodes:
             stack.callback(node.stop)
-        agent = _build(nodes)
+        agent = build_mesh(nodes)
         time.sleep(RENEWAL.total_seconds() + CHECK_S)  # new profiles are checked for this long
         empty = _watch(nodes)
         _fill(nodes, agent, diffs, options.seed)
@@ -96,7 +96,7 @@ def _node(root: Path, number: int) -> Node:
     return node
 
 
-def _build(nodes: Sequence[Node]) -> bytes:
+def build_mesh(nodes: Sequence[Node]) -> bytes:
     """Start and link the nodes, each with an agent; returns the id of the first one's."""
     first, *others = nodes
     start(nodes)

@@ -23,6 +23,7 @@ PARTS: Final[tuple[str, ...]] = (
     "missed",
     "liveness",
     "idle",
+    "agreement",
 )
 
 

@@ -10,7 +10,7 @@ import pytest
 from gossip.cores import quarantine
 from node.memory.modify import Changes, modify
 from node.memory.operations.results import memory_info
-from node.search.degraded import CATCHING_UP
+from node.search.degraded import CATCHING_UP, NOT_IN_STEP
 from node.search.mesh.recall import recall_mesh
 from node.search.operations.results import recalled
 from node.search.query import RecallQuery
@@ -120,10 +120,10 @@ async def test_copies_are_marked_until_missed_deletions_have_arrived(
     for fast in (False, True):
         found = await recall(away.searching, RecallQuery(query=ROSES, agent=reader, fast=fast))
         hits = recalled(away.services, found, 10).results
-        assert found.degraded == (CATCHING_UP,)
+        assert found.degraded == (CATCHING_UP, NOT_IN_STEP)
         assert sum(hit.unconfirmed is True for hit in hits) == len(ids)
     query = RecallQuery(query=own.content, agent=reader, limit=1)
-    assert (await recall(away.searching, query)).degraded == ()
+    assert (await recall(away.searching, query)).degraded == (NOT_IN_STEP,)
     rows = await away.mesh.replica.db.read(memories.by_ids, [ids[0], own.id])
     marked = {row.id: memory_info(away.services, row).unconfirmed is True for row in rows}
     assert marked == {ids[0]: True, own.id: False}
@@ -131,7 +131,7 @@ async def test_copies_are_marked_until_missed_deletions_have_arrived(
     await author.start()
 
     async def has_caught_up() -> bool:
-        return not away.searching.is_catching_up(project)
+        return away.searching.is_in_step(project) and not away.searching.is_catching_up(project)
 
     await until(has_caught_up, "the deletions")
     found = await recall(away.searching, RecallQuery(query=ROSES, agent=reader))

@@ -130,8 +130,10 @@ class Positions:
 
     async def _withdraw(self, peer: NodeId, project: ProjectId) -> None:
         if self._replica.quarantines.handle(project, WentBack(), self._replica.now()):
-            message = "this node's data is older than deletions that its peers have discarded"
-            log.error(message, extra={"data": {"peer": peer}})
+            log.error(
+                "this node's data is older than deletions that its peers have discarded",
+                extra={"data": {"peer": peer}},
+            )
             self.told.notify()
             await self._quarantine.save()
 

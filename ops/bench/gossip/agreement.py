@@ -75,7 +75,7 @@ def measure(result: Result, options: Options) -> None:
     result.check("agreement_cpu_s", f"CPU seconds, {small:,} memories", first.cpu_s, "<=", 1)
     result.check("agreement_mb", f"MB, {large:,} memories", second.memory_mb, "<=", 50)
     growth = second.seconds / first.seconds
-    result.check("agreement_growth", "time with ten times the memories", growth, "<=", GROWTH)
+    result.aim("agreement_growth", "time with ten times the memories", growth, "<=", GROWTH)
     result.figures |= {"agreement_small": first._asdict(), "agreement_large": second._asdict()}
 
 

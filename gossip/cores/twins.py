@@ -17,6 +17,8 @@ OVERLAP_S: Final = 15.0
 """A shorter overlap can come from frames that are read after their sender has ended."""
 SHOWN_S: Final = 180.0
 """How long twins are reported after their last sign; a twin dials at least once a minute."""
+TURN_S: Final = 5.0
+"""Twins take turns on one link, each for at least this long, so that deletions reach both."""
 MAX_RUNS: Final = 8  # of one peer
 
 

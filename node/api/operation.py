@@ -130,6 +130,8 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     """None means a reader for a GET that needs only `recall`, and otherwise the active node."""
     reads_spool: bool = False
     """Whether it first stores what hooks have left in the spool."""
+    degrades_if_halted: bool = False
+    """Whether its handler gives an empty answer on a halted node, so that an agent can go on."""
 
     def alias(self, name: str, route: Route, about: str) -> Operation[I, R]:
         """The same operation at a second route."""
@@ -153,6 +155,11 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     def runs_on_reader(self) -> bool:
         """False for what a reader must never run itself, however the request has got there."""
         return self.need in _ON_READER or self.about_process or self.admits_recall
+
+    @property
+    def explains_halt(self) -> bool:
+        """Whether a node that serves no data runs it, since it says why."""
+        return self.about_process or self.degrades_if_halted
 
     @property
     def may_remove(self) -> bool:
@@ -193,6 +200,7 @@ class Options(TypedDict, total=False):
     about_process: bool
     place: Placement
     reads_spool: bool
+    degrades_if_halted: bool
 
 
 # The overloads check a view against its handler: no view, one for any input, one for its input.
@@ -328,9 +336,9 @@ class Call(msgspec.Struct, frozen=True):
         if self.operation.need != OPEN:  # a health probe must not keep an idle node awake
             self.services.db.activity.stir()
         lifecycle = self.services.lifecycle
-        if self.operation.need != OPEN and lifecycle.not_ready is not None:
-            explains_halt = lifecycle.is_halted and self.operation.about_process
-            if lifecycle.role is not Role.STANDBY and not explains_halt:
+        explains_halt = lifecycle.is_halted and self.operation.explains_halt
+        if self.operation.need != OPEN and lifecycle.not_ready is not None and not explains_halt:
+            if lifecycle.role is not Role.STANDBY:
                 raise Unavailable(lifecycle.not_ready)
             if not self.operation.about_process:
                 raise NotActive("this process is a standby; send the request to the active node")

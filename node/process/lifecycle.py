@@ -69,7 +69,7 @@ class Lifecycle:
         self._is_ending = True
 
     def halt(self, reason: str) -> None:
-        """Refuse requests for good, except those about the process itself."""
+        """Refuse requests for good, except those that can report the reason."""
         self.end(reason)
         self.is_halted = True
 

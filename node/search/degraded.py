@@ -11,6 +11,8 @@ CATCHING_UP: Final = "copies: catching up"
 """Some hits are copies, and this node may not have received all deletions of its peers."""
 NOT_IN_STEP: Final = "copies: not in step"
 """Other members may hold shared memories that this node has yet to fetch."""
+WENT_BACK: Final = "node: went back"
+"""Nothing was searched, since any memory may have been deleted; see `node/admin/went_back.py`."""
 CONFLICTS_UNCHECKED: Final = "conflicts: not checked"
 """The database did not say in time whether the corrections among the hits have rivals."""
 MESH_PARTIAL: Final = "mesh: partial"
@@ -21,6 +23,10 @@ _SENTENCES: Final = {
         "their authors may have deleted"
     ),
     NOT_IN_STEP: "incomplete: this node is not in step with the others, and may lack memories",
+    WENT_BACK: (
+        "this node was put back to an old state, and serves no memories; `mnemesh status` says "
+        "what to do"
+    ),
     MESH_PARTIAL: "incomplete: answers of other nodes are missing",
 }
 

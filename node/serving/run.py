@@ -299,6 +299,7 @@ async def _serve(
             await _start_physical(workers, services)
             if not was_standby:
                 await _start_http(listeners, services, announce, http)
+            await went_back.await_verdict(services, down_ms)
             if await restore.catch_up(services, signals.stop, announce):
                 port = services.reloader.current.agent_port.settings()
                 for address in await listeners.start(listener.serve, services, port):

@@ -116,7 +116,7 @@ class PeerChannel:
         self.address = address
         self.relay = relay
         self.tombstones_only = not checks_tombstones(hello)
-        self.received_at = trio.current_time()
+        self.opened_at = self.received_at = trio.current_time()
         self._stream = stream
         self._reader = reader
         self._allowed = allowed

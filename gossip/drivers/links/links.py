@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 import trio
 
 from gossip.cores.roster import Roster
-from gossip.cores.twins import TWIN, Twins
+from gossip.cores.twins import TURN_S, TWIN, Twins
 from gossip.drivers.links.channel import ChannelLimits, LinkError, PeerChannel
 from gossip.drivers.links.tls import PinnedCertificates
 from gossip.wire.hello import run_of
@@ -109,7 +109,7 @@ class Links:
 
         A direct link is preferred, then the one dialled by the smaller node id, so that both nodes
         close the same one. An older link without a frame for `silent_s` seconds may be broken and
-        is closed in any case.
+        is closed in any case. Twins take turns.
         """
         own = self.pinned.identity.node_id
         peer = channel.peer_id
@@ -125,7 +125,10 @@ class Links:
             if other is channel:
                 continue
             silent = trio.current_time() - other.received_at > silent_s
-            if silent or rank(channel) <= rank(other):
+            is_preferred = silent or rank(channel) <= rank(other)
+            if reason == TWIN and run_of(channel.hello) != run_of(other.hello):
+                is_preferred = trio.current_time() - other.opened_at > TURN_S
+            if is_preferred:
                 await other.aclose(reason)
             else:
                 await channel.aclose(reason)

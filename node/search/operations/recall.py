@@ -38,6 +38,7 @@ from node.api.operation import Call, count_call, operation
 from node.api.route import Route
 from node.search import recall as local
 from node.search.conflicts import with_conflicts
+from node.search.degraded import WENT_BACK
 from node.search.hits import RecallHit
 from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
@@ -204,10 +205,13 @@ def _recalled(call: Call, given: RecallInput, found: RecallResult) -> Recalled:
     reach="within",
     reads_only=True,
     place="by_reach",
+    degrades_if_halted=True,
 )
 async def recall(call: Call, given: RecallInput) -> RecallResult:
     """Search memories by text or vector."""
     query = query_of(call, given)
+    if call.services.lifecycle.is_halted:
+        return RecallResult((), degraded=(WENT_BACK,))
     found = await recall_within_reach(call, given, query)
     if query.agent.project_id is None or query.as_of is not None:
         return found
@@ -250,6 +254,7 @@ def _without_later_neighbours(as_of: datetime, hit: RecallHit) -> RecallHit:
     rate="recall",
     reach="within",
     place="by_reach",
+    degrades_if_halted=True,
 )
 async def search(call: Call, given: SearchQuery) -> Recalled:
     """Answer a question in the query string from memory."""

@@ -30,7 +30,7 @@ from node.api.results import Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
 from node.process.roles import Role
 from node.search import recall as local
-from node.search.degraded import CATCHING_UP, NOT_IN_STEP
+from node.search.degraded import CATCHING_UP, NOT_IN_STEP, WENT_BACK
 from node.search.operations.recall import (
     HitFilters,
     RecallInput,
@@ -216,12 +216,15 @@ class UserProfile(Result):
     reads_only=True,
     place="by_reach",
     reads_spool=True,
+    degrades_if_halted=True,
 )
 async def context(call: Call, given: ContextInput) -> PromptContext:
     """What a model should know to answer a prompt, as one text within a budget of tokens."""
     services = call.services
     search = call.services.search
     agent = call.viewer(given.agent_id)
+    if services.lifecycle.is_halted:
+        return PromptContext("", 0, [], 0, [WENT_BACK])
     key = None if given.session is None else session_key(agent, given.session)
     await _load_events_and_tokenizer(call)
     recall_input = _recall_input(agent, given)

@@ -19,6 +19,7 @@ from gossip.cores.liveness import LivenessTick, Unreachable
 from gossip.cores.moment import Moment
 from gossip.cores.quarantine import QuarantineCause, Started
 from gossip.cores.skipped import SkippedRecords
+from node.admin import went_back
 from node.config.reload import ReloadResult
 from node.monitoring.mesh_problems import FIRST_CONTACT
 from node.services import Services
@@ -252,3 +253,18 @@ async def test_retention_that_a_wrong_clock_stops_is_a_problem(
         await edge.services.db.transact(node_state.put, node_state.CLOCK_AHEAD, is_ahead)
         await edge.services.workers.retention.tick()
         assert ("retention_behind" in await problems(edge)) == bool(is_ahead)
+
+
+async def test_a_node_that_went_back_serves_no_text_and_says_why(edge: Edge) -> None:
+    stored = await edge.post("/api/memory/remember", {"content": "safe code 4471", "pinned": True})
+    edge.services.lifecycle.halt(went_back.REFUSAL)
+
+    for path in ("/api/memory/recall", "/api/context"):
+        answer = await edge.post(path, {"query": "safe code"})
+        assert answer.is_success
+        assert "node: went back" in answer.text
+        assert "4471" not in answer.text
+    refused = await edge.get(f"/api/memory/{stored.json()['id']}")
+    assert refused.status_code == 503
+    assert "restore a newer backup" in refused.text
+    assert (await edge.get("/api/status")).json()["ready"] is False

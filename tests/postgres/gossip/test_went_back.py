@@ -172,9 +172,10 @@ async def test_a_false_horizon_does_not_stop_a_node_that_has_been_in_touch(aged)
 async def test_twins_are_reported_and_no_erasure_closes_over_them(aged, monkeypatch):
     monkeypatch.setattr(twins, "OVERLAP_S", 0.5)
     monkeypatch.setattr(twins, "SHOWN_S", 5.0)
+    monkeypatch.setattr("gossip.drivers.links.links.TURN_S", 1.5)
     server = await aged.join("server")
     ann = await aged.join("ann", settings=replace(QUICK, listen=None))
-    await ann.in_step()
+    await ann.write(SECRET, user_id="odile", visibility=Visibility.GLOBAL)
     for _ in range(3):
         image = await aged.image(ann)
         await aged.start(ann)
@@ -194,6 +195,8 @@ async def test_twins_are_reported_and_no_erasure_closes_over_them(aged, monkeypa
         return await ann.node.rows(query) or await twin.rows(query)
 
     await until(is_held_back, "a receipt that is sent again")
+    for each in (ann, replace(ann, node=twin)):
+        await each.holds()
     assert await server.node.value("SELECT state FROM erasures") != "closed"
     await twin.stop()
     await closed(server.node, erasure_id)

@@ -19,12 +19,18 @@ class Agreement:
     """Derives the state of each project from the comparisons with its members."""
 
     def __init__(
-        self, replica: Replica, members: Members, repair: DiffRepair, positions: Positions
+        self,
+        replica: Replica,
+        members: Members,
+        repair: DiffRepair,
+        positions: Positions,
+        repair_due: Notifier,
     ) -> None:
         self._replica = replica
         self._members = members
         self._repair = repair
         self._positions = positions
+        self._repair_due = repair_due
         self._in_step: set[ProjectId] = set()
         self.updated = Notifier()
         self._quarantined: set[ProjectId] = set()
@@ -70,6 +76,7 @@ class Agreement:
         quarantined = set(self._replica.quarantines.quarantined)
         for project in quarantined - self._quarantined:
             self._repair.mark_out_of_touch(project)
+            self._repair_due.notify()
         self._quarantined = quarantined
         projects = self._replica.access.current.projects.keys() - quarantined
         self._in_step = set(filter(self._has_caught_up, projects))

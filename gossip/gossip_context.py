@@ -76,7 +76,9 @@ class GossipContext:
         self._build_links()
         self._build_delivery()
         self._build_membership(model_tau, model_tau_of_means)
-        self.agreement = Agreement(replica, self.members, self.diff_repair, self.positions)
+        self.agreement = Agreement(
+            replica, self.members, self.diff_repair, self.positions, self.repair_due
+        )
         self.second_copies = SecondCopies(replica, self.members, self.cards, self.walks)
         self._build_questions()
         self.configure(replica.settings, replica.diff_grace_h, replica.tombstones_kept_d)

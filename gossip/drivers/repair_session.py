@@ -47,6 +47,7 @@ from gossip.wire.messages import (
     TombsAck,
     TombSynced,
     TombWalk,
+    Topic,
 )
 from storage.identity import records
 from storage.model import ProjectId
@@ -191,6 +192,8 @@ class RepairSession:
                     await mesh.tombstone_walks.forward(channel.peer_id, message)
             case TombsAck() | TombOfferAck() if message.nonce == channel.own_nonce:
                 await self._outbox.take_ack(message)
+            case Delivered(topic=Topic.NOTICE) if mesh.links.has_twin(channel.peer_id):
+                return  # it stays in the outbox, so that the other machine gets it too
             case Delivered() if message.nonce == channel.own_nonce:
                 await self._outbox.take_receipt(message)
             case Deliver():

@@ -74,7 +74,7 @@ class OwnProfiles(dict[ProjectId, PublishedProfile]):
 
     def __init__(self) -> None:
         super().__init__()
-        # projects with no published profile, where a peer still has one from before the restart
+        # projects in which a peer has a profile to replace: from before the restart, or of a twin
         self.outdated: set[ProjectId] = set()
 
     def make_due(self) -> None:
@@ -240,8 +240,10 @@ class ProfileExchange:
         for node_id, version in message.versions:
             if node_id in members:
                 self.profile_spread.offered(channel.peer_id, project, node_id, version)
-            elif node_id == self.replica.node.node_id and project not in self.published:
-                self.published.outdated.add(project)
+            elif node_id == self.replica.node.node_id:
+                sent = self.published.get(project)
+                if sent is None or sent.profile.version < version:
+                    self.published.outdated.add(project)
 
     def serve_pull(self, channel: PeerChannel, request: ProfilePull) -> None:
         """Send the profiles that a peer asks for, unless a missed erasure may cover them."""
@@ -299,8 +301,8 @@ class ProfileExchange:
         old = replica.own_profile(project)
         if sent is None and not (entries or keeps_all or project in self.published.outdated):
             return False
-        is_void = sent is None or old is None
-        if sent is not None and old is not None:
+        is_void = sent is None or old is None or project in self.published.outdated
+        if sent is not None and old is not None and not is_void:
             is_void = old.keeps_all != keeps_all or await replica.db.read(
                 tombstones.newer, project, own, old.version
             )

@@ -14,7 +14,7 @@ from storage.identity.keyring import KeyStore
 from storage.paths import exists
 
 FAULTS: Final = frozenset(
-    {"not_ready", "database", "no_space", "disk_full", "not_listening", "revoked"}
+    {"not_ready", "database", "no_space", "disk_full", "not_listening", "revoked", "went_back"}
 )
 """Codes of problems that keep a node from serving, or from ever reaching its peers."""
 

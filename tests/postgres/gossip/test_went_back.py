@@ -200,4 +200,6 @@ async def test_twins_are_reported_and_no_erasure_closes_over_them(aged, monkeypa
     assert await server.node.value("SELECT state FROM erasures") != "closed"
     await twin.stop()
     await closed(server.node, erasure_id)
+    await ann.node.linked(server.node)  # the server has replaced the profile of the twin
+    await ann.in_step()
     assert "identity_shared" not in await server.problems()

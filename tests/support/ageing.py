@@ -32,7 +32,7 @@ DAY_MS = 86_400_000
 EVERYTHING = 1_000
 QUICK = replace(
     FAST,
-    repair=RepairSettings(period_s=0.2),
+    repair=RepairSettings(period_s=0.3),
     membership=MembershipSettings(ping_s=0.2, suspect_s=2.0, dead_s=0.5),
 )
 SHARED = """

@@ -401,6 +401,7 @@ class Town:
     folder: Path
     nursery: trio.Nursery
     nodes: list[MeshNode] = field(default_factory=list)
+    time_limit: trio.CancelScope = field(default_factory=trio.CancelScope)
 
     async def node(self, name: str, *, started: bool = True, **options: Any) -> MeshNode:
         """A new node with a database of its own."""
@@ -484,8 +485,8 @@ async def town(
     """Room for nodes; a test has two minutes. Their clocks are not those of the kernel."""
     monkeypatch.setattr(clock, "largest_error_ms", lambda: None)
     monkeypatch.setattr("gossip.drivers.links.dialer.dial", tracked_dial)
-    with trio.fail_after(120):
-        made = Town(asyncio_thread, postgres_server, warm_databases, tmp_path, nursery)
+    made = Town(asyncio_thread, postgres_server, warm_databases, tmp_path, nursery)
+    with trio.fail_after(120) as made.time_limit:
         yield made
     with trio.fail_after(120):
         await made.close()

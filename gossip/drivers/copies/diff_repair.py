@@ -70,7 +70,9 @@ class Exchange:
     pulled_ms: int = 0  # wall time of the last attempt to pull that the peer answered
     restart_at_ms: int = 0  # monotonic; changed interests do not restart the pulls before this
     has_new_agent: bool = False  # unless this is set
-    has_backlog: bool = False  # the running pull has found more missing diffs than one fetch takes
+    has_backlog: bool = (
+        False  # an unfinished pull has found more missing diffs than one fetch takes
+    )
     is_comparable: bool = False  # the peer has the feature `compare` and this node's model
     cursor: DiffCursor = field(default_factory=DiffCursor)
     comparisons: Comparisons = field(default_factory=Comparisons)
@@ -173,7 +175,7 @@ class DiffPuller:
         channel = self._channel
         exchange = self._shared.exchanges[channel.peer_id, project]
         if channel.tombstones_only or self._replica.model[:64] not in channel.hello.models:
-            exchange.is_comparable = False
+            exchange.is_comparable = exchange.has_backlog = False
             exchange.comparisons = Comparisons(is_checked=True)
             return None
         if self._shared.expects_copies():
@@ -186,10 +188,7 @@ class DiffPuller:
             exchange.cursor.reset()
             exchange.comparisons.retry_missing()
         async with exchange.pulling:
-            try:
-                return await self._pull_and_compare(project, exchange)
-            finally:
-                exchange.has_backlog = False
+            return await self._pull_and_compare(project, exchange)
 
     async def _pull_and_compare(self, project: ProjectId, exchange: Exchange) -> Pulled:
         replica = self._replica
@@ -215,6 +214,8 @@ class DiffPuller:
         if pulled.retry_ms is not None:
             return pulled
         exchange.pulled_ms = wall_ms
+        comparisons.is_fetching |= exchange.has_backlog and is_due
+        exchange.has_backlog = False
 
         if is_due and exchange.is_comparable:
             try:

@@ -15,15 +15,16 @@ from numpy.typing import NDArray
 
 from gossip.cores.affinity import from_q8, quantise_stored, quantise_wire
 from gossip.cores.profile import Profile
-from gossip.drivers.copies.inbound import check_row_not_deleted
+from gossip.drivers.copies.inbound import not_erased
 from gossip.drivers.members.card_exchange import CardExchange
 from gossip.replica import Replica
-from storage.errors import InvalidInput, NotHome, ScopeErased, Tombstoned
+from storage.errors import InvalidInput, NotHome
 from storage.identity import clock, records
 from storage.identity.records import DiffKind
 from storage.local_node import LocalNode
 from storage.model import Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
+from storage.rows.deletion import tombstones
 from storage.rows.memory import memories
 from storage.rows.memory.memories import StoredMemory
 from storage.rows.mesh import diffs
@@ -203,24 +204,22 @@ async def sign_again(
     tx: Tx, replica: Replica, wanted: Sequence[StoredMemory], revised: Collection[MemoryId] = ()
 ) -> int:
     """Insert new diffs and mark them as seen (outcome `revived`), so that no walk starts."""
-    rows = await memories.by_ids(tx, [each.memory.id for each in wanted], lock=True)
-    live = {row.id: row for row in rows if row.deleted_at is None}
+    by_id = {each.memory.id: each for each in wanted}
+    live = await memories.lock_live(tx, [*by_id])
+    ended = await tombstones.existing(tx, [*by_id])  # also while the lock was awaited
+    rows = [
+        row
+        for row in live
+        if row.hlc == by_id[row.id].memory.hlc  # else it has changed since it was read
+        and row.id not in ended
+        and replica.node.keys.agent(row.agent_id) is not None
+    ]
     now = replica.node.wall()
-    made = 0
-    for stored in wanted:
-        row = live.get(stored.memory.id)
-        if row is None or row.hlc != stored.memory.hlc:
-            continue  # changed since the page was read
-        if replica.node.keys.agent(row.agent_id) is None:
-            continue
-        try:
-            await check_row_not_deleted(tx, replica, row)
-        except (ScopeErased, Tombstoned):  # its agent or project is erased, or it is deleted
-            continue
-        diff = sign_diff(
+    signed = [
+        sign_diff(
             replica.node,
             row,
-            stored.vector,
+            by_id[row.id].vector,
             "revise" if row.id in revised else "add",
             model=replica.model,
             energy=0,
@@ -229,8 +228,13 @@ async def sign_again(
             grace_ms=replica.diff_grace_h * HOUR_MS,
             now=now,
         )
-        seen = SeenRow(diff.diff_id, diff.hlc, 0, 0, 0, (), (), REVIVED)
-        await diffs.save_seen(tx, seen, diff.drop_after)
-        await diffs.purge_other_models(tx, row.id, replica.model)
-        made += await diffs.insert(tx, diff)
-    return made
+        for row in await not_erased(tx, replica, rows)
+    ]
+    walks = [
+        (SeenRow(each.diff_id, each.hlc, 0, 0, 0, (), (), REVIVED), each.drop_after)
+        for each in signed
+    ]
+    await diffs.save_walks(tx, walks)
+    await diffs.purge_other_models(tx, [each.memory_id for each in signed], replica.model)
+    await diffs.insert_all(tx, signed)
+    return len(signed)

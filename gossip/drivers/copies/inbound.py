@@ -6,6 +6,7 @@ was forgotten or erased. The version with the highest timestamp wins, in any ord
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -264,6 +265,25 @@ async def check_row_not_deleted(tx: Tx, replica: Replica, row: Memory) -> None:
         memory_id=row.id,
         user_id=row.user_id,
     )
+
+
+async def not_erased(tx: Tx, replica: Replica, rows: Iterable[Memory]) -> list[Memory]:
+    """The locked rows that no fence covers, oldest first; the caller checks for tombstones.
+
+    A fence refuses all up to a timestamp, so an author's later rows pass once one has.
+    """
+    passed: set[tuple[object, ...]] = set()
+    kept = []
+    for row in sorted(rows, key=lambda each: each.hlc):
+        author = row.agent_id, row.project_id, row.agent_epoch, row.project_epoch, row.user_id
+        if author not in passed:
+            try:
+                await check_row_not_deleted(tx, replica, row)
+            except (ScopeErased, Tombstoned):
+                continue
+            passed.add(author)
+        kept.append(row)
+    return kept
 
 
 async def store_diff(

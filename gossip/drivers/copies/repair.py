@@ -18,11 +18,11 @@ from gossip.cores.walk_events import Refusal
 from gossip.drivers.copies.inbound import (
     Inbound,
     Outdated,
-    check_row_not_deleted,
     classify_refusal,
     home_of,
     lock_and_check,
     normal_text,
+    not_erased,
     store_diff,
 )
 from gossip.drivers.copies.walk_rows import Committed, store_new
@@ -277,7 +277,8 @@ async def _record_served(
         is_due = signed.diff_id in offered or signed.kind == REVISE
         if is_due or await _wanted_by(tx, replica, peer, signed, row):
             due.append((signed, row))
-    ready = await _not_deleted(tx, replica, await _not_erased(tx, replica, due))
+    kept = {row.id for row in await not_erased(tx, replica, [row for _, row in due])}
+    ready = await _not_deleted(tx, replica, [signed for signed, row in due if row.id in kept])
     served = [
         (PeerDelivery(each.diff_id, each.memory_id, each.project_id, peer, "served"), each.agent_id)
         for each in ready
@@ -297,24 +298,6 @@ async def _wanted_by(tx: Tx, replica: Replica, peer: NodeId, diff: SignedDiff, r
             return False
         q = quantise_stored(vector)
     return profile.wants(q, of_user=row.user_id is not None)
-
-
-async def _not_erased(
-    tx: Tx, replica: Replica, oldest_first: Sequence[tuple[SignedDiff, Memory]]
-) -> list[SignedDiff]:
-    """A fence refuses all up to a timestamp, so an author's later diffs pass once one has."""
-    passed: set[tuple[object, ...]] = set()
-    kept = []
-    for signed, row in oldest_first:
-        author = row.agent_id, row.project_id, row.agent_epoch, row.project_epoch, row.user_id
-        if author not in passed:
-            try:
-                await check_row_not_deleted(tx, replica, row)
-            except (ScopeErased, Tombstoned):
-                continue
-            passed.add(author)
-        kept.append(signed)
-    return kept
 
 
 async def _not_deleted(tx: Tx, replica: Replica, signed: Sequence[SignedDiff]) -> list[SignedDiff]:

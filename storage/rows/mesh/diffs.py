@@ -99,25 +99,12 @@ class SeenRow(msgspec.Struct, frozen=True):
 
 async def insert(tx: Tx, diff: DiffRow) -> bool:
     """Store a diff; False when it exists."""
-    stored = await tx.fetchval(
-        SQL.insert_diff,
-        diff_id=diff.diff_id,
-        kind=diff.kind,
-        project_id=diff.project_id,
-        agent_id=diff.agent_id,
-        agent_epoch=diff.agent_epoch,
-        project_epoch=diff.project_epoch,
-        memory_id=diff.memory_id,
-        origin_node=diff.origin_node,
-        hlc=diff.hlc,
-        model=diff.model,
-        q8=diff.q8,
-        body=diff.body,
-        sig=diff.sig,
-        expires_at=diff.expires_at,
-        drop_after=diff.drop_after,
-    )
-    return stored is not None
+    return await tx.fetchval(SQL.insert_diff, **msgspec.structs.asdict(diff)) is not None
+
+
+async def insert_all(tx: Tx, signed: Sequence[DiffRow]) -> None:
+    """Store several diffs."""
+    await tx.executemany(SQL.insert_diff, [*map(msgspec.structs.asdict, signed)])
 
 
 async def by_ids(tx: Tx, ids: Sequence[bytes]) -> list[SignedDiff]:
@@ -181,9 +168,9 @@ async def of_other_models(
     return [(StoredMemory(from_row(row), row["vector"]), row["is_revision"]) for row in rows]
 
 
-async def purge_other_models(tx: Tx, memory_id: MemoryId, model: str) -> None:
-    """Delete the diffs of a memory that have a vector of another model."""
-    await tx.execute(SQL.purge_other_models, memory_id=memory_id, model=model)
+async def purge_other_models(tx: Tx, ids: Sequence[MemoryId], model: str) -> None:
+    """Delete the diffs of memories that have a vector of another model."""
+    await tx.execute(SQL.purge_other_models, ids=list(ids), model=model)
 
 
 async def known(tx: Tx, ids: Sequence[bytes]) -> set[bytes]:

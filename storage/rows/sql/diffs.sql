@@ -58,8 +58,8 @@ WHERE m.id IN (SELECT memory_id FROM diffs WHERE origin_node = :node_id AND mode
 ORDER BY m.id LIMIT :limit;
 
 -- name: purge_other_models
--- Delete the diffs of a memory that have a vector of another model.
-DELETE FROM diffs WHERE memory_id = :memory_id AND model <> :model;
+-- Delete the diffs of memories that have a vector of another model.
+DELETE FROM diffs WHERE memory_id = ANY (:ids::bytea[]) AND model <> :model;
 
 -- name: known
 -- Those of the given diffs that are stored here or were refused permanently.

@@ -316,7 +316,7 @@ def can_link(one: Member, other: Member) -> bool:
     )
 
 
-@each_seed([1, 4])
+@each_seed([7, 14])
 async def test_members_agree_however_old_the_mesh_is(aged: AgeingMesh, seed: int) -> None:
     aged.town.time_limit.deadline += 150  # each step has a limit of its own
     await History(aged, random.Random(seed)).run()

@@ -80,7 +80,7 @@ def ask(client: BlockingClient, query: Query, reach: str) -> list[str]:
         else:
             answer = client.recall(query.text, deadline_ms=60_000, **options)
             found = answer.hits
-        if not answer.degraded:
+        if {*answer.degraded} <= {"copies: not in step"}:  # no search has failed
             return [each.content for each in found]
         time.sleep(0.3)
     raise AssertionError(f"{query} stays degraded: {answer.degraded}")

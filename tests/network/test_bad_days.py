@@ -26,7 +26,7 @@ def test_copies_are_marked_until_a_laptop_has_caught_up(network: Network) -> Non
     ann.block()
     ann.up()
     found = recall(ann, "roast chicken")
-    assert found["meta"]["degraded"] == ["copies: catching up"]
+    assert found["meta"]["degraded"][:2] == ["copies: catching up", "copies: not in step"]
     assert {hit["unconfirmed"] for hit in found["results"]} == {True}
     said = ann.run("recall", "roast chicken", "--agent", "ann")
     assert "unconfirmed" in said.stdout

@@ -61,6 +61,7 @@ async def test_a_recall_asks_by_default_only_while_the_node_does_not_keep_everyt
     writer = await ann.agent("docker", SHIPS, team, ReadPolicy.SHARED)
     reader = await bob.agent("cook", SOUP, team, ReadPolicy.SHARED)
     await ann.linked(bob)
+    await bob.mesh.agreement.wait()
     context = replace(bob.searching, settings=replace(bob.searching.settings, reach="project"))
     assert default_reach(context, reader) == "local"
 

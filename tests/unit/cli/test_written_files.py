@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 CONTROLS = "\x1b]0;owned\x07\x9b31m\x7f"
 TIERS = b64encode(b'{"predicate": {"tiers": {}}}').decode()
 WRITING: dict[str, tuple[tuple[str, ...], dict[str, Any]]] = {
-    "agent move": (("ann", "--to", "n"), {"name": "ann"}),
+    "agent move": (("ann", "--to", "1" * 32), {"name": "ann", "members": []}),
     "certificate": (("er_1",), {"payload": TIERS}),
     "erasure opening": (("er_1", "1" * 32), {"index": 0}),
     "export": ((), {"content": "x"}),

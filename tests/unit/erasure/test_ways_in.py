@@ -47,6 +47,7 @@ CHECKED = {
 NEW = {
     "node.agents.registry:_put": "the description in a request",
     "node.knowledge.make_changes:_draft": "claims, whose sources are locked",
+    "node.memory.agent_moves:adopt_agent": "sessions for turns that are stored and live",
     "node.memory.forget:_under_new_id": "a locked row that is recovered",
     "node.memory.items.store:put": "the value in a request",
     "node.memory.operations.writes:make_draft": "a request; an export's line goes to `store_batch`",

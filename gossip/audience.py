@@ -8,6 +8,7 @@ from gossip.cores import energy
 from gossip.cores.affinity import from_q8
 from gossip.cores.profile import Profile, View
 from gossip.cores.tombstone_walk import Surroundings
+from gossip.cores.traits import Traits
 from gossip.drivers.links.links import Links
 from gossip.members import Members
 from gossip.replica import Replica
@@ -77,11 +78,12 @@ class Audience:
             live = frozenset(filter(self.members.knows_users, live))
         return self.replica.profiles.view(project, live, self.replica.model, now.mono_ms, barred)
 
-    def walk_energy(self, project: ProjectId, q8: bytes) -> int:
+    def walk_energy(self, project: ProjectId, q8: bytes, traits: Traits) -> int:
         """The forwarding budget in milli-units for a new diff with this int8 vector."""
         live = self.live(project)
         view = self.replica.profiles.view(
             project, live, self.replica.model, self.replica.now().mono_ms
         )
-        interested = energy.estimate_interested(1 + len(live), *view.count_interested(from_q8(q8)))
+        wanting, sampled = view.count_interested(from_q8(q8), traits)
+        interested = energy.estimate_interested(1 + len(live), wanting, sampled)
         return energy.budget(self.replica.settings.kappa, interested, 1 + len(live))

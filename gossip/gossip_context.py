@@ -57,8 +57,6 @@ class GossipContext:
         self,
         replica: Replica,
         *,
-        model_tau: float | None,
-        model_tau_of_means: float | None,
         relay: RelayCache,
         outbox_due: Notifier,
         own_digests: OwnDigests,
@@ -75,7 +73,7 @@ class GossipContext:
         self.rng = random.Random()
         self._build_links()
         self._build_delivery()
-        self._build_membership(model_tau, model_tau_of_means)
+        self._build_membership()
         self.agreement = Agreement(
             replica, self.members, self.diff_repair, self.positions, self.repair_due
         )
@@ -143,14 +141,12 @@ class GossipContext:
             self.links.has_twin,
         )
 
-    def _build_membership(self, model_tau: float | None, tau_of_means: float | None) -> None:
+    def _build_membership(self) -> None:
         network = self.replica, self.links, self.members
         self.cards = CardExchange(*network, self.retry_unverified)
         self.project_keys = ProjectKeyExchange(*network, self.retry_unverified)
         self.roster_exchange = RosterExchange(*network, self.project_keys)
-        self.profile_exchange = ProfileExchange(
-            *network, self.diff_repair, self.repair_due, self.rng, model_tau, tau_of_means
-        )
+        self.profile_exchange = ProfileExchange(*network, self.diff_repair, self.repair_due)
         self.quarantine = QuarantineDriver(self.replica, self.members, self._on_release)
         self.positions = Positions(self.replica, self.tombstone_repair.marks, self.quarantine)
         self.detector = FailureDetector(*network, self.quarantine, self._on_death)

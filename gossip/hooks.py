@@ -11,10 +11,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from erasure.erasure_context import Count
-from gossip.cores.profile import ProfileCandidate
+from gossip.cores.profile import AgentInterest, Subscription
 from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.messages import Ask, SubjectAsk
-from storage.model import Memory, MemoryId, ProjectId
+from storage.model import Hlc, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.memory.memories import StoredMemory
 
@@ -22,30 +22,30 @@ StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
 ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]
 DeliverHook: TypeAlias = Callable[[Tx, Sequence["Announced"]], Awaitable[object]]
 InterestSource: TypeAlias = Callable[[ProjectId], Awaitable["LocalInterests | None"]]
-SampleSource: TypeAlias = Callable[[ProjectId], Awaitable[Sequence[NDArray[np.float32]]]]
 SharedSearch: TypeAlias = Callable[[Ask], Awaitable[Mapping[MemoryId, Sequence[float]]]]
 """Returns the hits, best first, each with what its neighbours add to its score."""
 SubjectSearch: TypeAlias = Callable[[SubjectAsk, Collection[ProjectId | None]], Awaitable[bytes]]
 
 
 class Announced(msgspec.Struct, frozen=True, eq=False):
-    """A stored memory, the id of its announcement to peers, and its int8 vector.
+    """A stored memory that other agents may read, with its int8 vector.
 
     A new text of a known memory is delivered again.
     """
 
     memory: Memory
-    diff_id: bytes  # of the announcement (diff), a signed version of the memory
+    diff_id: bytes | None  # of its signed version; None outside a project
     q8: bytes
     has_new_text: bool = False
 
 
 class LocalInterests(msgspec.Struct, frozen=True, eq=False):
-    """The vectors from which this node's profile in a project is built."""
+    """What this node's profile in a project is built from."""
 
-    agent_vectors: tuple[tuple[MemoryId, NDArray[np.float32]], ...]  # a unit vector per local agent
-    summaries: tuple[ProfileCandidate, ...] = ()  # centroids of clusters of memories
-    means: frozenset[MemoryId] = frozenset()  # agent vectors that are not of a description
+    interests: tuple[AgentInterest, ...]
+    subscriptions: tuple[Subscription, ...]
+    plain_ppm: int  # the threshold of a description in a young project
+    valid_from: Hlc  # earlier profiles were shaped by a memory that has changed or is gone
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class MeshHooks:
     stored: StoredHook  # after the commit of memories from a peer; once per memory
     forgotten: ForgottenHook  # after the commit of tombstones from a peer; ids may repeat
     interests: InterestSource  # every 5 s, for each project; None if erased; reads only
-    sample: SampleSource  # vectors of a project, for the threshold of a new profile; reads only
+    interests_version: Callable[[], int]  # grows when they have changed; must not block
     count: Count  # a metric by name; must not block
     agents_taken: Callable[[], Awaitable[None]]  # agents have moved to another node
     # adds a peer's memories to the feeds of interested local agents; in the transaction that stores

@@ -236,14 +236,18 @@ class GossipSettings(_Checked):
     # The node keeps every shared memory of a project until it has this many copies, and then takes
     # only those that match its interests. `mnemesh init` writes 20000.
     keep_all: int = _hot(0, 0, 100_000_000)
+    # If true, `gossip.keep_all` and `gossip.min_copies` also cover the memories of end users that
+    # were stored as `global`. `mnemesh init` writes true.
+    keep_users: bool = _hot(False)
     # The node gives each memory that it shares to this many peers, even if they do not want it (0
     # to 8). `mnemesh init` writes 2.
     min_copies: int = _hot(0, 0, 8)
     # The node wants a memory whose cosine similarity to its interests reaches this value (-1 to 1).
-    # With null or `auto`, the threshold is measured for the embedding model.
+    # With null or `auto`, each interest gets a threshold that is measured on its project's texts.
     tau: float | None = _hot(None)
     # A measured `gossip.tau` never falls below this cosine similarity. With null or `auto`, the
-    # floor is 0.30 for precomputed vectors, and a calibrated model has none.
+    # floor is 0.30 for precomputed vectors, and a calibrated model has none. With either key set,
+    # interests are compared by plain cosine, and not measured on the project's texts.
     tau_floor: float | None = _hot(None)
     # The node caches a copy for this many seconds in order to forward it.
     relay_cache_s: int = _hot(600, 0, DAY_S)

@@ -110,7 +110,7 @@ def status(mesh: GossipContext) -> Mapping[str, Any]:
         "profile_entries": sum(
             len(each.profile.entries) for each in mesh.profile_exchange.published.values()
         ),
-        "tau_ppm": mesh.profile_exchange.tau_ppm() if mesh.profile_exchange.published else None,
+        "tau_ppm": mesh.profile_exchange.tau_ppm(),
         "keeps_all": sorted(
             each.name
             for each in mesh.replica.access.current.projects.values()

@@ -13,7 +13,6 @@ from gossip.gossip_context import GossipContext
 from node.access.approvals import Approvals
 from node.access.authority import Authority
 from node.agents.directory import AgentDirectory
-from node.agents.interests import AgentInterests
 from node.agents.projects import ProjectDirectory
 from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
@@ -26,7 +25,6 @@ from node.index.eviction import Eviction
 from node.index.snapshot_schedule import Snapshots
 from node.knowledge.model.worker import ModelWorker
 from node.memory.context import WriteContext
-from node.memory.delivery.local import LocalDelivery
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.privacy.finder import SubjectFinder
@@ -103,7 +101,6 @@ class Services:
     access: LiveAccess  # the current access list of the projects
     agents: AgentDirectory  # looks agents up
     registry: AgentRegistry  # adds, changes and removes agents
-    interests: AgentInterests  # vectors of the agents' topics
     projects: ProjectDirectory
     tickets: Tickets
     index: IndexContext
@@ -137,20 +134,5 @@ class Services:
             await embedder.probe()
 
     async def update_recipients(self) -> None:
-        """Update which local agents are sent new memories that match their interests."""
-        await update_recipients(self.interests, self.writing.deliveries, self.mesh)
-
-
-async def update_recipients(
-    interests: AgentInterests,
-    deliveries: LocalDelivery,
-    mesh: GossipContext,
-    *,
-    anew: bool = True,
-) -> None:
-    """Refresh local delivery with the agents' current interests and rights, and the similarity
-    threshold that peers use for this node. Unless `anew`, only changed agents are recomputed."""
-    agents = await interests.for_delivery(anew=anew)
-    deliveries.set_agents(
-        agents, mesh.profile_exchange.tau_ppm(), mesh.profile_exchange.mean_margin_ppm()
-    )
+        """Update which local agents are sent new memories, by all that is stored now."""
+        await self.writing.subscriptions.update(at_once=True)

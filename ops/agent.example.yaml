@@ -91,14 +91,17 @@ gossip:                             # A new memory is forwarded from peer to pee
   keep_all: 0                       # [hot] The node keeps every shared memory of a project until it has this many
                                     # copies, and then takes only those that match its interests. `mnemesh init` writes
                                     # 20000.
+  keep_users: false                 # [hot] If true, `gossip.keep_all` and `gossip.min_copies` also cover the memories
+                                    # of end users that were stored as `global`. `mnemesh init` writes true.
   min_copies: 0                     # [hot] The node gives each memory that it shares to this many peers, even if they
                                     # do not want it (0 to 8). `mnemesh init` writes 2.
   tau: null                         # [hot] The node wants a memory whose cosine similarity to its interests reaches
-                                    # this value (-1 to 1). With null or `auto`, the threshold is measured for the
-                                    # embedding model.
+                                    # this value (-1 to 1). With null or `auto`, each interest gets a threshold that is
+                                    # measured on its project's texts.
   tau_floor: null                   # [hot] A measured `gossip.tau` never falls below this cosine similarity. With null
                                     # or `auto`, the floor is 0.30 for precomputed vectors, and a calibrated model has
-                                    # none.
+                                    # none. With either key set, interests are compared by plain cosine, and not
+                                    # measured on the project's texts.
   relay_cache_s: 600                # [hot] The node caches a copy for this many seconds in order to forward it.
   relay_cache_mib: 64               # [hot] The copies that are cached for forwarding may take this many MiB of RAM.
   repair:                           # [hot] Repair fetches what walks have missed.

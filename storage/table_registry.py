@@ -17,6 +17,7 @@ from storage.model import Scope
 from storage.postgres.queries import Query, load
 from storage.rows.deletion import removal_marks, user_scopes
 from storage.rows.deletion.scopes import SQL
+from storage.rows.mesh import subscriptions
 from storage.user_scope import UserScope
 
 BackupRule: TypeAlias = Ownership | Literal["unowned", "rebuilt"]
@@ -190,6 +191,14 @@ TABLES: Final = (
         owners.OF_MEMORY_OR_NOBODY,
         SQL.plan_deliveries,
         SQL.remove_deliveries,
+        epoched=False,
+    ),
+    _erased(
+        "subscriptions",
+        owners.ITS_OWN,
+        subscriptions.SQL.plan,
+        subscriptions.SQL.remove,
+        user_plan=subscriptions.SQL.plan_of_user,
         epoched=False,
     ),
     TableRules(

@@ -20,6 +20,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "pg.recall_log": "agents' queries and their results",
         "pg.a2a_tasks": "A2A tasks",
         "pg.sessions": "sessions: keys and times",
+        "pg.subscriptions": "positions of watches",
         "pg.forgotten_texts": "keyed hashes of forgotten texts",
         "pg.session_contexts": "when prompts received a context",
         "pg.session_memories": "which memories prompts received",

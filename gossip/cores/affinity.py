@@ -98,7 +98,7 @@ def _with_norm(values: NDArray[np.int8]) -> Quantised:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Directions:
-    """The interests of a node: directions, each with a bias (ppm, at most 0) for its weight.
+    """Directions, each with a bias in ppm that is added to its cosine.
 
     Raises InvalidInput when the dimensions differ.
     """
@@ -132,15 +132,20 @@ def affinity(interests: Directions, q: Quantised) -> int:
 
     -1,000,000 without interests or for a vector of another dimension.
     """
+    return max(affinities(interests, q), default=-PPM)
+
+
+def affinities(interests: Directions, q: Quantised) -> list[int]:
+    """The cosine plus bias of each interest, in ppm; none for a vector of another dimension."""
     if interests.dim != q.values.size:
-        return -PPM
+        return []
     dots: list[int] = (interests._matrix @ q.values.astype(np.int64)).tolist()
-    return max(
+    return [
         _cosine_ppm(dot, direction.norm2, q.norm2) + bias
         for dot, direction, bias in zip(
             dots, interests.directions, interests.biases_ppm, strict=True
         )
-    )
+    ]
 
 
 def nearest_cosine(a: Directions, b: Directions) -> float | None:

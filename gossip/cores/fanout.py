@@ -154,11 +154,8 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
             if peer in served or peer[:PREFIX_BYTES] in skipped:
                 continue
             if profile is not None:
-                near_ppm = profile.affinity(q)
-                if profile.takes_any(q, of_user=self.diff.of_user):
-                    wanted.append(Pick(peer, max(0, near_ppm)))
-                elif near_ppm >= profile.tau_ppm and profile.interests.dim == q.values.size:
-                    wanted.append(Pick(peer, near_ppm))
+                if profile.wants(q, self.diff.traits):
+                    wanted.append(Pick(peer, max(0, profile.affinity(q))))
             elif peer in assigned:
                 wanted.append(Pick(peer))
             elif peer not in self.facts.leaves:  # older nodes penalise unwanted copies

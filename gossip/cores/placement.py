@@ -13,7 +13,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gossip.cores.affinity import Quantised
-from gossip.cores.profile import Profile
+from gossip.cores.profile import ORDINARY, Profile
+from gossip.cores.traits import Traits
 from gossip.settings import PPM
 from storage.model import NodeId
 
@@ -35,6 +36,7 @@ def second_holders(
     keepers: Sequence[Keeper],
     holders: Collection[NodeId],
     least: int,
+    traits: Traits = ORDINARY,
     *,
     trust_wants: bool = True,
 ) -> list[NodeId]:
@@ -43,7 +45,7 @@ def second_holders(
     With `trust_wants`, those that want it count as holders, since a walk or repair brings it.
     """
     others = [each for each in keepers if each.peer not in holders]
-    wanting = {each.peer for each in others if each.profile and each.profile.wants(q)}
+    wanting = {each.peer for each in others if each.profile and each.profile.wants(q, traits)}
     counted = wanting if trust_wants else set()
     missing = least - len(holders) - len(counted)
     if missing <= 0:

@@ -146,8 +146,7 @@ class Walk:
         header = structs.replace(
             event.hop, energy_milli=energy, hop=max(1, event.hop.hop), age_ms=_age_ms(event, now)
         )
-        # `own`: this node's interests; `q`: the memory's quantised embedding.
-        wanted = facts.own is not None and facts.own.wants(diff.q, of_user=diff.of_user)
+        wanted = facts.own is not None and facts.own.accepts(diff.q, diff.traits)
         if facts.seen is not None:
             storage = CopyStorage.NOTHING
             status = AckStatus.DUP

@@ -16,7 +16,8 @@ import msgspec
 from gossip.cores.affinity import Quantised
 from gossip.cores.limits import PeerEvent
 from gossip.cores.member_order import MemberOrder
-from gossip.cores.profile import Profile, View
+from gossip.cores.profile import ORDINARY, Profile, View
+from gossip.cores.traits import Traits
 from gossip.wire.messages import AckStatus, Branch, Hop
 from storage.model import Hlc, MemoryId, NodeId
 
@@ -113,7 +114,7 @@ class WalkDiff:
     e0_milli: int  # energy of the whole walk, in milli-units
     ttl_ms: int  # lifetime from `hlc` on
     hop_max: int  # highest number of hops
-    of_user: bool = False  # the memory belongs to an end user, so only interests select it
+    traits: Traits = ORDINARY
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +141,7 @@ class WalkContext(msgspec.Struct, frozen=True):
     """The state that the driver read for one event."""
 
     seen: SeenWalk | None  # None for a diff that is new here
-    own: Profile | None  # this node's profile; None when it has no interests
+    own: Profile | None  # this node's profile; None before it is published
     view: View  # the peers that may be chosen
     members: int  # live members of the project, this node included
     stamp: Hlc  # now, as a hybrid logical clock timestamp

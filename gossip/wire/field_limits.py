@@ -14,7 +14,7 @@ from storage.identity.records import MAX_MEMBERS
 KIB = 1024
 MAX_FRAME = 64 * KIB
 MAX_BODY = 48 * KIB
-MAX_PROFILE = MAX_FRAME - 256  # room for 16 interests of 4,000 dimensions
+MAX_PROFILE = MAX_FRAME - 256
 MAX_CHUNK = 48 * KIB
 MAX_OBJECT = 1024 * KIB  # a memory's text or a document, sent in chunks
 MAX_TOMB = 4 * KIB  # one signed tombstone

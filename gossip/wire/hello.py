@@ -104,6 +104,9 @@ EMBEDS_COPIES = "embeds"
 COMPARES = "compare"
 """The feature of a node that compares stores, and checks whether a peer went back in time."""
 
+FULL_PROFILES = "full-profiles"
+"""The feature of a node that reads profiles of form 3; see `gossip/cores/profile_format.py`."""
+
 RUN_PREFIX = "run:"
 """Begins the feature that names this start of the sender; see `gossip/cores/twins.py`."""
 
@@ -126,6 +129,7 @@ FEATURES = (
     KEEPS_LEDGERS,
     EMBEDS_COPIES,
     COMPARES,
+    FULL_PROFILES,
 )
 """What this version advertises to every peer."""
 
@@ -221,6 +225,12 @@ def shares_deltas(own: Hello, peer: Hello) -> bool:
 def compares(own: Hello, peer: Hello) -> bool:
     """Whether both ends of a link have the feature `compare`, which builds on `deltas`."""
     return COMPARES in own.features and COMPARES in peer.features and shares_deltas(own, peer)
+
+
+def reads_full_profiles(own: Hello, peer: Hello) -> bool:
+    """Whether both ends of a link have the feature `full-profiles`, which builds on `compare`."""
+    has_both = FULL_PROFILES in own.features and FULL_PROFILES in peer.features
+    return has_both and LARGE_PROFILES in peer.features and compares(own, peer)
 
 
 def run_of(hello: Hello) -> str | None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Never, Self, TypeVar, cast
 
 from mnemesh.client.address import Addresses
-from mnemesh.client.arguments import check_credit, check_number
+from mnemesh.client.arguments import check_number
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.client import (
     CONNECT_TIMEOUT_S,
@@ -20,6 +20,8 @@ from mnemesh.client.client import (
 from mnemesh.client.deliveries import Deliveries as Deliveries
 from mnemesh.client.exceptions import Closed
 from mnemesh.client.invocation import invoke
+from mnemesh.client.recall_filters import FiltersLike
+from mnemesh.client.watching import watch_request
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import Users
 from mnemesh.generated.blocking_calls import BlockingCalls
@@ -99,20 +101,24 @@ class BlockingClient(BlockingCalls):
         return loop.run(lambda: work(Client(loop.connection, self._users)))
 
     def watch(
-        self, after: int | None = None, *, credit: int = 64, idle_s: float | None = None
+        self,
+        after: int | None = None,
+        *,
+        about: str | Iterable[str] | None = None,
+        filters: FiltersLike | None = None,
+        everything: bool = False,
+        credit: int = 64,
+        idle_s: float | None = None,
     ) -> Deliveries:
         """See `Client.watch`. Returns an iterator; close it to unsubscribe.
-
-        A delivery is another agent's memory that is similar to the interest vectors of this one.
-        `credit` is the number of deliveries that the node may send ahead.
 
         The iteration stops after `idle_s` seconds without a delivery; iterating again continues it.
         None: it never stops.
         """
-        check_credit(credit)
+        request = watch_request(after, credit, about, filters, everything=everything)
         wait_s = math.inf if idle_s is None else idle_s
         check_number(wait_s, "idle_s")
-        return Deliveries(self._route(), self._users, after, credit, wait_s)
+        return Deliveries(self._route(), self._users, request, wait_s)
 
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Run a method of `Client` in this thread; it awaits only requests, which block here."""

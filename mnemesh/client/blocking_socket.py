@@ -38,6 +38,7 @@ class BlockingSocket:
         timeout_s: float,
     ) -> None:
         self.address = address
+        self.version = messages.VERSION  # of the protocol, once the node has answered
         self._destination = destination
         self._socket = connected
         self._socket.setblocking(False)  # a socket's own timeout costs a system call at each use
@@ -60,6 +61,7 @@ class BlockingSocket:
         if self._has_failover:
             dialing.check_ready(self._ask(dialing.ASK_READY))
         self._destination.greeted(self.address, welcome)
+        self.version = welcome.version
         self._timeout_s = dialing.READY_S if self._has_failover else SILENCE_S
 
     def is_stale(self) -> bool:

@@ -47,7 +47,6 @@ from mnemesh.client.arguments import (
     Moment,
     as_tuple,
     chat_messages,
-    check_credit,
     check_number,
     convert_each,
     id_texts,
@@ -85,6 +84,7 @@ from mnemesh.client.results import (
     StoredConversation,
 )
 from mnemesh.client.session_calls import SessionCalls
+from mnemesh.client.watching import watch_request
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.messages import MessagesRemembered, RememberMessages
 from mnemesh.client.wire.readable import RawIds
@@ -569,28 +569,39 @@ class Client(ItemCalls, SessionCalls):
 
     @asynccontextmanager
     async def watch(
-        self, after: int | None = None, *, credit: int = 64
+        self,
+        after: int | None = None,
+        *,
+        about: str | Iterable[str] | None = None,
+        filters: FiltersLike | None = None,
+        everything: bool = False,
+        credit: int = 64,
     ) -> AsyncIterator[Subscription]:
-        """Subscribe to memories of other agents that are similar to this agent's newest memories.
+        """Subscribe to the memories of other agents that concern this one.
 
-        While the agent has only a few memories, its description is compared instead.
+        By default, those are the memories that match its description or its own memories. Instead,
+        `about` names one or several subjects, `filters` are those of a recall, and `everything`
+        asks for all that the agent may read. Pinned rules and corrections arrive whatever their
+        subject.
 
         `after`: the `seq` of the last delivery that you processed; save it to resume after a
-        restart without gaps and repeats. 0: all that the node keeps, None: only new ones.
+        restart without gaps and repeats, and pass the same subjects and filters again. 0: all that
+        the node keeps, None: only new ones.
         `credit`: deliveries that may be queued in this process, 1 to 1000. The node keeps the rest
-        for `retention.delivery_retention_d` days.
+        for `retention.delivery_retention_d` days; `missed` counts those that it no longer has.
         """
-        subscription = self._subscribe(after, credit)
+        subscription = self._subscribe(
+            watch_request(after, credit, about, filters, everything=everything)
+        )
         try:
             await subscription.ready()
             yield subscription
         finally:
             subscription.end()
 
-    def _subscribe(self, after: int | None, credit: int) -> Subscription:
-        check_credit(credit)
+    def _subscribe(self, request: messages.Watch) -> Subscription:
         connection = self._shared.current()
-        return Subscription(connection, connection.subscribe(after, credit, self._users))
+        return Subscription(connection, connection.subscribe(request, self._users))
 
 
 class Subscription:
@@ -604,6 +615,11 @@ class Subscription:
     def __init__(self, connection: Connection, state: SubscriptionState) -> None:
         self._connection = connection
         self._state = state
+
+    @property
+    def missed(self) -> int:
+        """How many deliveries after its start had been purged; a warning is logged too."""
+        return self._state.missed
 
     def end(self) -> None:
         """Unsubscribe; a task that waits for the next delivery gets Closed."""

@@ -42,6 +42,7 @@ from mnemesh.client.exceptions import (
 )
 from mnemesh.client.pending_request import PendingRequest, pending_request
 from mnemesh.client.repeatable import NOT_ACTIVE, TRANSIENT
+from mnemesh.client.watching import refusal_of, report_gap
 from mnemesh.client.wire import messages, request_faults
 from mnemesh.client.wire.codec import (
     HEADER,
@@ -76,16 +77,16 @@ R = TypeVar("R")
 class SubscriptionState:
     """A subscription's queued deliveries, position and flow-control credit; survives reconnects.
 
-    A delivery is another agent's memory that matches the interests of this agent.
+    `watch` is its first request.
     """
 
-    def __init__(
-        self, number: int, after: int | None, credit: int, users: Users | None = None
-    ) -> None:
+    def __init__(self, watch: messages.Watch, users: Users | None = None) -> None:
+        self.watch = watch
         self.users = users
-        self.number = number
-        self.after = after
-        self.credit = credit
+        self.number = watch.id
+        self.after = watch.after
+        self.credit = watch.credit
+        self.missed = 0
         self.arrived: deque[messages.Delivery] = deque()
         self.changed = Event()
         self.error: ClientError | None = None
@@ -98,13 +99,15 @@ class SubscriptionState:
         """The frame for a new connection: after the last delivery, with the unused credit."""
         self._consumed = 0
         free = max(1, self.credit - len(self.arrived))
-        return request_frame(messages.Watch(self.number, self.after, free), self.users)
+        request = msgspec.structs.replace(self.watch, after=self.after, credit=free)
+        return request_frame(request, self.users)
 
-    def activate(self, after: int) -> None:
+    def activate(self, reply: messages.Watching) -> None:
         """Mark the subscription as confirmed by the node."""
         self.is_active = True
         if self.after is None:
-            self.after = after
+            self.after = reply.after
+        self.missed = report_gap(reply) or self.missed
         self.wake()
 
     def receive(self, delivery: messages.Delivery) -> None:
@@ -206,6 +209,7 @@ class Connection:
         self.destination = destination
         self._addresses = destination.addresses
         self._hello = destination.hello
+        self._version = messages.VERSION  # of the node that answered last
         self._timeout = destination.timeout_s
         self._number = 0
         self._pending: dict[int, PendingRequest] = {}
@@ -324,12 +328,12 @@ class Connection:
             raise pending.error
         return pending.reply
 
-    def subscribe(
-        self, after: int | None, credit: int, users: Users | None = None
-    ) -> SubscriptionState:
+    def subscribe(self, watch: messages.Watch, users: Users | None = None) -> SubscriptionState:
         """Subscribe now and after each reconnect, until `unsubscribe`."""
         self._check_open()
-        state = SubscriptionState(self._next_id(), after, credit, users)
+        state = SubscriptionState(msgspec.structs.replace(watch, id=self._next_id()), users)
+        if self._connected and (refusal := refusal_of(watch, self._version)):
+            raise refusal
         frame = state.request()
         self._subscriptions[state.number] = state
         self._send(frame)
@@ -391,6 +395,11 @@ class Connection:
         self._welcomed = anyio.current_time()
         node_time = self.destination.node_time
         self._out = [pending.next_frame(node_time) for pending in self._pending.values()]
+        self._version = link.welcome.version
+        for state in [*self._subscriptions.values()]:
+            if refusal := refusal_of(state.watch, self._version):
+                del self._subscriptions[state.number]
+                state.fail(refusal)
         self._out += [state.request() for state in self._subscriptions.values()]
         self._unsent = sum(map(len, self._out))
         self._connected = True
@@ -466,7 +475,7 @@ class Connection:
         elif isinstance(reply, messages.Watching):
             state = self._subscriptions.get(reply.id)
             if state is not None:
-                state.activate(reply.after)
+                state.activate(reply)
         elif isinstance(reply, messages.Failed) and reply.id in self._subscriptions:
             self._refused(self._subscriptions[reply.id], reply)
         elif isinstance(reply, messages.ResultPart):

@@ -12,6 +12,8 @@ import time
 from types import TracebackType
 from typing import Self
 
+import msgspec
+
 from mnemesh.client.backoff import Backoff
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
@@ -19,6 +21,7 @@ from mnemesh.client.connection import request_frame
 from mnemesh.client.dialing import is_permanent
 from mnemesh.client.exceptions import ClientError, Closed, ProtocolError
 from mnemesh.client.results import Delivery
+from mnemesh.client.watching import refusal_of, report_gap
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
 from mnemesh.client.wire.values import Users
@@ -35,14 +38,16 @@ class Deliveries:
         self,
         route: BlockingRoute,
         users: Users | None,
-        after: int | None,
-        credit: int,
+        request: messages.Watch,
         idle_s: float,
     ) -> None:
         self._route = route
         self._users = users
-        self._after = after
-        self._credit = credit
+        self._request = request
+        self._after = request.after
+        self._credit = request.credit
+        self.missed = 0
+        """How many deliveries after its start had been purged; a warning is logged too."""
         self._used_credit = 0
         self._idle_s = idle_s
         self._socket: BlockingSocket | None = None
@@ -89,9 +94,12 @@ class Deliveries:
             self._disconnect()
 
     def _subscribe(self) -> BlockingSocket:
-        frame = request_frame(messages.Watch(REQUEST_ID, self._after, self._credit), self._users)
+        request = msgspec.structs.replace(self._request, id=REQUEST_ID, after=self._after)
+        frame = request_frame(request, self._users)
         opened = self._route.pool.connect()
         try:
+            if refusal := refusal_of(request, opened.version):
+                raise refusal
             reply = opened.exchange(frame)
             if not isinstance(reply, messages.Watching):
                 raise self._error_for(reply)
@@ -100,6 +108,7 @@ class Deliveries:
             raise
         if self._after is None:
             self._after = reply.after
+        self.missed = report_gap(reply) or self.missed
         self._used_credit = 0
         self._backoff = None
         self._socket = opened

@@ -120,7 +120,7 @@ class FoundMany(ReadableRepr, msgspec.Struct, frozen=True):
 
 
 class Delivery(msgspec.Struct, frozen=True):
-    """A memory of another agent whose vector is similar to this agent's topics."""
+    """A memory of another agent that concerns this one."""
 
     seq: int  # increases; `watch(after=seq)` resumes here
     memory: MemoryRecord

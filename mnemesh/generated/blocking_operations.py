@@ -1483,7 +1483,7 @@ class BlockingApi:
         )
 
     def explain_delivery(self, id: str) -> types.DeliveryReport:
-        """Explain why a memory did or did not go to each member of its project.
+        """Explain why a memory did or did not go to each member of its project and each agent.
 
         HTTP: `GET /api/memory/{id}/deliveries`. Access: admin.
         """

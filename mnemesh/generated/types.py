@@ -49,6 +49,17 @@ class AgentAdopted(Record, frozen=True, kw_only=True):
     refused: int
 
 
+class AgentDelivery(Record, frozen=True, kw_only=True):
+    """A memory and an agent of this node, or one of its active subscriptions."""
+
+    agent: str
+    verdict: str
+    reason: str
+    similarity: float | None
+    threshold: float | None
+    interest: MatchedInterest | None
+
+
 class AgentInfo(Record, frozen=True, kw_only=True):
     """An agent of this node; `policy_group` is the group of the read policy `group`."""
 
@@ -638,6 +649,7 @@ class DeliveryReport(Record, frozen=True, kw_only=True):
     not_shared: str | None
     members: list[MemberDelivery]
     only_here: bool
+    agents: list[AgentDelivery]
 
 
 class DirectedLink(Record, frozen=True, kw_only=True):
@@ -1744,6 +1756,13 @@ class MapPoint(Record, frozen=True, kw_only=True):
     z: float | None = None
 
 
+class MatchedInterest(Record, frozen=True, kw_only=True):
+    """The interest that a memory matches best, or misses least."""
+
+    agent: str | None
+    source: str | None
+
+
 class Matches(Record, frozen=True, kw_only=True):
     """How many memories matched the filters; a dry run counts up to `limit`."""
 
@@ -1787,6 +1806,7 @@ class MemberDelivery(Record, frozen=True, kw_only=True):
     reason: str
     similarity: float | None
     threshold: float | None
+    interest: MatchedInterest | None
 
 
 class MemberList(Record, frozen=True, kw_only=True):

@@ -24,7 +24,7 @@ from node.api.results import JsonObject, as_json
 from node.memory.delivery.feed import Feed
 from node.memory.operations.deletion import forget
 from node.memory.operations.reads import GetManyInput, get_many
-from node.memory.operations.transfer import watch
+from node.memory.operations.watch import watch
 from node.memory.operations.writes import remember
 from node.memory.reads import MAX_PAGE
 from node.privacy.operations.erasures import ErasureId, erase, get_erasure
@@ -153,7 +153,7 @@ async def read_again(sender: Sender, task: StoredTask) -> ShownTask:
 def task_view(task: StoredTask, answer: Mapping[str, Any] | None = None) -> ShownTask:
     """A stored task with the given answer, if any; nothing is read."""
     kept = task.payload
-    note = {"after": kept["after"]} if "after" in kept else None  # cursor of a watch task
+    note = {name: kept[name] for name in ("after", "missed") if name in kept} or None  # of a watch
     return ShownTask(
         task.task_id,
         kept["context"],
@@ -234,12 +234,18 @@ def _of_erasure(sender: Sender, erasure: ErasureStatus, context: str = "") -> Sh
 
 async def _watch(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
     call = sender.call(watch)
+    if isinstance(filters := given.get("filters"), Mapping):  # as in a recall
+        given = {**filters, **{name: each for name, each in given.items() if name != "filters"}}
     parsed = parse(watch.input_type, given)
     call = call.for_user(parsed.user_id)
     agent = call.agent(parsed.agent_id)
     feed: Feed = await call.run(parsed)
     kept = {"context": context, "after": feed.after}
     kept |= {} if parsed.include_general else {"include_general": False}
+    kept |= {"missed": feed.missed} if feed.missed else {}
+    not_wished = ("agent_id", "user_id", "include_general", "after")
+    if wish := {name: each for name, each in given.items() if name not in not_wished}:
+        kept["wish"] = wish
     return task_view(await keep_task(call, agent, OPEN, kept))
 
 
@@ -271,8 +277,9 @@ SKILLS: Final[Mapping[str, Skill]] = {
     ),
     "watch": Skill(
         watch,
-        "Receive other agents' new memories as they arrive, until you cancel the task.",
-        '{"skill": "watch"}',
+        "Receive other agents' new memories as they arrive, until you cancel the task. about, "
+        "filters or everything replace the agent's interests.",
+        '{"skill": "watch", "about": "suppliers and prices"}',
         _watch,
     ),
 }

@@ -8,10 +8,11 @@ import trio
 
 from node.a2a.operations.tasks import TaskInput, get_task, note_delivery
 from node.a2a.skills import Sender
+from node.api.inputs import parse
 from node.api.operation import Call
 from node.api.results import as_json
 from node.memory.delivery.feed import PAGE, Feed
-from node.memory.operations.transfer import WatchInput, delivery_info, watch
+from node.memory.operations.watch import WatchInput, delivery_info, watch
 from storage.model import id_text
 
 SIGN_OF_LIFE_S: Final = 86_400.0
@@ -53,9 +54,10 @@ async def subscribe(sender: Sender, task_id: str, after: int) -> TaskFeed:
     """Follow the task of a subscription. Raises what the operation `watch` raises."""
     task = await sender.call(get_task).run(TaskInput(id=task_id))
     call = sender.call(watch)
-    given = WatchInput(
-        agent_id=id_text(task.agent_id),
-        after=after,
-        include_general=task.payload.get("include_general", True),
-    )
+    fields = task.payload.get("wish", {}) | {
+        "agent_id": id_text(task.agent_id),
+        "after": after,
+        "include_general": task.payload.get("include_general", True),
+    }
+    given = parse(WatchInput, fields)
     return TaskFeed(call, task_id, await call.run(given))

@@ -13,7 +13,8 @@ from node.api.operation import Call, Operation
 from node.api.results import encode
 from node.api.route import NDJSON
 from node.api.table import OPERATIONS
-from node.memory.operations.transfer import MAX_LINES, watch
+from node.memory.operations.transfer import MAX_LINES
+from node.memory.operations.watch import watch
 from node.validation import printable_name
 from storage.errors import InvalidInput
 

@@ -45,7 +45,7 @@ from node.memory.operations.reads import (
     ListInput,
     read_cursor,
 )
-from node.memory.operations.transfer import WatchInput, watch
+from node.memory.operations.watch import WatchInput, watch
 from node.memory.operations.writes import (
     BatchInput,
     FactsInput,
@@ -223,6 +223,17 @@ def _filters(given: values.RecallFilters | None) -> HitFilters:
     )
 
 
+def _watch(services: Services, request: messages.Watch) -> WatchInput:
+    filters = _filters(request.filters)
+    about = parse(WatchInput, {"about": request.about}).about if request.about else ()
+    return WatchInput(
+        **{each.name: getattr(filters, each.name) for each in fields(filters)},
+        after=request.after,
+        about=about,
+        everything=request.everything,
+    )
+
+
 def _modify(services: Services, request: messages.Modify) -> ModifyInput:
     given = request.changes
     return ModifyInput(
@@ -329,6 +340,6 @@ MESSAGES: Final[Mapping[type[messages.Message], MessageRow[Any, Any, Any]]] = {
     messages.SearchItems: MessageRow(items.search_items, _search_items, views.items),
     messages.ListNamespaces: MessageRow(items.list_namespaces, _namespaces, views.namespaces),
     messages.Ping: MessageRow(health, lambda _, m: Nothing(), views.pong),
-    messages.Watch: MessageRow(watch, lambda _, m: WatchInput(after=m.after), views.watching),
+    messages.Watch: MessageRow(watch, _watch, views.watching),
 }
 """`AgentSession` handles Hello, Cancel, Credit (flow control) and Invoke itself."""

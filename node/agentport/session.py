@@ -419,6 +419,8 @@ class AgentSession:
             with scope:
                 call.admit()
                 feed: Feed = await call.run(row.read(self._services, request))
+                if self._version < messages.WISH_VERSION:  # such a client refuses the field
+                    feed.missed = 0
                 await send(encode(row.write(self._services, request, feed)))
                 window = self._windows[request.id]
                 await deliver(self._services, request.id, feed, window, send)

@@ -321,7 +321,7 @@ def pong(services: Services, request: messages.Ping, health: Health) -> messages
 
 def watching(services: Services, request: messages.Watch, feed: Feed) -> messages.Watching:
     """The reply that confirms a subscription, with its start position."""
-    return messages.Watching(request.id, feed.after)
+    return messages.Watching(request.id, feed.after, feed.missed)
 
 
 def fault(error: MnemeshError) -> values.DraftFault:

@@ -16,6 +16,7 @@ from storage.model import (
     AgentId,
     AgentProfile,
     Handle,
+    ProjectId,
     ReadPolicy,
     Scope,
     ScopeKind,
@@ -161,6 +162,11 @@ class AgentDirectory:
     def own(self) -> AgentProfile | None:
         """The node's own agent; None if no agent has the configured name."""
         return self.named(self._own_name())
+
+    @property
+    def project_ids(self) -> frozenset[ProjectId]:
+        """The projects of this node, on which a `viewer` depends."""
+        return self._access.current.project_ids
 
     def all(self) -> list[AgentProfile]:
         """All agents, sorted by name."""

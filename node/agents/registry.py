@@ -131,7 +131,7 @@ class AgentRegistry:
 
         An empty `project_id` removes the agent from its project; its memories are not moved.
 
-        The description represents the agent's interests until it has enough memories. Raises
+        The description is one of the agent's interests. Raises
         InvalidInput naming the field, NotFound for the project, NotHome for the name of a moved
         agent, and NameBeingErased.
         """

@@ -40,6 +40,7 @@ from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, NodeId, Visibil
 from storage.users import MAX_USER_BYTES, user_id_problem
 
 MAX_NAME: Final = 256  # characters
+MAX_SUBJECT_CHARS: Final = 1_024
 MAX_VALUES: Final = 32  # of one filter
 MAX_REPLACED: Final = 500  # as many as a text has chunks
 MAX_OFFSET: Final = 100_000
@@ -217,6 +218,15 @@ def _split_names(value: object) -> object:
     if isinstance(found, tuple) and len(found) > MAX_VALUES:
         raise field_error(f"has more than {MAX_VALUES} values")
     return found
+
+
+def _read_subjects(value: object) -> object:
+    found = _read_array(value)
+    if isinstance(found, str):
+        return (found,)
+    if isinstance(found, list | tuple) and len(found) > MAX_VALUES:
+        raise field_error(f"has more than {MAX_VALUES} values")
+    return tuple(found) if isinstance(found, list) else found
 
 
 def _read_flag(value: object) -> object:
@@ -422,6 +432,12 @@ Names: TypeAlias = Annotated[
     described(minItems=1, maxItems=MAX_VALUES),
 ]
 """Up to 32 names: a list, comma-separated text, or the JSON text of a list."""
+Subjects: TypeAlias = Annotated[
+    tuple[Annotated[NonBlank, Field(max_length=MAX_SUBJECT_CHARS)], ...],
+    BeforeValidator(_read_subjects),
+    described(minItems=1, maxItems=MAX_VALUES),
+]
+"""One text, or up to 32 as a list or as the JSON text of a list."""
 IdText: TypeAlias = Annotated[StorableText, Field(min_length=1, max_length=64)]
 Id: TypeAlias = Annotated[
     MemoryId, converted(Annotated[IdText, described(pattern=f"^({ID_FORM})$")], _read_id)

@@ -461,7 +461,7 @@ class Call(msgspec.Struct, frozen=True):
         return agent if agent.users == users else replace(agent, users=users)
 
     def named_agent(self, name: str, field_name: str) -> AgentId:
-        """The id of any agent by its name on this node or by its UUID, for filters.
+        """The id of any agent by its name or by its UUID, for filters. A local name comes first.
 
         Raises AccessDenied, and NotFound that names the field.
         """
@@ -469,7 +469,7 @@ class Call(msgspec.Struct, frozen=True):
         if agent is not None:
             authorize(self.credential, self.operation, AccessTarget(agent.id, agent.project_id))
             return agent.id
-        agent_id = find_id(name)
+        agent_id = find_id(name) or self._remote_agent(name, field_name)
         if agent_id is None:
             authorize(self.credential, self.operation, AccessTarget())
             missing = NotFound(f"{field_name} not found: neither a name on this node nor an id")
@@ -480,6 +480,25 @@ class Call(msgspec.Struct, frozen=True):
         joined = next((each.project_id for each in projects if agent_id in each.cards), None)
         authorize(self.credential, self.operation, AccessTarget(agent_id, joined))
         return agent_id
+
+    def _remote_agent(self, name: str, field_name: str) -> AgentId | None:
+        """The agent of another node with this name, in the credential's project if it has one."""
+        bound = self.credential.bound
+        within = None if bound is None else bound.project_id
+        found = {
+            agent_id
+            for project in self.services.access.current.projects.values()
+            if within in (None, project.project_id)
+            for agent_id, card in project.cards.items()
+            if card.home_node != self.services.local.node_id
+            and name_key(card.name or "") == name_key(name)
+        }
+        if len(found) > 1:
+            authorize(self.credential, self.operation, AccessTarget(None, within))
+            raise InvalidInput(
+                f"{field_name}: several nodes have an agent of this name; use its id"
+            )
+        return next(iter(found), None)
 
     def project(self, name: str, agent: AgentProfile | None = None) -> ProjectId:
         """The project with a name or id; `agent` is the one that acts in it.

@@ -59,6 +59,8 @@ gossip:
   keep_all: 20000
   # This many other members get each memory that this node shares, even if they do not want it.
   min_copies: 2
+  # Both also cover the memories of end users that were stored as `global`.
+  keep_users: true
   # Address that peers connect to. Without it, this node only makes outgoing connections.
   # listen: 0.0.0.0:3851
   # advertise: host.example:3851

@@ -127,10 +127,15 @@ filter_options: Final = combined(
 )
 """The fields of `OwnFilters`, for commands that work on an agent's own memories."""
 
+_by: Final = partial(_filter, metavar="AGENT", help="Only what this agent wrote.")
+"""The filter `agent`. The option `--agent` names the agent that a command acts for."""
+
+watch_filter_options: Final = combined(filter_options, _by("--by", "by"))
+"""The filters that make sense for new memories; `--about` names a subject there."""
+
 hit_filter_options: Final = combined(
     filter_options,
-    # This is the filter `agent`. The option `--agent` names the agent that a command acts for.
-    _filter("--by", "--about", "by", metavar="AGENT", help="Only what this agent wrote."),
+    _by("--by", "--about", "by"),
     # l1 summarises similar memories, l2 similar l1 clusters; a beacon is an l2 that lasted a day.
     _filter(
         "--kind",
@@ -164,6 +169,14 @@ def query_filters(node: Node, agent: str | None, options: Mapping[str, Any]) -> 
         else:
             parameters[name] = value
     return parameters
+
+
+def exact_query_filters(options: Mapping[str, Any]) -> dict[str, Any]:
+    """`query_filters` for a command that never splits a value at its commas."""
+    return {
+        name: json.dumps(value) if isinstance(value, list | dict) else value
+        for name, value in given_filters(options).items()
+    }
 
 
 def _list_parameter(node: Node, agent: str | None, name: str, values: list[str]) -> str:

@@ -154,9 +154,10 @@ def members(answer: Answer) -> None:
 def explain(node: Node, memory_id: str, member: str | None, as_json: bool) -> None:
     """Explain why a memory did or did not go to the members of its project, or to NODE.
 
-    A member stores every shared memory until it has gossip.keep_all copies, and then those whose
-    similarity to its agents' interests reaches its threshold. Run this on the node where the memory
-    was written, which knows most about its copies.
+    A member stores every shared memory until it has gossip.keep_all copies. It then takes pinned
+    rules, corrections, and what matches the interests or subscriptions of its agents. Run this on
+    the node where the memory was written, which knows most about its copies. The agents of the node
+    that you ask are listed too, each with its nearest interest.
 
     \b
     Example:
@@ -170,7 +171,8 @@ def explain(node: Node, memory_id: str, member: str | None, as_json: bool) -> No
             raise Failure(f"{member} is not another member of {answer['project']}")
     if as_json:
         print_json(answer)
-    elif answer["not_shared"]:
+        return
+    if answer["not_shared"]:
         click.echo(safe(f"not shared: {answer['not_shared']}"))
     elif not answer["members"]:
         click.echo(safe(f"{answer['project']} has no other members"))
@@ -178,12 +180,21 @@ def explain(node: Node, memory_id: str, member: str | None, as_json: bool) -> No
         print_pairs((label(one), _verdict(one)) for one in answer["members"])
         if answer.get("only_here"):
             click.echo("not yet on another node: no member has confirmed a copy")
+    if member is None and (agents := answer.get("agents")):
+        click.echo("\nagents on this node")
+        print_pairs((one["agent"], _verdict(one)) for one in agents)
 
 
 def _verdict(one: Mapping[str, Any]) -> str:
-    text = one["verdict"].replace("_", " ")
+    details = []
+    if (interest := one.get("interest")) and interest["source"]:
+        source = interest["source"].replace("_", " ")
+        details.append(f"{source} of {interest['agent']}" if interest["agent"] else source)
     if one["similarity"] is not None:
-        text += f" (similarity {one['similarity']:.3f}, threshold {one['threshold']:.3f})"
+        details.append(f"similarity {one['similarity']:.3f}, threshold {one['threshold']:.3f}")
+    text = one["verdict"].replace("_", " ")
+    if details:
+        text += f" ({', '.join(details)})"
     return f"{text}: {one['reason']}"
 
 

@@ -12,6 +12,7 @@ import click
 
 from node.cli.command_group import Failure, agent_option, json_option, node_options
 from node.cli.command_help import Command
+from node.cli.filter_options import exact_query_filters, watch_filter_options
 from node.cli.node_api import Node, http_request, is_away, open_node
 from node.cli.terminal import json_text, one_line, safe, writer
 
@@ -22,6 +23,13 @@ PAUSE_S = 1.0
 @click.command(cls=Command)
 @agent_option
 @click.option(
+    "--about",
+    multiple=True,
+    metavar="SUBJECT",
+    help="Memories on this subject, in place of the agent's interests; repeatable.",
+)
+@click.option("--everything", is_flag=True, help="All memories that the agent may read.")
+@click.option(
     "--after",
     type=click.IntRange(min=0),
     metavar="SEQ",
@@ -31,28 +39,42 @@ PAUSE_S = 1.0
 @click.option(
     "--count", type=click.IntRange(min=1), metavar="N", help="Exit after this many deliveries."
 )
+@watch_filter_options
 @json_option
 @node_options
 def watch(
     agent: str | None,
+    about: tuple[str, ...],
+    everything: bool,
+    by: str | None,
     after: int | None,
     count: int | None,
     as_json: bool,
     path: str | None,
     url: str | None,
     token: str | None,
+    **filters: Any,
 ) -> None:
-    """Print other agents' memories that match an agent's interests, until Ctrl-C.
+    """Print other agents' memories that concern an agent, until Ctrl-C.
+
+    The agent's interests decide, unless you give --about, filters or --everything. Pinned rules
+    and corrections arrive whatever their subject.
 
     Each line shows the delivery number, the agent that stored the memory, and the text. If the node
     stops, the command reconnects and resumes after the last delivery. To resume after restarting
-    your own program, pass the last number it processed to --after.
+    your own program, pass the last number it processed to --after, with the same subjects and
+    filters.
 
     \b
     Examples:
       mnemesh watch --agent bob
       mnemesh watch --agent bob --after 0 --count 10 --json
+      mnemesh watch --agent bob --about "suppliers and prices" --tag urgent
     """
+    authors = (by,) if by else ()
+    wish = exact_query_filters(
+        {**filters, "agent": authors, "about": about, "everything": everything or None}
+    )
     left = count
     connected = waiting = False
     while left is None or left > 0:
@@ -60,13 +82,15 @@ def watch(
             if connected:
                 time.sleep(PAUSE_S)
             node = open_node(path, url, token)
-            request = http_request("watch", {"agent_id": agent, "after": after})
+            request = http_request("watch", {"agent_id": agent, "after": after, **wish})
             with node.stream_request(**request) as lines:
                 connected = True
                 for line in lines:
                     message = _parse(node, line)
                     if "watching" in message and after is None:
                         after = message["after"]
+                    if missed := message.get("missed"):
+                        click.echo(_gap(missed, message["after"]), err=True)
                     if "memory" not in message:
                         if _is_closed():
                             return
@@ -85,6 +109,13 @@ def watch(
             waiting = True
         except KeyboardInterrupt:
             return
+
+
+def _gap(missed: int, after: int) -> str:
+    return (
+        f"warning: missed deliveries after number {after}: {missed}. The node no longer keeps "
+        "them; `mnemesh list` shows the memories that are still stored."
+    )
 
 
 def _is_closed() -> bool:

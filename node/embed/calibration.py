@@ -13,6 +13,7 @@ import msgspec
 import numpy as np
 import trio
 
+from gossip.cores.interests import Routine
 from node.embed.embedder import Embedder, EmbeddingFailed, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import for_queries
 from storage.postgres.pool import Database
@@ -25,6 +26,10 @@ TEXTS: Final = "sample_texts.txt"
 """One paragraph per subject; each line has a text, optionally with ` | ` and a question on it."""
 SCRIPT_TEXTS: Final = "script_texts.txt"
 """A line for each script other than Latin, with unrelated texts between ` | `."""
+ROUTINE_TEXTS: Final = "routine_texts.txt"
+"""Model-written notes of the kind that agents keep about their own progress."""
+ROUTINE_SHARE: Final = 0.55
+"""A text is probably routine if it lies this far from the other texts towards those notes."""
 SUBJECTS: Final = (
     *("food and meals", "software and servers", "travel and holidays", "health and medicine"),
     *("money and finance", "gardening and plants", "sports and games", "law and contracts"),
@@ -62,6 +67,7 @@ class Calibration(msgspec.Struct, frozen=True):
     tau_of_means: float | None = None  # the same for an interest that is a mean of memories
     floor: float = 0.1  # the relevance below which a hit is hardly ever an answer
     unread_scripts: tuple[str, ...] = ()  # in which unrelated texts look alike to it
+    routine: Routine | None = None
 
 
 async def stored_calibration(
@@ -71,7 +77,7 @@ async def stored_calibration(
 
     Returns the defaults if the model fails or times out; the next start tries again.
     """
-    key = f"calibration 5 {embedder.model_id}"
+    key = f"calibration 6 {embedder.model_id}"
     if kept := await db.read(node_state.get, key):
         return msgspec.json.decode(kept, type=Calibration)
     try:
@@ -87,7 +93,7 @@ async def stored_calibration(
 
 
 async def calibrate(embedder: Embedder) -> Calibration:
-    """Measure a model with 166 short texts. Raises what the embedder raises."""
+    """Measure a model with about 200 short texts. Raises what the embedder raises."""
     paragraphs = files("node.embed").joinpath(TEXTS).read_text("utf-8").split("\n\n")
     lines = [line.partition(" | ") for each in paragraphs for line in each.splitlines()]
     asked = {place: question for place, (_, _, question) in enumerate(lines) if question}
@@ -109,7 +115,25 @@ async def calibrate(embedder: Embedder) -> Calibration:
         *thresholds(subjects, await embedder.embed([*SUBJECTS])),
         round(floor, 2),
         await _unread_scripts(embedder, noise + SPREADS * spread),
+        await _routine(embedder, texts),
     )
+
+
+async def _routine(embedder: Embedder, ordinary: Vectors) -> Routine | None:
+    """None if the model does not tell routine notes from the `ordinary` texts."""
+    lines = files("node.embed").joinpath(ROUTINE_TEXTS).read_text("utf-8").splitlines()
+    notes = await embedder.embed(lines)
+    direction = notes.sum(axis=0) / max(float(np.linalg.norm(notes.sum(axis=0))), 1e-9)
+    others = notes.sum(axis=0) - notes
+    cosines = (others * notes).sum(axis=1) / np.maximum(np.linalg.norm(others, axis=1), 1e-9)
+    typical = float(np.median(cosines))
+    usual = ordinary @ direction
+    median = float(np.median(usual))
+    if typical - median <= float(usual.std()):
+        return None
+    likely = median + ROUTINE_SHARE * (typical - median)
+    components = tuple(round(each, 4) for each in direction.tolist())
+    return Routine(components, round(likely, 3), round(typical, 3))
 
 
 async def _unread_scripts(embedder: Embedder, most: float) -> tuple[str, ...]:

@@ -270,9 +270,8 @@ class OntologyChange:
         await self.rows.add_memory(made, [each.id for each in sources])
         assert made.vector is not None  # only key-value items can be without one
         self.changes.written.inserted.append((memory, made.vector))
-        if made.diff is not None:
-            diff = made.diff  # the signed version for peers; `q8` is its int8 vector
-            self.changes.announced[memory.id] = Announced(memory, diff.diff_id, diff.q8)
+        if announced := self.context.deliveries.announced(memory, made.vector, made.diff):
+            self.changes.announced[memory.id] = announced
         return memory.id
 
     async def supersede(self, ids: Sequence[MemoryId], successor: MemoryId) -> Sequence[MemoryId]:

@@ -7,10 +7,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from gossip.cores.traits import Traits
 from node.agents.registry import AgentRegistry
 from node.index.context import IndexContext
 from node.memory.clusters import Clusters
 from node.memory.delivery.local import LocalDelivery
+from node.memory.delivery.subscriptions import Subscriptions
 from node.memory.settings import WriteSettings
 from node.memory.writing.group_commit import GroupCommit
 from node.memory.writing.quotas import Usages
@@ -29,9 +31,10 @@ class WriteContext(IndexContext):
     registry: AgentRegistry
     clusters: Clusters
     deliveries: LocalDelivery
-    """Passes shared memories to the agents of this node whose interest vector is similar."""
-    walk_energy: Callable[[ProjectId, bytes], int]
-    """Gossip forwarding budget of a new memory (milli-units), by project and int8 vector.
+    """Passes shared memories to the agents of this node that they concern."""
+    subscriptions: Subscriptions
+    walk_energy: Callable[[ProjectId, bytes, Traits], int]
+    """Gossip forwarding budget of a new memory (milli-units), by project, int8 vector and traits.
 
     Thread-safe.
     """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from datetime import timedelta
 from functools import cached_property, partial
 from operator import attrgetter
 
@@ -49,6 +50,7 @@ from node.memory.agent_moves import follow_cards
 from node.memory.clusters import Clusters
 from node.memory.context import WriteContext
 from node.memory.delivery.local import LocalDelivery
+from node.memory.delivery.subscriptions import Subscriptions
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.settings import Quotas, WriteSettings
@@ -67,7 +69,7 @@ from node.search.ranking.signals import WEIGHTS
 from node.search.recall_log import RecallLog
 from node.search.settings import SearchSettings
 from node.search.walk_report import WalkReport
-from node.services import Services, Workers, update_recipients
+from node.services import Services, Workers
 from node.sessions.spool import Spool, spool_tier
 from node.sessions.store import Sessions
 from node.telemetry.metrics import Metrics, build_metrics
@@ -160,7 +162,6 @@ def compose(
         access=parts.access,
         agents=parts.agents,
         registry=parts.registry,
-        interests=parts.interests,
         projects=parts.projects,
         tickets=parts.tickets,
         index=parts.index,
@@ -304,9 +305,26 @@ class _Parts:
         self.writing.usages.recount_users()
 
     @cached_property
-    def interests(self) -> AgentInterests:
-        return AgentInterests(
-            self.node, self.db, self.agents, self.model, lambda: self.erasure.settings.k_min
+    def subscriptions(self) -> Subscriptions:
+        interests = AgentInterests(
+            self.node,
+            self.db,
+            self.agents,
+            self.model,
+            self.embedder.dimension,
+            self.calibration,
+            settings=lambda: self.mesh.replica.settings,
+            k_min=lambda: self.erasure.settings.k_min,
+        )
+        return Subscriptions(
+            self.node,
+            self.db,
+            self.agents,
+            interests,
+            self.deliveries,
+            self.embedder,
+            kept=lambda: timedelta(days=self.reloader.current.retention.delivery_retention_d),
+            tell_peers=lambda: self.mesh.profile_exchange.publish_early(),
         )
 
     @cached_property
@@ -320,10 +338,10 @@ class _Parts:
             hooks=MeshHooks(
                 stored=self._stored,
                 forgotten=self._forgotten,
-                interests=self.interests.for_profile,
-                sample=self.interests.sample,
+                interests=self.subscriptions.for_profile,
+                interests_version=lambda: self.subscriptions.version,
                 count=count_into(self.metrics.gossip),
-                deliver=self.deliveries.deliver,
+                deliver=self.deliveries.deliver_copies,
                 agents_taken=self._agents_taken,
                 search=self._search,
                 find_subject=self._find_subject,
@@ -339,8 +357,6 @@ class _Parts:
         )
         mesh = GossipContext(
             replica,
-            model_tau=self.calibration.tau,  # minimum cosine to match an interest
-            model_tau_of_means=self.calibration.tau_of_means,
             relay=self.relay,
             outbox_due=self.outbox_due,
             own_digests=self.residency.digests,
@@ -408,6 +424,7 @@ class _Parts:
             registry=self.registry,
             clusters=self.clusters,
             deliveries=self.deliveries,
+            subscriptions=self.subscriptions,
             walk_energy=self.mesh.audience.walk_energy,
             notify_mesh=self.mesh.wake,
             walk_tombstones=self.mesh.tombstone_walks.start,
@@ -477,7 +494,7 @@ class _Parts:
 
     async def _agents_changed(self) -> None:
         """Callback: a local agent was created, changed or removed."""
-        await update_recipients(self.interests, self.deliveries, self.mesh, anew=False)
+        await self.subscriptions.update()
         self.mesh.cards.announce()  # signed records of the agents' keys
         self.residency.corrections.review()  # they hold only for authors that can read them
 
@@ -493,6 +510,7 @@ def search_settings(config: Config, calibration: Calibration) -> SearchSettings:
         min_score=config.search.min_score,
         relevance_floor=calibration.floor,
         unread_scripts=calibration.unread_scripts,
+        routine=calibration.routine,
         traversal=config.knowledge.traversal.settings(),
         reach=config.search.reach,  # whether recalls also ask other nodes
         collapse_storage_whitespace=config.content.collapse_storage_whitespace,

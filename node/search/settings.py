@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
+from gossip.cores.interests import Routine
 from node.search.ranking.signals import WEIGHTS
 from storage.rows.knowledge.graph_walk import TraversalConfig
 
@@ -30,6 +31,8 @@ class SearchSettings:
     """The relevance below which a hit of this model is hardly ever an answer."""
     unread_scripts: tuple[str, ...] = ()
     """The scripts in which all texts look alike to this model; see `storage.text.scripts`."""
+    routine: Routine | None = None
+    """Where this model puts routine notes, which are no findings."""
     graph_weight: float = 0.3
     """Weight of importance in the score of a knowledge graph claim (fact); 0 disables traversal."""
     traversal: TraversalConfig = field(default_factory=TraversalConfig)

@@ -42,8 +42,8 @@ LATE_FENCES_S = 3_600.0
 """Seconds between scans for fences (erasure markers) whose erasure has not started here."""
 SEEN_S = 30.0
 """Seconds between a resting node's records that it runs; a crash counts as that much earlier."""
-RECIPIENTS_S = 30.0
-"""Seconds between updates of agents' interest vectors; similar new memories are sent to them."""
+RECIPIENTS_S = 5.0
+"""Seconds between checks whether the interests of agents have changed."""
 
 Work = Callable[[], Awaitable[object]]
 
@@ -94,7 +94,7 @@ def _jobs(services: Services) -> list[_Job]:
         # The turns that hooks have spooled must be stored before a session counts as idle.
         _Job("idle sessions", 60.0, services.sessions.end_idle, first_after_s=PEERS_S),
         _Job("gauges", 5.0, partial(measure, services)),
-        _Job("agent interests", RECIPIENTS_S, services.update_recipients),
+        _Job("agent interests", RECIPIENTS_S, services.writing.subscriptions.update),
         _Job("embedder probe", PROBE_INTERVAL_S, probe, idle_interval_s=RECHECK_S),
     ]
 

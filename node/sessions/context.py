@@ -8,7 +8,8 @@
     Chooser          ranks their whole texts and passages
     Packing          takes constraints, pinned memories and then the best texts, up to the budget
 
-The opening is the part of a context that tells where the last session ended.
+The opening is the part of a context that tells where the last session ended. Room that is left
+after that goes to the recent findings of colleagues; see `briefing.py`.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ import msgspec
 
 from node.search.degraded import COLD_NOT_SEARCHED, CONFLICTS_UNCHECKED
 from node.search.recall import RecallResult
+from node.sessions import briefing
 from node.sessions.candidates import Candidates
 from node.sessions.chooser import Chooser
 from node.sessions.entries import Entries
@@ -171,6 +173,12 @@ async def fill(
 
     if background.has_opening and opening is None and packing.tokens < budget // 2:
         _add_opening(entries, chooser, await load_opening(), hidden, budget // 2)
+    if packing.tokens < FULL_SHARE * budget and briefing.is_due(entries, wanted):
+        findings = await context.db.read(briefing.read_findings, entries, wanted)
+        await read_conflicts(findings)
+        for finding in findings:
+            if finding.id not in packing and not chooser.is_secret(finding):
+                packing.add([entries.of("recent", finding)])
     chooser.repeats.drop_from(packing, packing.entries)
     expected = {*profile, *(each.id for each in hits)} - chooser.repeats.dropped
     offered = set(options.places)

@@ -2,7 +2,7 @@
 import { html } from "./vendor/preact.js";
 import { get } from "./api.js";
 import { MeshDrawing, NodeName, useMesh } from "./mesh_drawing.js";
-import { Answer, Table, When, short, useAnswer } from "./parts.js";
+import { Answer, Table, When, may, short, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 
 const C = T.copies;
@@ -19,11 +19,33 @@ function marksOf({ holders, home, receivedFrom }, ownId) {
   return marks;
 }
 
-export function Copies({ id }) {
+function interestText({ interest, similarity, threshold }) {
+  if (!interest) return "–";
+  const name = C.sources[interest.source]?.(interest.agent) ?? C.unnamed;
+  return similarity === null ? name : `${name} (${C.numbers(similarity, threshold)})`;
+}
+
+/** Which interest of each member and of each local agent the memory matches. Only admins may ask. */
+function Reasons({ id, mesh }) {
+  const found = useAnswer(() => get(`/api/memory/${encodeURIComponent(id)}/deliveries`), [id]);
+  const columns = [
+    [C.verdict, (row) => C.verdicts[row.verdict] || row.verdict],
+    [C.interest, interestText],
+    [C.reason, (row) => row.reason],
+  ];
+  return html`<h3>${C.reasons}</h3><${Answer} of=${found}>${({ members, agents }) => html`
+    <${Table} name=${C.reasons} rows=${[...agents, ...members]} none=${C.noReasons} columns=${[
+      [C.to, (row) => (row.agent ? C.localAgent(row.agent) : html`<${NodeName} mesh=${mesh} id=${row.node_id} />`)],
+      ...columns,
+    ]} />`}<//>`;
+}
+
+export function Copies({ id, me }) {
   const { data: mesh } = useMesh();
   const found = useAnswer(() => get(`/api/memory/${encodeURIComponent(id)}/copies`), [id]);
   return html`<${Answer} of=${found}>${({ holders, deliveries, hasMore, ...origin }) => html`
     <${MeshDrawing} mesh=${mesh} title=${C.path} marks=${marksOf({ holders, ...origin }, mesh?.own.node_id)} />
+    ${origin.home && may(me, "admin") && html`<${Reasons} id=${id} mesh=${mesh} />`}
     <h3>${C.holders}</h3>
     <${Table} name=${C.holders} rows=${holders} none=${C.noHolders} columns=${[
       [T.mesh.node, (row) => html`<${NodeName} mesh=${mesh} id=${row.node_id} />`],

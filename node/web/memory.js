@@ -71,7 +71,7 @@ function Memory({ id, agent, user, me, close }) {
         ${may(me, "forget") && html`<${Forget} path="/api/memory/forget" texts=${T.forgetting}
           body=${{ id, agent_id: agent, user_id: row.user_id }} forgotten=${() => close(id)} />`}
         <${History} id=${id} agent=${agent} user=${row.user_id} />`}
-      ${may(me, "diagnostics") && isWhole(me) && html`<h2>${T.copies.title}</h2><${Copies} id=${id} />`}`}<//>
+      ${may(me, "diagnostics") && isWhole(me) && html`<h2>${T.copies.title}</h2><${Copies} id=${id} me=${me} />`}`}<//>
   </dialog>`;
 }
 

@@ -22,6 +22,7 @@ NAMES: Final = {
     "users": "a user's recall among many next to pgvector, then erasures of users (20 minutes)",
     "gossip": "walks and tombstones on up to 1,000 simulated nodes; bursts and idling on real ones",
     "ask": "what a small team and simulated members find, next to one store (4 minutes)",
+    "interests": "what agents hear and full members hold, against labels: FOLDER (25 minutes)",
     "sessions": "appends, contexts, and the hooks next to the last release's: [COMMIT] (2 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "backup": "encrypted backups, restores and erasures next to plain ones (30 minutes)",
@@ -33,6 +34,7 @@ MODULES: Final = {
     "ask": "ask_parts",
     "chat": "chat.measure",
     "gossip": "gossip.parts",
+    "interests": "interests.measure",
     "million": "million.growth",
     "peers": "peers.measure",
     "users": "users.measure",
@@ -52,13 +54,15 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("name", choices=NAMES, metavar="NAME")
-    parser.add_argument("--size", "--rows", type=int, help="number of memories")
+    parser.add_argument(
+        "--size", "--rows", type=int, help="number of memories; for `interests`, of subjects"
+    )
     parser.add_argument(
         "folders",
         nargs="*",
         metavar="FOLDER",
-        help="the data of `chat`, `quality` and `against`; the commit that `against` and `sessions`"
-        " compare with, or the commit or checkout for `million`",
+        help="the data of `chat`, `quality`, `interests` and `against`; the commit that `against`"
+        " and `sessions` compare with, or the commit or checkout for `million`",
     )
     parser.add_argument(
         "--texts",
@@ -72,11 +76,12 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         action="append",
         metavar="PART",
         help="leave out release, pgvector, hot or churn (million), cold or contexts (quality),"
-        " or any part of chat",
+        " bundled or minilm (interests), or any part of chat",
     )
     parser.add_argument(
         "--part",
         help="gossip, ask: run only this part; quality: bundled, minilm, signals or graph;"
+        " interests: watch or mesh;"
         " chat: any of pgvector, history, session, tokens, http, returning, reader, minilm and"
         " release, with commas between them;"
         " peers: ambitions, for only the recalls next to pgvector;"

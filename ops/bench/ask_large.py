@@ -16,16 +16,18 @@ from numpy.typing import NDArray
 from rich.console import Console
 from rich.table import Table
 
+from gossip.cores import interests
 from gossip.cores.affinity import quantise, wants_each
+from gossip.cores.interests import Rule
 from gossip.cores.placement import Keeper, second_holders, should_describe
-from gossip.cores.profile import Profile, ProfileCandidate, select_entries
+from gossip.cores.profile import AgentInterest, Profile, entries_of
 from gossip.settings import PPM
+from node.agents.interests import BACKGROUND, EXAMINED, OWN_NOTES
 from node.embed.calibration import Calibration
 from ops.bench.ask import LEARNED, SIZES, AskTask, place
 from ops.bench.ask_mesh import MODEL, PROJECT, SimulatedMesh, TextMask, node_id
 from ops.bench.result import Result
 from ops.bench.text_tasks import Ranks, rank_of, within
-from storage.model import MemoryKind
 
 MIN_COPIES: Final = 2
 MIN_TEXTS: Final = 5
@@ -68,12 +70,15 @@ def measure(console: Console, result: Result, task: AskTask, calibration: Calibr
 def _profile(node: int, task: AskTask, own: NDArray[np.int64], model: Calibration) -> Profile:
     assert model.tau is not None
     assert model.tau_of_means is not None
-    means = [task.library.vectors[own].mean(axis=0)] if len(own) >= MIN_TEXTS else []
-    entries = select_entries(
-        [ProfileCandidate(node_id(node), MemoryKind.AGENT, each) for each in means],
-        round((model.tau_of_means - model.tau) * PPM),
-    )
-    return Profile(node_id(node), entries, round(model.tau * PPM), MODEL, 1, PROJECT)
+    rule = Rule(model.tau, model.tau_of_means, MIN_TEXTS, routine=model.routine)
+    vectors = task.library.vectors
+    others = np.setdiff1d(np.arange(len(vectors)), own)
+    sample = vectors[np.random.default_rng(node).permutation(others)[:EXAMINED]]
+    background = sample[interests.substantial(sample, rule)][:BACKGROUND]
+    learnt = interests.learnt(vectors[own[:OWN_NOTES]], background, rule)
+    found = [] if learnt is None else [AgentInterest(node_id(node), node_id(node), learnt)]
+    entries, tau_ppm = entries_of(found, round(model.tau * PPM))
+    return Profile(node_id(node), entries, tau_ppm, MODEL, 1, PROJECT)
 
 
 def _held(task: AskTask, own: Sequence[NDArray[np.int64]], profiles: Sequence[Profile]) -> TextMask:

@@ -14,18 +14,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-import yaml
 from rich.console import Console
 
-from node.cli.daemon import CONFIG
 from ops.bench.bench_node import START_S, start
+from ops.bench.new_members import join_team, new_node
 from ops.bench.result import Result
 from ops.corpus import Document, load_default, question
 from ops.mesh import evidence
 from ops.mesh.api import BATCH
 from ops.mesh.mesh_run import OWN_AGENT, PROJECT, mesh_of, wait_until
-from ops.mesh.nodes import Node, await_exit, free_port
-from ops.mesh.setup import join
+from ops.mesh.nodes import Node, await_exit
 
 FACTS: Final = 300
 OWN_FACTS: Final = 10
@@ -39,7 +37,7 @@ def measure(console: Console, result: Result) -> None:
     root = Path(tempfile.mkdtemp(prefix="mnb-"))
     root.chmod(0o755)
     console.print(f"a server and three laptops, in {root}", highlight=False)
-    nodes = [_node(root, name) for name in ("server", "ann", "bob", "carol")]
+    nodes = [new_node(root, name) for name in ("server", "ann", "bob", "carol")]
     try:
         _measure(result, *nodes)
         for node in nodes:
@@ -51,16 +49,6 @@ def measure(console: Console, result: Result) -> None:
     shutil.rmtree(root, ignore_errors=True)
 
 
-def _node(root: Path, name: str) -> Node:
-    """Only the server listens."""
-    config, port = yaml.safe_load(CONFIG.format(port=0)), free_port()
-    if name == "server":
-        config["gossip"]["listen"] = f"127.0.0.1:{port}"
-    node = Node(name, root / name, root / f"{name}.log", port, config)
-    node.write_config()
-    return node
-
-
 def _measure(result: Result, server: Node, ann: Node, bob: Node, carol: Node) -> None:
     documents = load_default()
     own = [each for each in documents if each.subject == documents[0].subject][:OWN_FACTS]
@@ -68,7 +56,7 @@ def _measure(result: Result, server: Node, ann: Node, bob: Node, carol: Node) ->
     facts = random.Random(0).sample(others, FACTS)
     start([server, ann, bob, carol])
     server.api.post("/api/projects", {"name": PROJECT})
-    _join(server, ann, bob)
+    join_team(server, ann, bob)
     wait_until(lambda: all(_is_settled(each, 2) for each in (ann, bob)), START_S, "the links")
     _store(bob, own)
     _store(ann, facts[TIMED:])
@@ -81,21 +69,9 @@ def _measure(result: Result, server: Node, ann: Node, bob: Node, carol: Node) ->
     ann.stop()
     what = "share of what the author finds, with the author offline"
     result.check("team_member", what, _found(bob, facts) / by_author, ">=", 0.97)
-    _join(server, carol)
+    join_team(server, carol)
     _await_copies(carol, FACTS + OWN_FACTS)
     result.check("team_later_member", what, _found(carol, facts) / by_author, ">=", 0.97)
-
-
-def _join(server: Node, *laptops: Node) -> None:
-    """Admit laptops, and put their own agents into the project, as `mnemesh join` does."""
-    for node in laptops:
-        body = {"certificate_pem": node.api.get("/api/node")["certificate_pem"]}
-        if not join(node, server.api.post(f"/api/projects/{PROJECT}/admit", body)["invitation"]):
-            node.stop()
-    start([node for node in laptops if node.process is None])
-    for node in laptops:
-        agent = {"name": OWN_AGENT, "project": PROJECT, "read_policy": "shared"}
-        node.api.post("/api/agents", agent)
 
 
 def _is_settled(node: Node, links: int) -> bool:

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -19,8 +20,10 @@ from typing import Final
 import msgspec
 from rich.console import Console
 
+from ops.bench.interests import subjects
 from ops.bench.quality_tasks import Asked, Corpus, Turn
 from ops.conversations import START, make_conversations
+from ops.corpus import load_default
 from ops.mesh.nodes import ROOT
 
 DATA: Final = "DATA"
@@ -42,6 +45,7 @@ SMALLEST: Final = {
         "--part idle --size 2",
     ],
     "ask": ["--size 600"],
+    "interests": [f"{DATA} --size 2 --without minilm"],
     "sessions": ["--size 200"],
     "import": ["--size 20000"],
     "backup": ["--size 1000"],
@@ -56,6 +60,7 @@ def run(console: Console, folders: Sequence[str] = tuple(SMALLEST)) -> int:
     code = 0
     with tempfile.TemporaryDirectory(prefix="mnb-") as data:
         write_talks(Path(data))
+        write_subjects(Path(data))
         for name, options in [(x, each) for x in folders for each in SMALLEST[x]]:
             words = [data if word == DATA else word for word in options.split()]
             begun, output = time.monotonic(), _output_of(name, *words)
@@ -99,3 +104,13 @@ def write_talks(folder: Path) -> None:
     asked = (Asked(each.text, (str(each.evidence),)) for each in questions)
     data = msgspec.json.encode([Corpus(tuple(said), tuple(asked))])
     (folder / "locomo.json.gz").write_bytes(gzip.compress(data))
+
+
+def write_subjects(folder: Path) -> None:
+    """Write the largest subjects of Python's manual in the format of `bench interests`."""
+    texts: defaultdict[str, list[str]] = defaultdict(list)
+    for each in load_default():
+        texts[each.subject].append(each.text)
+    largest = sorted(texts, key=lambda name: -len(texts[name]))[:2]
+    found = [subjects.Subject(name, name, tuple(texts[name])) for name in largest]
+    (folder / subjects.FILE).write_bytes(gzip.compress(msgspec.json.encode({"manual": found})))

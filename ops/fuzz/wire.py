@@ -23,7 +23,7 @@ from erasure import certificates
 from erasure.offline import signed_json
 from erasure.offline.signed_json import HEAD_PAYLOAD, STATEMENT_PAYLOAD, Envelope, Signature
 from erasure.tree_heads import TreeHead
-from gossip.cores import digest, profile, roster
+from gossip.cores import digest, profile_format, roster
 from gossip.cores.affinity import quantise_wire
 from gossip.drivers.links.tls import check_admissible
 from gossip.drivers.links.traffic import cost_of
@@ -81,7 +81,8 @@ def _diff(data: bytes) -> None:
 
 
 def _profile(data: bytes) -> None:
-    assert profile.encode(profile.decode(data)) == data  # else it could not be passed on
+    decoded = profile_format.decode(data)
+    assert profile_format.encode(decoded) == data  # else it could not be passed on
 
 
 def _card(data: bytes) -> None:
@@ -228,8 +229,19 @@ def _records() -> Iterator[tuple[str, msgspec.Struct]]:
     yield "fence", records.SelectionMessage(fence=selection, tombstones=tombstones)
     yield "consent", records.SelectionConsent(found=1, tombstones=tombstones)
     about: dict[str, Any] = {"node": _NODE.node_id, "project": _ID, "model": "m"}
-    entries = (profile.ProfileEntryBody(memory=_ID, q=b"\x01\x7f", bias_ppm=0),) * 2
-    yield "profile", profile.ProfileBody(**about, entries=entries, tau_ppm=1, version=_STAMP)
+    entries = (profile_format.ProfileEntryBody(memory=_ID, q=b"\x01\x7f", bias_ppm=0),) * 2
+    subscription = profile_format.SubscriptionBody(
+        agent=_ID, since=_STAMP, with_users=False, subjects=((b"\x01\x7f", 1),), conditions=()
+    )
+    full: dict[str, Any] = {
+        "subscriptions": (subscription,),
+        "keep_all_dim": 2,
+        "keeps_users": True,
+    }
+    own = ((_ID, b"\x01\x7f", 0, _ID),)
+    body = profile_format.FullProfileBody(**about, **full, entries=own, tau_ppm=1, version=_STAMP)
+    yield "profile", body
+    yield "profile", profile_format.ProfileBody(**about, entries=entries, tau_ppm=1, version=_STAMP)
     groups: dict[str, Any] = {"codes": b"\x01\x02", "sizes": b"\x01\x00" * 2, "stems": bytes(4)}
     yield "digest", digest.DigestBody(**about, **groups, version=_STAMP, memories=2)
     card = records.AgentCard(public=_PUBLIC, project=_ID, home=_NODE.node_id, hlc=_STAMP, name="a")

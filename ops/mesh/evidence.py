@@ -16,7 +16,7 @@ from uuid import UUID
 
 import asyncpg
 
-from gossip.cores import profile
+from gossip.cores import profile_format
 from gossip.cores.affinity import from_q8
 from gossip.cores.profile import Profile
 from ops.mesh.nodes import Node
@@ -119,7 +119,7 @@ def profiles(nodes: Sequence[Node]) -> dict[str, Profile]:
     newest: dict[bytes, Profile] = {}
     for node in nodes:
         for row in query(node, "SELECT body FROM profiles"):
-            found = profile.decode(row["body"])
+            found = profile_format.decode(row["body"])
             known = newest.get(found.node_id)
             if known is None or known.version < found.version:
                 newest[found.node_id] = found

@@ -8,7 +8,7 @@ from functools import partial
 import numpy as np
 import trio
 
-from gossip.cores import profile
+from gossip.cores import profile_format
 from gossip.cores.affinity import quantise
 from mnemesh.client import open_client
 from ops.mesh import evidence
@@ -92,7 +92,7 @@ def profile_wants(node: Node, home: Node, vector: Sequence[float]) -> bool:
     kept = "SELECT body FROM profiles WHERE node_id::bytea = $1"
     rows = evidence.query(node, kept, bytes.fromhex(home.node_id))
     direction = quantise(np.asarray(vector, np.float32))
-    return any(profile.decode(row["body"]).wants(direction) for row in rows)
+    return any(profile_format.decode(row["body"]).wants(direction) for row in rows)
 
 
 def places_with_marks(node: Node, vectors: Sequence[bytes]) -> list[str]:

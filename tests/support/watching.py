@@ -7,6 +7,7 @@ from typing import Any
 import httpx
 import trio
 
+from node.memory.delivery.feed import PAGE, Feed
 from storage.model import AgentProfile, Memory, ProjectId, ReadPolicy
 from tests.support.memory import World
 from tests.support.services import Edge
@@ -35,6 +36,14 @@ async def sailors(
 
 async def announce(world: World, agent: AgentProfile, project: ProjectId, text: str) -> Memory:
     return await world.store(agent, text, project_id=project)
+
+
+async def read_all(feed: Feed) -> list[str]:
+    """The texts of the deliveries that are waiting."""
+    texts: list[str] = []
+    while (page := await feed._page(feed._agent(), PAGE, PAGE))[1]:
+        texts += [each.memory.content for each in page[0]]
+    return texts
 
 
 async def lines(served: Edge, count: int, headers: dict[str, str], **params: Any) -> list[str]:

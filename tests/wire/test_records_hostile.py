@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gossip.cores import profile
+from gossip.cores import profile_format
 from gossip.cores.affinity import from_q8
-from gossip.cores.profile import ProfileBody, ProfileEntryBody
+from gossip.cores.profile_format import ProfileBody, ProfileEntryBody
 from storage.identity import clock, records
 from storage.identity.access_list import AclBody, AclNode
 from storage.identity.records import (
@@ -137,7 +137,7 @@ def test_a_profile_of_any_numbers_is_usable_or_refused(data: Any) -> None:
         version=data.draw(st.binary(min_size=8, max_size=8)),
     )
     try:
-        decoded = profile.decode(records.encode(body))
+        decoded = profile_format.decode(records.encode(body))
     except (InvalidRecord, NonCanonical):
         return
     for each in decoded.entries:

@@ -11,9 +11,11 @@ from itertools import compress, pairwise
 from typing import Final
 
 from gossip.cores import comparison
-from gossip.cores.affinity import quantise_stored, wants_each
+from gossip.cores.affinity import quantise_stored
+from gossip.cores.traits import Traits
 from gossip.drivers.copies import diff_lists
 from gossip.drivers.copies.diff_signing import sign_again
+from gossip.drivers.interests.wanted import Offer, wanted_by
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.members.card_exchange import CardExchange
 from gossip.replica import Replica
@@ -121,11 +123,12 @@ class ComparisonServer:
         access = self._replica.access.current
         found = await self._candidates(request.project, ids)
         found = [each for each in found if not each.is_in_flight]
+        are_of_interest = await self._interests(request, found)
         are_wanted = [
             is_of_interest
             or each.memory_id in held
             or self._peer == (access.home_of(each.agent_id, request.project) or each.origin_node)
-            for each, is_of_interest in zip(found, self._interests(request, found), strict=True)
+            for each, is_of_interest in zip(found, are_of_interest, strict=True)
         ]
         # A second copy that the peer has lost must be placed again.
         lost = {
@@ -137,14 +140,16 @@ class ComparisonServer:
             await self._replica.db.transact(deliveries.set_holder_states, lost)
         return [*compress(found, are_wanted)]
 
-    def _interests(self, request: Holdings, found: Sequence[Candidate]) -> list[bool]:
+    async def _interests(self, request: Holdings, found: Sequence[Candidate]) -> list[bool]:
         """Whether the peer's profile wants each memory."""
         profile = self._replica.profiles.get(self._peer, request.project)
         if profile is None or not request.profile_version or profile.model != self._replica.model:
             return [False] * len(found)
-        if profile.keeps_all and not request.of_users:
-            return [True] * len(found)
-        return wants_each(profile.interests, [*map(_q8_of, found)], profile.tau_ppm)
+        offers = [
+            Offer(one.memory_id, _q8_of(one), Traits(request.of_users, one.is_binding, one.version))
+            for one in found
+        ]
+        return await wanted_by(self._replica, profile, offers)
 
     async def _sign_own(
         self, project: ProjectId, wanted: Sequence[Candidate], held: Collection[MemoryId]

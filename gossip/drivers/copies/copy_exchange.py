@@ -27,7 +27,7 @@ from gossip.drivers.links.send_queue import SendQueue
 from gossip.drivers.members.card_exchange import CardExchange
 from gossip.replica import Replica
 from gossip.wire.field_limits import IDS_PER_FETCH
-from gossip.wire.hello import takes_batches
+from gossip.wire.hello import reads_full_profiles, takes_batches
 from gossip.wire.messages import Ack, Acks, AckStatus, Branch, Cards, Copies, Copy, Hop, Keep
 from storage.identity import records
 from storage.local_node import Notifier
@@ -219,7 +219,7 @@ class CopyExchange:
             self._refuse_repaired(diff_id, error.refusal)
             return
         record = inbound.record
-        must_keep = isinstance(copy, Keep) and record.origin == self._peer and not inbound.of_user
+        must_keep = self._must_keep(copy, inbound, asked=asked)
         if not (asked or must_keep or record.kind == repair.REVISE):
             self._replica.hooks.count("refused_total", "unasked")
         elif repair.is_too_old(self._replica, self._channel, inbound, asked=asked):
@@ -233,6 +233,17 @@ class CopyExchange:
         else:
             self._repaired.append(repair.Received(inbound, record.content, must_keep))
             await self._await_room()
+
+    def _must_keep(self, copy: Copy | Keep, inbound: Inbound, *, asked: bool) -> bool:
+        """Whether to store a copy without consulting this node's profile.
+
+        A peer that reads full profiles has chosen by its row, which can say more than the diff. A
+        copy that it has offered would count as missing for good if it were declined.
+        """
+        if asked and reads_full_profiles(self._channel.own, self._channel.hello):
+            return True
+        may_hold = self._replica.settings.keep_users or not inbound.traits.of_user
+        return isinstance(copy, Keep) and inbound.record.origin == self._peer and may_hold
 
     async def _repair_long(self, inbound: Inbound, must_keep: bool) -> None:
         content = await self._fetch(inbound)
@@ -249,7 +260,7 @@ class CopyExchange:
         acks = []
         for (status, reason), each in zip(outcomes, batch, strict=True):
             # Earlier releases list all memories of end users for a node that keeps everything.
-            is_declined = status is AckStatus.RELAYED and each.inbound.of_user
+            is_declined = status is AckStatus.RELAYED and each.inbound.traits.of_user
             kept = status in (AckStatus.STORED, AckStatus.DUP) or is_declined
             self._fetching.settle(each.inbound.diff_id, kept)
             acks.append((each.inbound.diff_id, status, reason))

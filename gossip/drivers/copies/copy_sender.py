@@ -172,7 +172,7 @@ class CopySender:
             return False
         has_task = self._takes_batches and not is_leaf(queued.send.hop)
         inbound = trusted_diff(diff.body, diff.sig)
-        return not has_task and not profile.wants(inbound.q, of_user=inbound.of_user)
+        return not has_task and not profile.wants(inbound.q, inbound.traits)
 
 
 async def _deleted(tx: Tx, cached: Sequence[RelayedDiff]) -> set[bytes]:

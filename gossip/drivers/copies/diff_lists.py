@@ -7,14 +7,16 @@ they lack.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
 
 from gossip.cores import comparison
-from gossip.cores.affinity import quantise_stored, wants_each
+from gossip.cores.affinity import quantise_stored
 from gossip.cores.profile import Profile
+from gossip.cores.traits import Traits
+from gossip.drivers.interests.wanted import Offer, wanted_by
 from gossip.drivers.links.channel import PeerChannel
 from gossip.replica import Replica
 from gossip.wire.hello import EMBEDS_COPIES, KNOWS_USERS, compares
@@ -108,7 +110,7 @@ class DiffLists:
         project = request.project
         upto = request.after_seq
         top, issued = (await self._newest.get()).get(project, (0, upto))
-        listing = _Listing(profile)
+        listing = _Listing(self._replica, profile)
         if upto > issued:  # this database went back in time
             return PageSince(project, upto, (), (), 0, True, False)
         if upto < top:
@@ -132,7 +134,7 @@ class DiffLists:
                 break
             rows = await self._replica.db.read_committed(read, project, upto)
             listed = [_in_model(row, profile.model) for row in rows if row.is_listed]
-            if (last := listing.fill(listed)) is not None:
+            if (last := await listing.fill(listed)) is not None:
                 upto = last.seq
             else:
                 upto = rows[-1].seq if len(rows) == SCAN_PAGE else top
@@ -147,7 +149,7 @@ class DiffLists:
         self, peer: NodeId, request: Pull, profile: Profile, with_users: bool
     ) -> Page:
         project = request.project
-        listing = _Listing(profile)
+        listing = _Listing(self._replica, profile)
         place = diffs.START
         if len(request.after) == 40:
             place = min(int.from_bytes(request.after[:8], "big"), MAX_HLC), request.after[8:]
@@ -159,7 +161,7 @@ class DiffLists:
                 rows = await self._replica.db.read(
                     diffs.page, project, place, SCAN_PAGE, with_users
                 )
-            last = listing.fill(rows)
+            last = await listing.fill(rows)
             if last is not None or len(rows) < SCAN_PAGE:
                 cursor = clock.to_bytes(last.hlc) + last.diff_id if last else b""
                 return Page(
@@ -185,6 +187,7 @@ def _in_model(row: NumberedDiff, model: str) -> NumberedDiff:
 class _Listing:
     """The ids of one page."""
 
+    replica: Replica
     profile: Profile
     wanted: dict[bytes, tuple[MemoryId, Hlc]] = field(default_factory=dict)  # by diff id
     revised: list[tuple[bytes, MemoryId]] = field(default_factory=list)
@@ -194,9 +197,11 @@ class _Listing:
     def is_full(self) -> bool:
         return len(self.wanted) + len(self.revised) >= PAGE_IDS
 
-    def fill(self, rows: Sequence[Row]) -> Row | None:
+    async def fill(self, rows: Sequence[Row]) -> Row | None:
         """Add rows; returns the one that filled the page, if any."""
-        for row, matches in self._matches(rows):
+        rows = [row for row in rows if row.model == self.profile.model]
+        matching = await wanted_by(self.replica, self.profile, [*map(_offer, rows)])
+        for row, matches in zip(rows, matching, strict=True):
             if matches and isinstance(row, NumberedDiff) and row.is_in_flight:
                 self.withheld = True
             elif matches:
@@ -207,9 +212,7 @@ class _Listing:
                 return row
         return None
 
-    def _matches(self, rows: Sequence[Row]) -> Iterator[tuple[Row, bool]]:
-        profile = self.profile
-        rows = [row for row in rows if row.model == profile.model]
-        matching = wants_each(profile.interests, [row.q8 for row in rows], profile.tau_ppm)
-        for row, matches in zip(rows, matching, strict=True):
-            yield row, matches or (not row.of_user and len(row.q8) == profile.keep_all_dim)
+
+def _offer(row: DiffSummary | NumberedDiff) -> Offer:
+    is_binding = isinstance(row, NumberedDiff) and row.is_binding
+    return Offer(row.memory_id, row.q8, Traits(row.of_user, is_binding, row.hlc))

@@ -272,6 +272,8 @@ class DiffPuller:
         project = profile.project
         mark = (await shared.marks.get()).get((self._channel.peer_id, project), Marks()).diffs
         interests = interests_hash(profile, with_users=KNOWS_USERS in self._channel.own.features)
+        if interests == mark.interests and profile.takes_everything:
+            return mark
         if interests == mark.interests and profile.tau_ppm >= mark.tau_ppm - TAU_TOLERANCE_PPM:
             if profile.tau_ppm <= mark.tau_ppm + TAU_TOLERANCE_PPM:
                 return mark

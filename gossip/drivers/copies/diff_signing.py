@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from gossip.cores.affinity import from_q8, quantise_stored, quantise_wire
 from gossip.cores.profile import Profile
+from gossip.cores.traits import Traits
 from gossip.drivers.copies.inbound import not_erased
 from gossip.drivers.members.card_exchange import CardExchange
 from gossip.replica import Replica
@@ -197,7 +198,7 @@ async def sign_for_new_model(replica: Replica) -> None:
 def _wanted(profile: Profile, stored: StoredMemory) -> bool:
     wire = stored.vector.astype(WIRE_DTYPE).tobytes()
     q = from_q8(quantise_wire(wire, "f16").raw)
-    return profile.wants(q, of_user=stored.memory.user_id is not None)
+    return profile.wants(q, Traits.of_memory(stored.memory))
 
 
 async def sign_again(

@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 from erasure import tombstone
 from gossip.cores.affinity import Quantised, quantise_wire
 from gossip.cores.limits import PeerEvent
+from gossip.cores.traits import Traits
 from gossip.cores.walk_events import Refusal, SeenWalk, WalkDiff
 from gossip.drivers.copies import revision
 from gossip.hooks import Announced
@@ -94,9 +95,9 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
         return clock.from_bytes(self.record.hlc)
 
     @property
-    def of_user(self) -> bool:
-        """Whether the memory belongs to an end user."""
-        return records.or_none(self.record.meta.user_id) is not None
+    def traits(self) -> Traits:
+        """What decides, besides `q`, whether a node wants it."""
+        return Traits.of_diff(self.record)
 
     def for_walk(self) -> WalkDiff:
         """The fields that `Walk` reads."""
@@ -110,7 +111,7 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
             e0_milli=self.record.e0_milli,  # initial energy (forwarding budget), in thousandths
             ttl_ms=self.record.ttl_ms,
             hop_max=self.record.hop_max,
-            of_user=self.of_user,
+            traits=self.traits,
         )
 
 
@@ -315,9 +316,8 @@ async def store_diff(
             raise Outdated()
         has_new_text = old.content != content
         await _replace(tx, old, memory, inbound, replica.model, is_home=is_home)
-    await replica.hooks.deliver(
-        tx, [Announced(memory, inbound.diff_id, inbound.q.raw, has_new_text)]
-    )
+    announced = Announced(memory, inbound.diff_id, inbound.q.raw, has_new_text=has_new_text)
+    await replica.hooks.deliver(tx, [announced])
     if record.kind == "revise":
         await revision.send_to_holders(
             tx,
@@ -476,6 +476,8 @@ async def apply_withdrawal(
         for row in older:
             await _archive(tx, replace(row, hlc=version, updated_by=actor), replica.node.wall())
     else:
+        for row in older:
+            await withdrawals.note_held(tx, row)
         await tombstone.purge_with_derived(tx, replica.node, older, actor=actor)
     await diffs.purge_older(tx, record.memory, version)
     await revision.send_to_holders(

@@ -14,6 +14,7 @@ from functools import cache
 import msgspec
 
 from gossip.cores.affinity import from_q8, quantise_stored
+from gossip.cores.traits import Traits
 from gossip.cores.walk_events import Refusal
 from gossip.drivers.copies.inbound import (
     Inbound,
@@ -62,7 +63,7 @@ class Received(msgspec.Struct, frozen=True, eq=False):
 
     inbound: Inbound
     content: str | None  # None for a long text that is not wanted
-    must_keep: bool = False  # its home needs another holder
+    must_keep: bool = False  # its home needs another holder, or this node has asked for it
 
 
 async def serve_fetch(
@@ -108,10 +109,10 @@ async def send_revision(replica: Replica, channel: PeerChannel, item: OutboxItem
 
 async def wants(replica: Replica, inbound: Inbound) -> bool:
     """Whether to store a diff: the profile wants it, it is this node's, or its memory is known."""
-    own = replica.own_profile(inbound.record.project)
-    if own is not None and own.wants(inbound.q, of_user=inbound.of_user):
-        return True
     record = inbound.record
+    own = replica.own_profile(record.project)
+    if own is not None and own.accepts(inbound.q, inbound.traits):
+        return True
     if home_of(replica, record) == replica.node.node_id:
         return True
     return await replica.db.read(withdrawals.known_version, record.memory, record.agent) is not None
@@ -297,7 +298,7 @@ async def _wanted_by(tx: Tx, replica: Replica, peer: NodeId, diff: SignedDiff, r
         if (vector := await memories.vector_if_any(tx, row.id, profile.model)) is None:
             return False
         q = quantise_stored(vector)
-    return profile.wants(q, of_user=row.user_id is not None)
+    return profile.wants(q, Traits.of_memory(row))
 
 
 async def _not_deleted(tx: Tx, replica: Replica, signed: Sequence[SignedDiff]) -> list[SignedDiff]:

@@ -2,7 +2,7 @@
 
 Without it, a memory on a subject of its own would exist on one laptop only. It searches the rows
 rather than following walks, so it also covers what was written offline, and holders that have left.
-Memories of end users are left out: they go only where interests take them.
+Memories of end users are included only among nodes with `gossip.keep_users`.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import trio
 
 from gossip.cores.affinity import quantise_stored
 from gossip.cores.placement import Keeper, second_holders
+from gossip.cores.traits import Traits
 from gossip.drivers.copies import repair
 from gossip.drivers.copies.diff_signing import sign_again
 from gossip.drivers.copies.walk_driver import WalkDriver
@@ -72,8 +73,13 @@ class SecondCopies:
         if not least or not is_due:
             return
         keepers = {each: self._keepers(each) for each in sorted(replica.access.current.projects)}
-        present = tuple((one.peer, one.takes_any) for each in keepers.values() for one in each)
-        inputs = least, present, self._is_hurried, replica.db.changes.version("diffs", "holders")
+        present = tuple(
+            (one.peer, one.takes_any, one.profile is not None and one.profile.keeps_users)
+            for each in keepers.values()
+            for one in each
+        )
+        writes = replica.db.changes.version("diffs", "holders")
+        inputs = least, replica.settings.keep_users, present, self._is_hurried, writes
         if inputs == self._searched_for and (self._retry_ms is None or mono < self._retry_ms):
             return
         self._retry_ms = None
@@ -122,6 +128,7 @@ class SecondCopies:
                 self.members.of(project),
                 linked=linked,
                 least=least,
+                with_users=replica.settings.keep_users,
                 model=replica.model,
                 now=replica.node.wall(),
                 after=after,
@@ -139,6 +146,10 @@ class SecondCopies:
     def _choose(self, memory: ScarceMemory, keepers: Sequence[Keeper], least: int) -> list[NodeId]:
         """The members to ask now. One that has not answered in time is tried after the others."""
         mono = self.replica.mono_ms()
+        if memory.of_user:
+            keepers = [each for each in keepers if each.profile and each.profile.keeps_users]
+            if not keepers:
+                return []
         asked = self._asked.get(memory.memory_id, {})
         awaited = {peer for peer, at_ms in asked.items() if mono - at_ms < RETRY_MS}
         failed = asked.keys() - awaited - memory.holders
@@ -150,9 +161,9 @@ class SecondCopies:
             alone_ms = mono - self._alone_ms.setdefault(memory.memory_id, mono)
             is_overdue = self._is_hurried or alone_ms >= RETRY_MS
         q = quantise_stored(memory.vector)
-        chosen = second_holders(
-            q, keepers, memory.holders | awaited, least, trust_wants=not is_overdue
-        )
+        traits = Traits(memory.of_user, memory.is_binding)
+        holders = memory.holders | awaited
+        chosen = second_holders(q, keepers, holders, least, traits, trust_wants=not is_overdue)
         if chosen or awaited - memory.holders or not memory.holders:
             self._retry_ms = mono + RETRY_MS
         return chosen

@@ -7,7 +7,6 @@ only for members of earlier versions, which drop it after 21 minutes.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Collection, Hashable
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -15,24 +14,24 @@ from typing import Final
 
 import trio
 
-from gossip.cores import profile
-from gossip.cores.affinity import measure_tau, tau_range
+from gossip.cores import profile, profile_format
 from gossip.cores.limits import PeerEvent
-from gossip.cores.profile import Profile, ProfileCandidate
+from gossip.cores.profile import Profile
 from gossip.cores.profile_spread import ProfileSpread
+from gossip.cores.traits import Traits
 from gossip.drivers.copies.diff_repair import DiffRepair
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.links import Links
+from gossip.hooks import LocalInterests
 from gossip.members import Members, speaks_overlay
 from gossip.replica import Replica
-from gossip.settings import PPM
-from gossip.wire.hello import LARGE_PROFILES
-from gossip.wire.messages import ForwardedProfile, Hello, ProfileMsg, ProfilePull, ProfileVersions
+from gossip.wire.hello import LARGE_PROFILES, reads_full_profiles
+from gossip.wire.messages import ForwardedProfile, ProfileMsg, ProfilePull, ProfileVersions
 from storage.errors import InvalidInput
 from storage.identity import clock
 from storage.identity.clock import ObserveResult
 from storage.local_node import Notifier
-from storage.model import MemoryKind, NodeId, ProjectId, Scope, ScopeKind
+from storage.model import NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import scopes, tombstones
 from storage.rows.mesh import peers, shared_rows
@@ -40,19 +39,14 @@ from storage.rows.mesh import peers, shared_rows
 CHECK_S: Final = 5.0
 RENEWAL = timedelta(seconds=3 * CHECK_S)
 """How long a peer's profile is kept after a deletion on that peer, which resends it within 5 s."""
-SOURCES: Final = (
-    *("agents", "memories", "embeddings", "diffs", "clusters"),
-    *("tombstones", "withdrawals", "fences", "scopes", "projects"),
-)
+SOURCES: Final = ("agents", "memories", "tombstones", "withdrawals", "fences", "scopes", "projects")
 """The tables from which this node's profiles are built."""
 RECHECKS_MS: Final = (profile.MIN_PERIOD_MS, profile.REFRESH_MS)
 """Delays after a change at which profiles are built again, as a small change is sent only later.
 
-They are also built every hour, because summaries age without any change in the tables.
+They are also built every hour, because copies expire without any change in the tables.
 """
 HOUR_MS: Final = 3_600_000
-TAU_NOISE_PPM: Final = 5_000
-"""A measured threshold varies by this much with its sample."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,12 +55,16 @@ class PublishedProfile:
 
     profile: Profile
     message: ProfileMsg
-    small_message: ProfileMsg  # with the entries that fit in 16 KiB
+    simple_message: ProfileMsg  # for releases before 0.7
+    small_message: ProfileMsg  # the same with the entries that fit in 16 KiB
     sent_ms: int  # monotonic; also when it was last found to be unchanged
 
-    def message_for(self, peer: Hello) -> ProfileMsg:
-        """The largest form that the peer accepts."""
-        return self.message if LARGE_PROFILES in peer.features else self.small_message
+    def message_for(self, channel: PeerChannel) -> ProfileMsg:
+        """The best form that the peer accepts."""
+        if reads_full_profiles(channel.own, channel.hello):
+            return self.message
+        is_large = LARGE_PROFILES in channel.hello.features
+        return self.simple_message if is_large else self.small_message
 
 
 class OwnProfiles(dict[ProjectId, PublishedProfile]):
@@ -92,9 +90,6 @@ class ProfileExchange:
     members: Members
     diff_repair: DiffRepair
     repair_due: Notifier
-    rng: random.Random
-    model_tau: float | None  # calibrated cosine threshold for interest; None if uncalibrated
-    model_tau_of_means: float | None  # `model_tau` for a mean of memories
     published: OwnProfiles = field(default_factory=OwnProfiles, init=False)
     profile_spread: ProfileSpread = field(init=False)
     _publishing: trio.Lock = field(default_factory=trio.Lock, init=False)
@@ -104,26 +99,20 @@ class ProfileExchange:
     def __post_init__(self) -> None:
         self.profile_spread = ProfileSpread(self.replica.profiles.version_of)
 
-    def tau_ppm(self) -> int:
-        """The lowest interest threshold (tau) of this node's profiles, as a cosine in ppm."""
-        threshold = round(tau_range(self.replica.settings, self.model_tau)[0] * PPM)
-        return min((each.profile.tau_ppm for each in self.published.values()), default=threshold)
-
-    def mean_margin_ppm(self) -> int:
-        """How far above a calibrated threshold the cosine to a mean of memories must be."""
-        if self.replica.settings.tau is not None or self.model_tau_of_means is None:
-            return 0
-        margin = self.model_tau_of_means - tau_range(self.replica.settings, self.model_tau)[0]
-        return max(0, round(margin * PPM))
+    def tau_ppm(self) -> int | None:
+        """The lowest threshold of this node's profiles, as a cosine in ppm; None without one."""
+        return min((each.profile.tau_ppm for each in self.published.values()), default=None)
 
     def message_for(self, channel: PeerChannel, project_id: ProjectId) -> ProfileMsg | None:
         """This node's newest profile in a project, None without one."""
         sent = self.published.get(project_id)
-        return (
-            sent.message_for(channel.hello)
-            if sent and self.replica.own_profile(project_id)
-            else None
-        )
+        return sent.message_for(channel) if sent and self.replica.own_profile(project_id) else None
+
+    async def publish_early(self) -> None:
+        """`publish`, unless a profile has just been sent; peers limit their rate."""
+        latest_ms = max((each.sent_ms for each in self.published.values()), default=0)
+        if self.replica.mono_ms() - latest_ms >= CHECK_S * 1_000:
+            await self.publish()
 
     async def publish(self) -> None:
         """Send this node's profile of each project to its members, when it is due."""
@@ -145,7 +134,7 @@ class ProfileExchange:
         """Load saved profiles, so that the first walks after a restart can choose peers."""
         replica = self.replica
         for body in await replica.db.read(peers.profiles):
-            saved = profile.decode(body)
+            saved = profile_format.decode(body)
             if saved.node_id in self.members.of(saved.project):
                 replica.profiles.accept(saved, replica.mono_ms())
         await self.drop_old()
@@ -181,14 +170,16 @@ class ProfileExchange:
         try:
             node_id = channel.peer_id
             if isinstance(message, ForwardedProfile):
-                named = profile.decode(message.body)
+                named = profile_format.decode(message.body)
                 node_id = named.node_id
                 if not self.profile_spread.was_pulled(node_id, named.project):
                     return
             entry = replica.access.current.nodes().get(node_id)
             if entry is None:
                 return
-            received = profile.decode_signed(message.body, message.sig, node_id, entry.public_key)
+            received = profile_format.decode_signed(
+                message.body, message.sig, node_id, entry.public_key
+            )
         except InvalidInput:
             replica.hooks.count("refused_total", "profile")
             replica.record(channel.peer_id, PeerEvent.MALFORMED)
@@ -199,6 +190,9 @@ class ProfileExchange:
             replica.hooks.count("refused_total", "profile")
             return
         is_known = received.version == replica.profiles.version_of(node_id, project)
+        if is_known and received.is_full:  # its simplified form may have come first
+            held = replica.profiles.get(node_id, project)
+            is_known = held is not None and held.is_full
         if is_known or not await replica.db.transact(
             _keep_profile, replica, received, message.body
         ):
@@ -215,12 +209,19 @@ class ProfileExchange:
         """Tell a peer soon which versions of these members' profiles this node has."""
         if speaks_overlay(channel) and not channel.tombstones_only:
             for project in channel.shared_projects:
-                named = (
-                    nodes
-                    if project in self.members.overlay.sparse
-                    else {*nodes} & {channel.peer_id}
-                )
-                self.profile_spread.tell(channel.peer_id, [(node, project) for node in named])
+                is_sparse = project in self.members.overlay.sparse
+                keys = [
+                    (node, project)
+                    for node in nodes
+                    if node == channel.peer_id
+                    or (is_sparse and self._can_read(channel, node, project))
+                ]
+                self.profile_spread.tell(channel.peer_id, keys)
+
+    def _can_read(self, channel: PeerChannel, node_id: NodeId, project: ProjectId) -> bool:
+        """Whether a peer understands the form in which this node has a member's profile."""
+        held = self.replica.profiles.get(node_id, project)
+        return held is None or not held.is_full or reads_full_profiles(channel.own, channel.hello)
 
     def spread(self) -> None:
         """Announce new profiles, and pull those that peers have announced. Once a second."""
@@ -253,10 +254,10 @@ class ProfileExchange:
             project
         ):
             for node_id in dict.fromkeys(request.nodes):
-                if (
-                    held := self.replica.profiles.get(node_id, project)
-                ) is not None and held.signature:
-                    self.members.tell(peer, ForwardedProfile(profile.encode(held), held.signature))
+                held = self.replica.profiles.get(node_id, project)
+                if held and held.signature and self._can_read(channel, node_id, project):
+                    body = profile_format.encode(held)
+                    self.members.tell(peer, ForwardedProfile(body, held.signature))
 
     async def _has_room(self, project: ProjectId) -> bool:
         """Whether this node has few enough copies in a project to keep everything."""
@@ -281,71 +282,66 @@ class ProfileExchange:
         if interests is None:
             self.published.pop(project, None)
             return False
-        entries = profile.select_entries(
-            [
-                *(
-                    ProfileCandidate(
-                        each, MemoryKind.AGENT, vector, is_description=each not in interests.means
-                    )
-                    for each, vector in interests.agent_vectors
-                ),
-                *interests.summaries,
-            ],
-            self.mean_margin_ppm(),
-        )
-        keeps_all = await self._has_room(project)
-        entries = profile.fitting(entries, keeps_all=keeps_all)
+        fresh = await self._build(project, interests)
         mono = replica.mono_ms()
-        own = replica.node.node_id
         sent = self.published.get(project)
         old = replica.own_profile(project)
-        if sent is None and not (entries or keeps_all or project in self.published.outdated):
-            return False
-        is_void = sent is None or old is None or project in self.published.outdated
-        if sent is not None and old is not None and not is_void:
-            is_void = old.keeps_all != keeps_all or await replica.db.read(
-                tombstones.newer, project, own, old.version
-            )
-            if not is_void and not profile.should_publish(old, entries, mono - sent.sent_ms):
+        if sent is not None and old is not None and not await self._is_void(old, interests):
+            if not profile.should_publish(old, fresh, mono - sent.sent_ms):
                 return False
-        threshold, highest = tau_range(replica.settings, self.model_tau)
-        noise_ppm = 0
-        if threshold < highest:
-            vectors = await replica.hooks.sample(project)
-            threshold = min(measure_tau(vectors, threshold, self.rng), highest)
-            noise_ppm = TAU_NOISE_PPM
-        tau_ppm = round(threshold * PPM)
-        if (
-            sent is not None
-            and not is_void
-            and entries == sent.profile.entries
-            and abs(tau_ppm - sent.profile.tau_ppm) <= noise_ppm
-            and not self.must_refresh(project, sent)
-        ):
-            if self.published.get(project) is sent:
-                self.published[project] = replace(sent, sent_ms=mono)
-            return False
-        version = replica.node.clock.now()
-        dim = replica.dim if keeps_all else 0
-        fresh = Profile(own, entries, tau_ppm, replica.model, version, project, keep_all_dim=dim)
-        agents = {each for each, _ in interests.agent_vectors} & {
-            each.memory_id for each in entries
-        }
-        has_new_agent = bool(agents - {each.memory_id for each in (old.entries if old else ())})
-        if has_new_agent or (keeps_all and not (old and old.keeps_all)):
-            self.members.overlay.visit_all()  # this node now wants older memories, too
-            if old is not None:
-                self.diff_repair.want_older(project)
-        few = profile.fitting(entries, profile.SMALL_PROFILE, keeps_all=keeps_all)
-        small = replace(fresh, entries=few)
-        published = PublishedProfile(fresh, _signed(replica, fresh), _signed(replica, small), mono)
+            if replace(fresh, version=old.version) == old and not self.must_refresh(project, sent):
+                if self.published.get(project) is sent:
+                    self.published[project] = replace(sent, sent_ms=mono)
+                return False
+        if old is None:
+            self.members.overlay.visit_all()
+        elif profile.asks_for_more(old, fresh):
+            self.members.overlay.visit_all()
+            self.diff_repair.want_older(project)
+        simple = profile_format.simplified(fresh, replica.dim)
+        fresh = replace(fresh, simple=simple)
+        published = PublishedProfile(
+            fresh,
+            message=_signed(replica, fresh),
+            simple_message=_signed(replica, simple),
+            small_message=_signed(replica, profile_format.small(simple, replica.dim)),
+            sent_ms=mono,
+        )
         self.published[project] = published
         self.published.outdated.discard(project)
         replica.profiles.accept(fresh, mono)
         for channel in self.links.live():
             if project in channel.shared_projects and not channel.tombstones_only:
-                self.members.tell(channel.peer_id, published.message_for(channel.hello))
+                self.members.tell(channel.peer_id, published.message_for(channel))
         return True
+
+    async def _build(self, project: ProjectId, interests: LocalInterests) -> Profile:
+        """The present profile, with a new version."""
+        replica = self.replica
+        entries, tau_ppm = profile.entries_of(interests.interests, interests.plain_ppm)
+        keeps_all = await self._has_room(project)
+        bare = Profile(
+            replica.node.node_id,
+            entries,
+            tau_ppm,
+            replica.model,
+            replica.node.clock.now(),
+            project,
+            keep_all_dim=replica.dim if keeps_all else 0,
+            is_full=True,
+            keeps_users=replica.settings.keep_users,
+        )
+        # Peers need not learn of a subscription whose memories come here anyway.
+        needed = [
+            each for each in interests.subscriptions if not bare.keeps(Traits(each.with_users))
+        ]
+        return profile_format.fitting(replace(bare, subscriptions=tuple(needed)))
+
+    async def _is_void(self, old: Profile, interests: LocalInterests) -> bool:
+        """Whether peers must get a new version, even if nothing else is new in it."""
+        if old.project in self.published.outdated or old.version < interests.valid_from:
+            return True
+        return await self.replica.db.read(tombstones.newer, old.project, old.node_id, old.version)
 
 
 @dataclass(slots=True)
@@ -365,11 +361,10 @@ class ProfileChecks:
         replica = self.replica
         mono = replica.mono_ms()
         replica.profiles.confirm(self.exchange.confirmed())
-        k_min = replica.erasure.settings.k_min
         inputs = (
             replica.db.changes.version(*SOURCES),
             replica.settings,
-            k_min,
+            replica.hooks.interests_version(),
             *self.exchange.published.outdated,
         )
         if inputs != self._published_for:
@@ -403,8 +398,8 @@ class ProfileChecks:
 
 
 def _signed(replica: Replica, own: Profile) -> ProfileMsg:
-    body = profile.encode(own)
-    return ProfileMsg(body, profile.sign(replica.node.identity.private_key, body))
+    body = profile_format.encode(own)
+    return ProfileMsg(body, profile_format.sign(replica.node.identity.private_key, body))
 
 
 def _oldest(replica: Replica) -> int:

@@ -39,7 +39,9 @@ from mnemesh.client.wire.values import (
     Vector,
 )
 
-VERSION: Final = 3
+VERSION: Final = 4
+WISH_VERSION: Final = 4
+"""The first protocol with the last three fields of `Watch`, and with `Watching.missed`."""
 TIMED_VERSION: Final = 3
 """The first protocol with `Timed`, `TimedWelcome` and `Late`, that of release 0.6."""
 FIRST_VERSION: Final = 1
@@ -142,12 +144,21 @@ class Ping(Message, tag=8, frozen=True):
     id: RequestId
 
 
-class Watch(Message, tag=9, frozen=True):
+class Watch(Message, tag=9, frozen=True, omit_defaults=True):
     """Subscribe to other agents' relevant memories; the reply is `Watching`, then `Delivery`."""
 
     id: RequestId
     after: Sequence | None = None  # `seq` of the last one received; 0: all, None: new ones
     credit: Annotated[int, Meta(ge=1, le=MAX_CREDIT)] = 64  # initial credit, in deliveries
+    # Any of these replaces the agent's interests.
+    about: tuple[str, ...] = ()
+    filters: RecallFilters | None = None
+    everything: bool = False
+
+    @property
+    def has_wish(self) -> bool:
+        """Whether it says what it wants."""
+        return bool(self.about) or self.filters is not None or self.everything
 
 
 class Credit(Message, tag=10, frozen=True):
@@ -380,15 +391,16 @@ class Pong(Message, tag=8, frozen=True):
     id: int
 
 
-class Watching(Message, tag=9, frozen=True):
+class Watching(Message, tag=9, frozen=True, omit_defaults=True):
     """The subscription is active."""
 
     id: int
     after: int  # deliveries have a larger `seq`
+    missed: int = 0  # those of them that the node no longer keeps
 
 
 class Delivery(Message, tag=10, frozen=True):
-    """A memory of another agent that matches the interests of this one."""
+    """A memory of another agent that concerns this one."""
 
     id: int  # of the `Watch`
     seq: int  # increases; `Watch.after` resumes here

@@ -152,7 +152,7 @@ async def cancel_task(call: Call, given: TaskInput) -> StoredTask:
 async def keep_task(
     call: Call, agent: AgentProfile, state: str, payload: Mapping[str, Any]
 ) -> StoredTask:
-    """Store a task of an agent; `payload` contains only ids and numbers.
+    """Store a task of an agent; `payload` has only ids, numbers and what a watch asks for.
 
     Raises ScopeErased, and Conflict when the agent has too many open tasks.
     """

@@ -1,8 +1,7 @@
-"""Feeds of the memories delivered to an agent, ordered by sequence number.
+"""Reads the memories that were delivered to an agent or to a subscription, in their order.
 
-An agent is delivered the memories that others share and that match its interests. A feed's only
-state is the number of its last delivery, so after a restart a client can resume from any number and
-gets each memory once.
+A reader's only state is the number of its last delivery, so after a restart a client can resume
+from any number and gets each memory once.
 """
 
 from __future__ import annotations
@@ -15,9 +14,10 @@ import msgspec
 import trio
 
 from node.memory.context import WriteContext
-from storage.errors import InvalidInput
+from node.memory.delivery.subscriptions import UnknownSequence, Wish
 from storage.model import AgentProfile, Memory
-from storage.rows.mesh import deliveries
+from storage.rows.mesh import feeds
+from storage.rows.mesh.subscriptions import FIRST_POSITION
 
 PAGE: Final = 16
 """Deliveries that are read per batch."""
@@ -36,38 +36,53 @@ class DeliveredMemory(msgspec.Struct, frozen=True):
     memory: Memory
 
 
-class UnknownSequence(InvalidInput):
-    """The agent has no delivery of that number: it is from another node or a replaced database."""
-
-    code = "unnumbered"
-
-
 async def follow(
-    context: WriteContext, agent: Callable[[], AgentProfile], after: int | None
+    context: WriteContext,
+    agent: Callable[[], AgentProfile],
+    after: int | None,
+    wish: Wish | None = None,
 ) -> Feed:
     """The feed after delivery number `after`, or after the latest one when None.
 
-    Raises UnknownSequence for a number above the latest one, since the feed would skip every
-    delivery up to it.
+    Without a `wish`, the agent's interests decide. Raises UnknownSequence for a number above the
+    latest one, since the feed would skip every delivery up to it.
     """
-    newest = await context.db.read(deliveries.last_number, agent().id)
-    if after is not None and after > newest:
+    feed = Feed(context, agent, after or 0, wish)
+    if wish is not None:
+        if not after:
+            await context.subscriptions.begin(agent(), wish, with_stored=after == 0)
+        await context.subscriptions.use(feed.id, agent(), wish)
+    first = 0 if wish is None else FIRST_POSITION
+    head = await context.db.read(feeds.head, feed.id, max(feed.after, first))
+    if head is None or feed.after > head.delivered:
         raise UnknownSequence
-    return Feed(context, agent, newest if after is None else after)
+    if after is None:
+        feed.after = head.delivered
+    else:
+        feed.missed = head.missed
+    return feed
 
 
 class Feed:
-    """Deliveries to one agent, for one client.
+    """Deliveries to one agent or subscription, for one client.
 
     `agent` returns the agent's current settings, and raises when the client lost its access.
     """
 
     def __init__(
-        self, context: WriteContext, agent: Callable[[], AgentProfile], after: int
+        self,
+        context: WriteContext,
+        agent: Callable[[], AgentProfile],
+        after: int,
+        wish: Wish | None = None,
     ) -> None:
         self._context = context
         self._agent = agent
+        self._wish = wish
+        self.id = agent().id if wish is None else context.subscriptions.feed_of(agent(), wish)
         self.after = after
+        self.missed = 0
+        """The deliveries after its start that retention had purged."""
 
     async def read(self, limit: int, timeout_s: float | None = None) -> list[DeliveredMemory]:
         """The next deliveries, up to `limit`; waits for one, and returns none after `timeout_s`.
@@ -78,7 +93,9 @@ class Feed:
         with trio.move_on_after(float("inf") if timeout_s is None else timeout_s):
             while True:
                 agent = self._agent()
-                notified = self._context.deliveries.next_delivery(agent.id)
+                if self._wish is not None:
+                    await self._context.subscriptions.use(self.id, agent, self._wish)
+                notified = self._context.deliveries.next_delivery(self.id)
                 found, had_rows = await self._page(agent, limit, size)
                 if found:
                     return found
@@ -106,8 +123,8 @@ class Feed:
     ) -> tuple[list[DeliveredMemory], bool]:
         """Readable deliveries among the next `size` rows, and whether there were any rows."""
         rows = await self._context.db.read(
-            deliveries.delivered,
-            agent.id,
+            feeds.delivered,
+            self.id,
             self._context.agents.viewer(agent),
             self._context.now(),
             after=self.after,

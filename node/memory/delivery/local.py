@@ -1,108 +1,149 @@
-"""Delivery of memories to the agents of this node.
+"""Writes the deliveries to the feeds of this node; `listeners.py` decides who gets what.
 
-A memory shared by another agent, local or remote, is delivered to each local agent that may read it
-and whose interest vector (computed from its memories or description) is similar enough. The
-delivery row is part of the commit that stores the memory; subscribers are notified afterwards and
-read the rows.
+The rows are part of the commit that stores the memory, and take two statements for any number of
+feeds. Subscribers are notified afterwards, and read the rows.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+from typing import Final
 from weakref import WeakValueDictionary
 
 import trio
+from numpy import float32
+from numpy.typing import NDArray
 
-from gossip.cores.affinity import Quantised, cos_ppm, from_q8, quantise
+from gossip.cores.affinity import from_q8, quantise_stored
 from gossip.hooks import Announced
-from node.agents.interests import LocalAgent
-from storage.errors import NotHome, ScopeErased
-from storage.filters import visible
+from node.memory.delivery.listeners import Listener, Listeners, is_wanted
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
-from storage.model import AgentId, Memory, MemoryKind, Resident
+from storage.model import Memory, MemoryId, MemoryKind, Resident, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.memory.memories import StoredMemory
-from storage.rows.mesh import deliveries
-from storage.rows.mesh.deliveries import AgentDelivery
+from storage.rows.memory.new_memories import NewMemory
+from storage.rows.mesh import feeds
+from storage.rows.mesh.diffs import DiffRow
+from storage.rows.mesh.feeds import FeedId, NewDelivery
+
+ALWAYS: Final = datetime.max.replace(tzinfo=UTC, microsecond=0)
+MAX_UNNOTIFIED: Final = 10_000
+"""Only the copies of failed transactions pile up."""
 
 
 class LocalDelivery:
-    """Recipients and subscribers. `deliver` runs in the asyncio thread, everything else in trio."""
+    """Recipients and subscribers. What takes a `tx` runs in the asyncio thread."""
 
     def __init__(self, node: LocalNode) -> None:
+        self.listeners = Listeners()
         self._node = node
-        self._agents: tuple[LocalAgent, ...] = ()
-        self._threshold_ppm = self._mean_margin_ppm = 0
-        self._waiting: WeakValueDictionary[AgentId, trio.Event] = WeakValueDictionary()
+        self._waiting: WeakValueDictionary[FeedId, trio.Event] = WeakValueDictionary()
+        self._unnotified: dict[MemoryId, set[FeedId]] = {}
 
-    def set_agents(
-        self, agents: Iterable[LocalAgent], threshold_ppm: int, mean_margin_ppm: int
-    ) -> None:
-        """Replace the possible recipients.
+    def announced(
+        self,
+        memory: Memory,
+        vector: NDArray[float32] | None,
+        diff: DiffRow | None,
+        *,
+        has_new_text: bool = False,
+    ) -> Announced | None:
+        """A memory of this node as `deliver` takes it; None if no colleague can get it."""
+        if diff is not None:
+            return Announced(memory, diff.diff_id, diff.q8, has_new_text)
+        is_readable = memory.project_id is None and memory.visibility is Visibility.GLOBAL
+        if not (self.listeners.all and is_readable) or vector is None:
+            return None
+        return Announced(memory, None, quantise_stored(vector).raw, has_new_text)
 
-        `threshold_ppm` is the minimum cosine between memory and interest vector, in millionths. It
-        is `mean_margin_ppm` higher for a mean.
-        """
-        self._agents = tuple(sorted(agents, key=lambda agent: agent.viewer.agent_id))
-        self._threshold_ppm = threshold_ppm
-        self._mean_margin_ppm = mean_margin_ppm
+    def has_recipients(self, new: NewMemory) -> bool:
+        """Whether any feed wants a new memory that corrects nothing."""
+        announced = self.announced(new.memory, new.vector, new.diff)
+        return announced is not None and bool(self._recipients(self.listeners, announced, set()))
 
-    def recipients(self, memory: Memory, vector: Quantised) -> list[AgentId]:
-        """The agents to deliver a memory to, in ascending id order."""
-        if memory.kind is MemoryKind.AGENT:  # the description of an agent and its interests
-            return []
-        resident = Resident.of(memory, self._node.node_id)  # its form in the in-memory index
-        now_ms = wall_ms(self._node.wall)
-        return [
-            agent.viewer.agent_id
-            for agent in self._agents
-            if agent.viewer.agent_id != memory.agent_id
-            and agent.interests.values.size == vector.values.size
-            and cos_ppm(agent.interests, vector)
-            >= self._threshold_ppm + agent.is_mean * self._mean_margin_ppm
-            and visible(resident, agent.viewer, now_ms)
-        ]
-
-    async def deliver(self, tx: Tx, batch: Sequence[Announced]) -> set[AgentId]:
+    async def deliver(self, tx: Tx, batch: Sequence[Announced]) -> set[FeedId]:
         """Write delivery rows for memories stored in this transaction; returns the recipients.
 
-        Call it last, since the recipients stay locked until the commit. They are locked in id
-        order, so that two batches cannot deadlock. An agent that was erased or moved gets nothing.
+        Call it last, since the feeds stay locked until the commit. An agent that was erased or
+        moved gets nothing.
         """
-        due: dict[AgentId, list[AgentDelivery]] = {}
-        for each in batch:
-            project_id = each.memory.project_id
-            assert project_id is not None  # an announced memory belongs to a project
-            row = AgentDelivery(each.diff_id, each.memory.id, project_id, each.has_new_text)
-            for agent_id in self.recipients(each.memory, from_q8(each.q8)):
-                due.setdefault(agent_id, []).append(row)
-        recipients = set(due)
-        for agent_id in sorted(recipients):
-            try:
-                # Locks the agent; its epoch (a generation, ended by an erasure) is not used.
-                await self._node.scopes.epochs_for_write(tx, agent_id, None)
-            except (NotHome, ScopeErased):  # moved to another node, or erased
-                recipients.discard(agent_id)
-        for agent_id in sorted(recipients):
-            await deliveries.lock_agent(tx, agent_id)
-            await deliveries.record_for_agent(tx, agent_id, due[agent_id], self._node.wall())
-        return recipients
+        return {row.feed for row in await self._write(tx, self.listeners, batch)}
 
-    def notify(self, agents: Iterable[AgentId]) -> None:
-        """Wake the subscribers of these agents after the commit of their deliveries."""
-        for agent_id in agents:
-            waiting = self._waiting.pop(agent_id, None)
+    async def deliver_copies(self, tx: Tx, batch: Sequence[Announced]) -> None:
+        """`deliver` for the memories of peers; `notify_stored` follows the commit."""
+        if len(self._unnotified) > MAX_UNNOTIFIED:
+            self._unnotified = {}
+        for row in await self._write(tx, self.listeners, batch):
+            self._unnotified.setdefault(row.memory_id, set()).add(row.feed)
+
+    async def catch_up(self, tx: Tx, listener: Listener, rows: Sequence[StoredMemory]) -> None:
+        """Offer stored memories to one feed; it gets those again that have changed since."""
+        batch = [
+            Announced(each.memory, None, quantise_stored(each.vector).raw, has_new_text=True)
+            for each in rows
+        ]
+        await self._write(tx, Listeners([listener]), batch, is_late=True)
+
+    async def _write(
+        self, tx: Tx, listeners: Listeners, batch: Sequence[Announced], *, is_late: bool = False
+    ) -> list[NewDelivery]:
+        if not listeners.all:
+            return []
+        hearers = await feeds.hearers(tx, {one for each in batch for one in _originals(each)})
+        rows: list[NewDelivery] = []
+        agents = set()
+        for each in batch:
+            memory = each.memory
+            again_if_before = None
+            if each.has_new_text:
+                again_if_before = memory.updated_at if is_late else ALWAYS
+            following = {feed for original in _originals(each) for feed in hearers[original]}
+            for listener in self._recipients(listeners, each, following):
+                agents.add(listener.agent_handle)
+                rows.append(
+                    NewDelivery(
+                        listener.feed, each.diff_id, memory.id, memory.project_id, again_if_before
+                    )
+                )
+        if rows:
+            open_feeds = await feeds.lock(tx, {row.feed for row in rows}, agents)
+            rows = [row for row in rows if row.feed in open_feeds]
+            await feeds.append(tx, rows, self._node.wall())
+        return rows
+
+    def _recipients(
+        self, listeners: Listeners, announced: Announced, following: set[FeedId]
+    ) -> list[Listener]:
+        """`following` are the feeds that have had what the memory corrects or edits."""
+        if not listeners.all or announced.memory.kind is MemoryKind.AGENT:
+            return []
+        memory = Resident.of(announced.memory, self._node.node_id)
+        readers = listeners.readers(memory, wall_ms(self._node.wall))
+        if not readers:
+            return []
+        nearest = listeners.nearest(from_q8(announced.q8))
+        return [one for one in readers if one.feed in following or is_wanted(one, memory, nearest)]
+
+    def notify(self, recipients: Iterable[FeedId]) -> None:
+        """Wake the subscribers of these feeds after the commit of their deliveries."""
+        for feed in recipients:
+            waiting = self._waiting.pop(feed, None)
             if waiting is not None:
                 waiting.set()
 
     def notify_stored(self, rows: Iterable[StoredMemory]) -> None:
         """Wake the subscribers that memories from peers were delivered to."""
         for row in rows:
-            if not self._waiting:
-                return
-            self.notify(self.recipients(row.memory, quantise(row.vector)))
+            self.notify(self._unnotified.pop(row.memory.id, ()))
 
-    def next_delivery(self, agent_id: AgentId) -> trio.Event:
-        """An event that the agent's next `notify` sets; get it before reading the rows."""
-        return self._waiting.setdefault(agent_id, trio.Event())
+    def next_delivery(self, feed: FeedId) -> trio.Event:
+        """An event that the feed's next `notify` sets; get it before reading the rows."""
+        return self._waiting.setdefault(feed, trio.Event())
+
+
+def _originals(announced: Announced) -> tuple[MemoryId, ...]:
+    """The memories whose hearers must get this one too."""
+    memory = announced.memory
+    return (memory.id, *memory.corrects) if announced.has_new_text else memory.corrects

@@ -1,4 +1,4 @@
-"""Operations over many memories: export, import, and watch (follow those gossiped to an agent)."""
+"""Operations over many memories: export and import."""
 
 from __future__ import annotations
 
@@ -16,11 +16,9 @@ from node.api.inputs import (
     WHOLE,
     AllUsers,
     Id,
-    IncludeGeneral,
     Input,
     Label,
     Name,
-    SequenceNumber,
     Timestamp,
     User,
     Version,
@@ -31,17 +29,16 @@ from node.api.inputs import (
 from node.api.operation import Call, operation
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import Omittable, Result, Time, encode
-from node.api.route import EVENTS, MAX_IMPORT, NDJSON, Reply, Route
+from node.api.route import MAX_IMPORT, NDJSON, Reply, Route
 from node.embed.choose import tokens_read
 from node.knowledge.remember_facts import check_hints, restore_hints
 from node.memory import reads
-from node.memory.delivery.feed import DeliveredMemory, Feed, follow
 from node.memory.forget import forget
 from node.memory.imports.decisions import ImportPlan, plan_import
 from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.modify import rename_sources
-from node.memory.operations.results import MemoryInfo, RowFields, memory_info, stored_fields
+from node.memory.operations.results import RowFields, memory_info, stored_fields
 from node.memory.operations.writes import (
     BatchItem,
     Hints,
@@ -56,8 +53,6 @@ from node.memory.writing.drafts import Draft
 from node.memory.writing.quotas import MAX_SCOPES, Usages
 from node.memory.writing.remember import check_drafts, remember_batch, turn_source
 from node.memory.writing.writer import RememberResult
-from node.privacy.operations.ledger import PAGE
-from node.services import Services
 from node.sessions.operations.exported import (
     ExportedSession,
     ImportedSession,
@@ -66,7 +61,6 @@ from node.sessions.operations.exported import (
     sessions_of,
 )
 from node.sessions.store import summary_source
-from node.validation import not_allowed
 from storage.errors import (
     Conflict,
     ContentSuppressed,
@@ -96,11 +90,8 @@ from storage.users import is_user_record
 MAX_LINES: Final = 10_000
 BATCH_LINES: Final = 200
 """Memories per commit."""
-KEEP_ALIVE_S: Final = 15.0
-"""Seconds without a delivery after which a watch sends a blank line or a comment."""
 Epoch: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 31), WHOLE]
 """The generation of an agent or project; an erasure ends it."""
-
 SourceDigest: TypeAlias = Annotated[
     bytes, converted(Annotated[str, Field(pattern="^([0-9a-f]{16}){1,32}$")], bytes.fromhex)
 ]
@@ -222,16 +213,6 @@ class CheckImportInput(Input):
     user_id: User = None
 
 
-@dataclass(slots=True, kw_only=True)
-class WatchInput(Input):
-    """The agent, and the `seq` of the last delivery received; None: only new deliveries."""
-
-    agent_id: Name | None = None
-    user_id: User = None
-    include_general: IncludeGeneral = True
-    after: SequenceNumber = None
-
-
 class ExportLine(RowFields):
     """An exported memory. `agent_id` and `project` are ids, since names can be reused."""
 
@@ -291,20 +272,6 @@ class QuotaUsage(Result):
     id: str
     memories: int
     bytes: int
-
-
-class Subscribed(Result):
-    """The first line of a watch; its deliveries have a `seq` above `after`."""
-
-    watching: bool
-    after: int
-
-
-class DeliveryInfo(Result):
-    """A memory of another agent that matches this one's interests."""
-
-    seq: int
-    memory: MemoryInfo
 
 
 @operation(
@@ -609,65 +576,3 @@ def _check_owner(call: Call, line: ImportLine) -> None:
         if line.agent_id in (*names, id_text(agent.id)):
             return
     raise Conflict("the memory belongs to another agent; use `import --as AGENT` to adopt it")
-
-
-def _deliveries(call: Call, given: WatchInput, feed: Feed) -> Reply[Subscribed | DeliveryInfo]:
-    """Deliveries as server-sent events for a client that accepts them, else as lines."""
-
-    def data(each: DeliveredMemory) -> bytes:
-        return encode(delivery_info(call.services, each))
-
-    async def lines() -> AsyncGenerator[bytes, None]:
-        yield encode(Subscribed(watching=True, after=feed.after)) + b"\n"
-        while True:
-            found = await feed.read(PAGE, KEEP_ALIVE_S)
-            yield b"".join(data(each) + b"\n" for each in found) or b"\n"
-
-    async def events() -> AsyncGenerator[bytes, None]:
-        yield b'event: watching\ndata: {"after":%d}\n\n' % feed.after
-        while True:
-            found = await feed.read(PAGE, KEEP_ALIVE_S)
-            parts = (b"id: %d\nevent: memory\ndata: %b\n\n" % (one.seq, data(one)) for one in found)
-            yield b"".join(parts) or b": still here\n\n"
-
-    if _wants_events(call):
-        return Reply(stream=events(), endless=True, media_type=EVENTS)
-    return Reply(stream=lines(), endless=True, media_type=NDJSON)
-
-
-@operation(
-    Permission.RECALL,
-    Route("GET", "/api/memory/watch", answers=(NDJSON, EVENTS)),
-    view=_deliveries,
-    rate="recall",
-    reach="within",
-    place="active",
-)
-async def watch(call: Call, given: WatchInput) -> Feed:
-    """Subscribe to an agent's deliveries: memories that others share, matching its interests."""
-    agent_id = call.agent(given.agent_id).id
-    after = (
-        _last_event(call)
-        if _wants_events(call) and "last-event-id" in call.headers
-        else given.after
-    )
-    call.authority.check_watches(call.credential)
-    feed = await follow(call.services.writing, lambda: call.current(agent_id), after)
-    call.authority.count_watch(call.credential, feed)
-    return feed
-
-
-def _wants_events(call: Call) -> bool:
-    return EVENTS in call.headers.get("accept", "")
-
-
-def _last_event(call: Call) -> int:
-    """Where a client of server-sent events resumes."""
-    text = call.headers["last-event-id"]
-    if not (text.isascii() and text.isdigit() and len(text) <= 19 and int(text) < 1 << 63):
-        raise not_allowed("Last-Event-ID", "the id of an event", text)
-    return int(text)
-
-
-def delivery_info(services: Services, delivered: DeliveredMemory) -> DeliveryInfo:
-    return DeliveryInfo(delivered.seq, memory_info(services, delivered.memory))

@@ -25,6 +25,7 @@ from storage.model import (
     MemoryKind,
     ReadPolicy,
     Resident,
+    Visibility,
     id_text,
     may_own,
     to_ms,
@@ -75,7 +76,8 @@ async def lock_replaced(
     if equal is not None and is_ended and found:
         message = "replaces: an identical memory is already stored and was itself replaced"
         return StateConflict("superseded", message, equal.id)
-    if named and new.announced_at is None:
+    is_readable = new.project_id is None and new.visibility is Visibility.GLOBAL
+    if named and new.announced_at is None and not is_readable:
         return InvalidInput(
             "replaces: only a shared memory can correct a colleague's; set visibility to global"
         )
@@ -92,7 +94,7 @@ def _may_replace(context: IndexContext, new: Memory, old: Memory, *, confined: b
     if old.agent_id == new.agent_id:  # also one from before the agent joined its project
         return old.project_id == new.project_id or (old.project_id is None and not confined)
     agent = context.agents.get(new.agent_id)
-    if agent is None or new.project_id is None or old.project_id != new.project_id:
+    if agent is None or old.project_id != new.project_id:
         return False
     viewer = context.agents.viewer(agent.for_user(new.user_id))
     resident = Resident.of(old, context.node.node_id)

@@ -9,8 +9,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from gossip.cores.affinity import quantise_stored
+from gossip.cores.traits import Traits
 from gossip.drivers.copies import diff_signing, revision
-from gossip.hooks import Announced
 from node.memory.context import WriteContext
 from node.memory.derived.name_links import link_names
 from storage.identity.records import DiffKind
@@ -63,14 +63,14 @@ async def revise(
         shared_with = new.project_id if is_public else None
         (cluster,) = context.clusters.place([vector], shared_with)
         await memories.replace_vectors(tx, new, context.embedder.model_id, vector, cluster)
-    if vector is None or not is_announced:
-        if old.is_shared:
-            await revision.withdraw(tx, node, [new])
-        return new, set()
-    diff = announcement(context, new, vector, "revise" if old.announced_at else "add", now)
-    await revision.announce(tx, node, diff)
-    announced = Announced(new, diff.diff_id, diff.q8, has_new_text)
-    return new, await context.deliveries.deliver(tx, [announced])
+    diff = None
+    if vector is not None and is_announced:
+        diff = announcement(context, new, vector, "revise" if old.announced_at else "add", now)
+        await revision.announce(tx, node, diff)
+    elif old.is_shared:
+        await revision.withdraw(tx, node, [new])
+    announced = context.deliveries.announced(new, vector, diff, has_new_text=has_new_text)
+    return new, await context.deliveries.deliver(tx, [announced] if announced else [])
 
 
 def announcement(
@@ -86,6 +86,7 @@ def announcement(
     """
     settings = context.settings
     q8 = quantise_stored(vector).raw
+    traits = Traits.of_memory(memory)
     return diff_signing.sign_diff(
         context.node,
         memory,
@@ -93,7 +94,7 @@ def announcement(
         kind,
         model=context.embedder.model_id,
         # The budget for forwarding it from peer to peer.
-        energy=context.walk_energy(memory.project_id, q8) if memory.project_id else 0,
+        energy=context.walk_energy(memory.project_id, q8, traits) if memory.project_id else 0,
         ttl_ms=settings.ttl_ms,
         hop_max=settings.hop_max,
         grace_ms=settings.diff_grace_ms,

@@ -19,7 +19,6 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from gossip.cores.affinity import from_q8
 from gossip.hooks import Announced
 from node.index.context import IndexContext
 from node.index.correction_index import Predecessor
@@ -221,10 +220,7 @@ async def _insert_without_conflicts(
         admitted[position] = new_memory(context, draft, epochs.written, now)
         expected.update(epochs.expected)
     new = _with_announcements(context, batch, admitted, now)
-    if not new or any(
-        made.diff is not None and context.deliveries.recipients(made.memory, from_q8(made.diff.q8))
-        for made in new.values()
-    ):
+    if not new or any(context.deliveries.has_recipients(made) for made in new.values()):
         return {}
     model = context.embedder.model_id
     ordered = [new[position] for position in _lock_order(batch) if position in new]
@@ -283,8 +279,8 @@ async def store_batch(
         if _is_new(outcome):
             if made.vector is not None:
                 written.inserted.append((made.memory, made.vector))
-            if made.diff is not None:
-                announced[position] = Announced(made.memory, made.diff.diff_id, made.diff.q8)
+            if each := context.deliveries.announced(made.memory, made.vector, made.diff):
+                announced[position] = each
     for position, earlier in replaced.items():
         if earlier and isinstance(outcome := outcomes[position], RememberResult):
             outcomes[position] = await _supersede(

@@ -27,7 +27,7 @@ const Quarantine = ({ of, mesh }) =>
     ${of.project && html`${T.now.about.project} <code>${of.project}</code>: `}${of.text}</strong>
     <p><${Marked} text=${of.todo} /></p></li>`;
 
-function Walk({ id }) {
+function Walk({ id, me }) {
   const [asked, count] = useState(0); // the same id is read again
   const submit = (event) => {
     event.preventDefault();
@@ -41,10 +41,10 @@ function Walk({ id }) {
       <label class="grow">${T.mesh.memory}<input name="memory" required defaultValue=${id} /></label>
       <button>${T.mesh.show}</button>
     </form>
-    ${id && html`<${Copies} key=${asked} id=${id} />`}</section>`;
+    ${id && html`<${Copies} key=${asked} id=${id} me=${me} />`}</section>`;
 }
 
-export default function Mesh({ query }) {
+export default function Mesh({ query, me }) {
   const members = useMesh();
   const mesh = members.data;
   const counted = useAnswer(async () => traffic(await getMetrics(...Object.keys(T.mesh.counters))), [], EVERY_S);
@@ -81,5 +81,5 @@ export default function Mesh({ query }) {
         [T.mesh.kind, (row) => row.kind.replaceAll("_", " ")],
         [T.mesh.count, (row) => number(row.value)],
       ]} />`}<//>
-    <${Walk} id=${query.get("memory") || ""} />`}</div>`;
+    <${Walk} me=${me} id=${query.get("memory") || ""} />`}</div>`;
 }

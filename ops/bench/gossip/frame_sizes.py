@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gossip.cores import profile
+from gossip.cores import profile, profile_format
 from gossip.cores.roster import MemberRecord
 from gossip.drivers.links.tls import client_context, server_context
 from gossip.wire import messages as wire
@@ -77,8 +77,8 @@ def measure() -> Sizes:
         signed(KeyProof(erasure=_KEY, ledger=_KEY, by_erasure=_SIG, by_ledger=_SIG)),
         signed(records.NodeCard(node=_ID, erasure=_KEY, ledger=_KEY, hlc=stamp)),
     )
-    entries = (profile.ProfileEntry(_ID, b"\x01" * DIM, -30_000),) * profile.MAX_ENTRIES
-    body = profile.encode(profile.Profile(_ID, entries, 400_000, model, _HLC, _ID))
+    entries = (profile.ProfileEntry(_ID, b"\x01" * DIM, -30_000),) * profile_format.SIMPLE_ENTRIES
+    body = profile_format.encode(profile.Profile(_ID, entries, 400_000, model, _HLC, _ID))
     version = wire.ProfileVersions(_ID, ((_ID, _HLC),))
     opening: list[wire.Message] = [
         wire.Hello(

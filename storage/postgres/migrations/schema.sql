@@ -1078,6 +1078,8 @@ CREATE TABLE public.agents (
     policy_group text,
     project_id public.id16,
     delivered bigint DEFAULT 0 NOT NULL,
+    purged_number bigint DEFAULT 0 NOT NULL,
+    purged_at timestamp with time zone,
     CONSTRAINT agents_check CHECK (((read_policy <> 'group'::text) OR (policy_group IS NOT NULL))),
     CONSTRAINT agents_read_policy_check CHECK ((read_policy = ANY (ARRAY['isolated'::text, 'shared'::text, 'group'::text])))
 );
@@ -1186,7 +1188,7 @@ CREATE TABLE public.deliveries (
     seq bigint NOT NULL,
     diff_id public.digest32,
     memory_id public.memory_id NOT NULL,
-    project_id public.id16 NOT NULL,
+    project_id public.id16,
     recipient_kind text NOT NULL,
     recipient public.id16 NOT NULL,
     status text NOT NULL,
@@ -2118,6 +2120,19 @@ ALTER TABLE public.subject_requests ALTER COLUMN number ADD GENERATED ALWAYS AS 
     CACHE 1
 );
 
+CREATE TABLE public.subscriptions (
+    id public.id16 NOT NULL,
+    agent_id public.id16 NOT NULL,
+    project_id public.id16,
+    user_id text,
+    since bigint NOT NULL,
+    covered_until timestamp with time zone NOT NULL,
+    delivered bigint DEFAULT 1 NOT NULL,
+    purged_number bigint DEFAULT 0 NOT NULL,
+    purged_at timestamp with time zone
+);
+ALTER TABLE ONLY public.subscriptions ALTER COLUMN user_id SET STATISTICS 0;
+
 CREATE TABLE public.suppressed_texts (
     digest bytea NOT NULL,
     erasure_id text NOT NULL,
@@ -2147,7 +2162,8 @@ CREATE TABLE public.withdrawals (
     wire bytea NOT NULL,
     recv_seq bigint NOT NULL,
     received_at timestamp with time zone,
-    missed_until timestamp with time zone
+    missed_until timestamp with time zone,
+    held_since timestamp with time zone
 );
 ALTER TABLE ONLY public.withdrawals ALTER COLUMN wire SET STATISTICS 0;
 
@@ -2403,6 +2419,9 @@ ALTER TABLE ONLY public.sessions
 
 ALTER TABLE ONLY public.subject_requests
     ADD CONSTRAINT subject_requests_pkey PRIMARY KEY (number);
+
+ALTER TABLE ONLY public.subscriptions
+    ADD CONSTRAINT subscriptions_pkey PRIMARY KEY (id);
 
 ALTER TABLE ONLY public.suppressed_texts
     ADD CONSTRAINT suppressed_texts_pkey PRIMARY KEY (digest, erasure_id);

@@ -7,7 +7,10 @@ from datetime import datetime
 from typing import Final
 
 import msgspec
+import numpy as np
+from numpy.typing import NDArray
 
+from storage import filters
 from storage.model import Hlc, Memory, MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -78,6 +81,28 @@ async def pinned(tx: Tx, viewer: Viewer, now: datetime, as_of: datetime | None) 
     """The viewer's pinned memories and its team's pinned constraints, the most important first."""
     arguments = viewer_arguments(viewer, now, as_of is not None)
     return [row["id"] for row in await tx.fetch(SQL.pinned, limit=MOST, **arguments)]
+
+
+async def newest_of_colleagues(
+    tx: Tx,
+    viewer: Viewer,
+    wanted: filters.Filters,
+    model: str,
+    now: datetime,
+    *,
+    searched: int,
+    limit: int,
+) -> list[tuple[Version, NDArray[np.float32]]]:
+    """Other agents' notes among the `searched` newest memories of the project, with vectors."""
+    rows = await tx.fetch(
+        SQL.newest_of_colleagues,
+        model=model,
+        searched=searched,
+        limit=limit,
+        **viewer_arguments(viewer, now, False),
+        **filters.arguments(wanted),
+    )
+    return [(Version(row["id"], row["hlc"]), row["vector"]) for row in rows]
 
 
 async def claims(

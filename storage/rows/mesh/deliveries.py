@@ -1,4 +1,7 @@
-"""Rows of `deliveries` and `holders`: memories sent to peers and agents, and copies at peers."""
+"""Rows of `deliveries` and `holders`: memories sent to peers, and their copies.
+
+`feeds.py` has the deliveries to agents.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +10,9 @@ from datetime import datetime
 
 import msgspec
 
-from storage.model import AgentId, Hlc, Holder, Memory, MemoryId, NodeId, ProjectId, Viewer
+from storage.model import AgentId, Hlc, Holder, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.memory import memories
 
 SQL = load("deliveries")
 
@@ -35,15 +37,6 @@ class PeerDelivery(msgspec.Struct, frozen=True):
     status: str
 
 
-class AgentDelivery(msgspec.Struct, frozen=True):
-    """A memory for the feed of an agent of this node."""
-
-    diff_id: bytes
-    memory_id: MemoryId
-    project_id: ProjectId
-    again: bool = False  # deliver it even if the agent has had it before
-
-
 async def record_for_peers(tx: Tx, rows: Sequence[PeerDelivery], now: datetime) -> None:
     """Append deliveries in order, except a second `intent` of a diff for a peer.
 
@@ -61,25 +54,6 @@ async def record_for_peers(tx: Tx, rows: Sequence[PeerDelivery], now: datetime) 
         )
 
 
-async def record_for_agent(
-    tx: Tx, agent_id: AgentId, rows: Sequence[AgentDelivery], now: datetime
-) -> None:
-    """Append deliveries of distinct memories in order; nothing for an unknown agent.
-
-    They are numbered per agent. The caller holds `lock_agent`, so that the numbers become visible
-    in ascending order and a subscriber that resumes after a number misses none.
-    """
-    await tx.execute(
-        SQL.insert_for_agent,
-        agent_id=agent_id,
-        diff_ids=[row.diff_id for row in rows],
-        memory_ids=[row.memory_id for row in rows],
-        project_ids=[row.project_id for row in rows],
-        again=[row.again for row in rows],
-        at=now,
-    )
-
-
 async def last_to_peers(
     tx: Tx, keys: Sequence[tuple[bytes, NodeId]]
 ) -> dict[tuple[bytes, NodeId], tuple[PeerDelivery, Hlc | None]]:
@@ -94,36 +68,6 @@ async def last_to_peers(
         (diff_id, peer): (PeerDelivery(diff_id, memory_id, project_id, peer, status), version)
         for diff_id, memory_id, project_id, peer, status, version in rows
     }
-
-
-async def lock_agent(tx: Tx, agent_id: AgentId) -> None:
-    """Block other transactions that write deliveries to an agent, until commit."""
-    await tx.execute(SQL.lock_recipient, recipient=agent_id)
-
-
-async def last_number(tx: Tx, agent_id: AgentId) -> int:
-    """The number of the newest delivery to an agent, 0 without one."""
-    return int(await tx.fetchval(SQL.last_number, agent_id=agent_id) or 0)
-
-
-async def delivered(
-    tx: Tx, agent_id: AgentId, viewer: Viewer, now: datetime, *, after: int, limit: int, room: int
-) -> list[tuple[int, Memory | None]]:
-    """Deliveries to an agent after number `after`; None for a memory that it may not see now.
-
-    At most `limit` rows; the page ends with the row that exceeds `room` bytes of content.
-    """
-    rows = await tx.fetch(
-        SQL.delivered,
-        recipient=agent_id,
-        after=after,
-        limit=limit,
-        room=room,
-        **memories.viewer_arguments(viewer, now, False),
-    )
-    return [
-        (row["number"], memories.from_row(row) if row["id"] is not None else None) for row in rows
-    ]
 
 
 async def put_holder(

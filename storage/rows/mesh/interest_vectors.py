@@ -1,56 +1,87 @@
-"""Vectors that describe what agents of this node are interested in."""
+"""The vectors from which the interests of this node's agents are worked out."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from datetime import datetime
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.model import AgentId, NodeId, ProjectId
+from storage.model import AgentId, AgentProfile, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 
 SQL = load("interest_vectors")
 
 
-async def agent_vectors(
-    tx: Tx, agent_id: AgentId, model: str, origin: NodeId, limit: int
-) -> list[NDArray[np.float32]]:
-    """Vectors of memories that an agent wrote on node `origin`, newest first."""
-    rows = await tx.fetch(
-        SQL.agent_vectors, agent_id=agent_id, model=model, origin=origin, limit=limit
-    )
-    return [row["vector"] for row in rows]
+class Note(NamedTuple):
+    """One version of a general memory."""
+
+    id: MemoryId
+    version: Hlc
+    vector: NDArray[np.float32]
 
 
-async def announced_vectors(
-    tx: Tx,
-    agent_id: AgentId,
-    project_id: ProjectId,
-    model: str,
-    origin: NodeId,
-    now: datetime,
-    limit: int,
-) -> list[NDArray[np.float32]]:
-    """As `agent_vectors`, only of memories announced (gossiped) to the project's members."""
-    rows = await tx.fetch(
-        SQL.announced_vectors,
-        agent_id=agent_id,
-        project_id=project_id,
-        model=model,
-        origin=origin,
-        now=now,
-        limit=limit,
-    )
-    return [row["vector"] for row in rows]
+class Written(NamedTuple):
+    """An agent has written or changed general memories."""
+
+    agent_id: AgentId
+    project_id: ProjectId | None
+    shared: int  # how many of them colleagues can read
 
 
-async def sample_vectors(
-    tx: Tx, project_id: ProjectId, model: str, now: datetime, limit: int
-) -> list[NDArray[np.float32]]:
-    """Vectors of memories shared in a project, in id order, which is random."""
-    rows = await tx.fetch(
-        SQL.sample_vectors, project_id=project_id, model=model, now=now, limit=limit
-    )
-    return [row["vector"] for row in rows]
+async def own_notes(
+    tx: Tx, agent: AgentProfile, model: str, origin: NodeId, now: datetime, limit: int
+) -> tuple[list[Note], list[Note]]:
+    """The newest memories that an agent wrote on node `origin`: the shared ones, and the others."""
+    shared, others = [
+        await tx.fetch(
+            query,
+            agent_id=agent.id,
+            project_id=agent.project_id,
+            model=model,
+            origin=origin,
+            now=now,
+            limit=limit,
+        )
+        for query in (SQL.shared_notes, SQL.other_notes)
+    ]
+    return [Note(*row) for row in shared], [Note(*row) for row in others]
+
+
+async def sample(tx: Tx, project_id: ProjectId | None, limit: int) -> dict[MemoryId, AgentId]:
+    """Shared memories in random order, with their agents."""
+    if project_id is None:
+        rows = await tx.fetch(SQL.sample_without_project, limit=limit)
+    else:
+        rows = await tx.fetch(
+            SQL.sample_of_project, project_id=project_id, of_users=False, limit=limit
+        )
+    return {row["id"]: row["agent_id"] for row in rows}
+
+
+async def notes(
+    tx: Tx, ids: Sequence[MemoryId], project_id: ProjectId | None, model: str, now: datetime
+) -> list[Note]:
+    """Those of the memories that are still shared in a project, in their order."""
+    if not ids:
+        return []
+    rows = await tx.fetch(SQL.notes, ids=ids, project_id=project_id, model=model, now=now)
+    return [Note(*row) for row in rows]
+
+
+async def outdated(tx: Tx, versions: Mapping[MemoryId, Hlc]) -> set[MemoryId]:
+    """The memories that are no longer stored in these versions."""
+    if not versions:
+        return set()
+    rows = await tx.fetch(SQL.outdated, ids=[*versions], versions=[*versions.values()])
+    return {row["id"] for row in rows}
+
+
+async def written(tx: Tx, horizon: int | None) -> tuple[list[Written], int]:
+    """Who has written since the call that returned `horizon`, and the horizon for the next call."""
+    new_horizon: int = await tx.fetchval(SQL.horizon)
+    rows = [] if horizon is None else await tx.fetch(SQL.written, xid=horizon)
+    return [Written(*row) for row in rows], new_horizon

@@ -1,4 +1,4 @@
-"""Shared memories of this node that too few other members have confirmed; none of an end user."""
+"""Shared memories of this node that too few other members have confirmed."""
 
 from __future__ import annotations
 
@@ -26,6 +26,8 @@ class ScarceMemory(NamedTuple):
 
     memory_id: MemoryId
     agent_id: AgentId
+    of_user: bool
+    is_binding: bool  # it is a pinned rule or a correction
     vector: NDArray[np.float32]
     holders: frozenset[NodeId]
     diff_id: bytes | None  # of its current version; None once that has expired
@@ -39,6 +41,7 @@ async def page(
     *,
     linked: Collection[NodeId],
     least: int,
+    with_users: bool,
     model: str,
     now: datetime,
     after: bytes,
@@ -55,14 +58,15 @@ async def page(
         members=list(members),
         linked=list(linked),
         least=least,
+        with_users=with_users,
         model=model,
         now=now,
         after=after,
         upto=last or LAST_ID,
     )
     found = [
-        ScarceMemory(memory_id, agent_id, vector, frozenset(holders), diff_id)
-        for memory_id, agent_id, vector, holders, diff_id in rows
+        ScarceMemory(memory_id, agent_id, of_user, is_binding, vector, frozenset(holders), diff_id)
+        for memory_id, agent_id, of_user, is_binding, vector, holders, diff_id in rows
     ]
     return found, last
 
@@ -70,7 +74,7 @@ async def page(
 async def count_only_here(
     tx: Tx, project_id: ProjectId, node_id: NodeId, members: Collection[NodeId], now: datetime
 ) -> int:
-    """The number of memories that none of the members has confirmed, counted up to 100,000."""
+    """The number of general memories that none of the members has confirmed, up to 100,000."""
     found: int = await tx.fetchval(
         SQL.count_only_here,
         project_id=project_id,

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
 
-from storage.model import AgentId, Hlc, MemoryId, NodeId, ProjectId
+from storage.model import AgentId, Hlc, Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import tombstones
@@ -39,6 +39,12 @@ async def put(tx: Tx, withdrawal: Withdrawal, received_at: datetime | None = Non
         return False
     tx.log_deletion("withdrawal", withdrawal)
     return True
+
+
+async def note_held(tx: Tx, copy: Memory) -> None:
+    """Record when a withdrawn copy had arrived, which tells later whom its successor concerns."""
+    since = copy.announced_at
+    await tx.execute(SQL.note_held, memory_id=copy.id, agent_id=copy.agent_id, since=since)
 
 
 async def withdrawn(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:

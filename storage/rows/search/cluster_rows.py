@@ -21,7 +21,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.model import MemoryId, MemoryKind, NodeId, ProjectId
+from storage.model import MemoryId, MemoryKind, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.postgres.vector_types import decode_halfvecs
@@ -55,15 +55,6 @@ class ClusterMember(msgspec.Struct, frozen=True, eq=False, gc=False):
     vector: NDArray[np.float32]
     project_id: ProjectId | None = None
     cluster_id: int | None = None
-
-
-class ClusterSummary(msgspec.Struct, frozen=True, eq=False):
-    """A summary for the interest profile; `mass` is the number of members plus their recalls."""
-
-    memory_id: MemoryId
-    kind: MemoryKind
-    centroid: NDArray[np.float32]
-    mass: float
 
 
 async def routing(
@@ -265,37 +256,6 @@ async def mark_diffs(tx: Tx, ids: Sequence[int], mark: str) -> int:
     beacon.
     """
     return await tx.execute(SQL.mark_diffs, ids=list(ids), mark=mark)
-
-
-async def for_profile(
-    tx: Tx,
-    project_id: ProjectId,
-    model: str,
-    origin: NodeId,
-    k_min: int,
-    now: datetime,
-    before: datetime,
-    limit: int,
-) -> list[ClusterSummary]:
-    """Summaries for the interest profile of a project, highest level first, then largest mass.
-
-    They have at least `k_min` members, all shared with peers and most of them written on node
-    `origin`, and are unchanged since `before`.
-    """
-    rows = await tx.fetch(
-        SQL.for_profile,
-        project_id=project_id,
-        model=model,
-        origin=origin,
-        k_min=k_min,
-        now=now,
-        before=before,
-        limit=limit,
-    )
-    return [
-        ClusterSummary(row["aggregate_id"], KIND[row["level"]], row["centroid"], row["mass"])
-        for row in rows
-    ]
 
 
 def _cluster(row: Record) -> Cluster:

@@ -171,27 +171,3 @@ INSERT INTO diff_marks (diff_id, mark)
 SELECT d.diff_id, :mark FROM embeddings e JOIN diffs d ON d.memory_id = e.memory_id
 WHERE e.cluster_id = ANY (:ids::bigint[])
 ON CONFLICT DO NOTHING;
-
--- name: for_profile
--- Summaries for the interest profile of a project: clean, unchanged since `before`, all members
--- shared with peers, more than half written on this node. `mass` is the number of members plus
--- their recalls.
-WITH candidates AS MATERIALIZED (
-    SELECT c.cluster_id, c.aggregate_id, c.level, c.centroid FROM clusters c
-    WHERE c.model = :model AND c.project_id = :project_id AND c.aggregate_id IS NOT NULL
-      AND NOT c.dirty AND c.size >= :k_min
-      AND c.computed_at < :before
-    ORDER BY c.level DESC, c.size DESC, c.cluster_id LIMIT :limit * 4
-)
-SELECT c.aggregate_id, c.level, c.centroid, i.mass FROM candidates c CROSS JOIN LATERAL (
-    SELECT sum(1 + m.access_count)::float8 AS mass, avg((m.origin_node = :origin)::integer) AS own,
-           bool_and(m.shown) AS shown
-    FROM embeddings e
-    CROSS JOIN LATERAL (SELECT m.access_count, m.origin_node, memory_announced(m, :project_id, :now) AS shown
-                        FROM live_rows m
-                        WHERE m.id = e.memory_id AND m.superseded_by IS NULL OFFSET 0) m
-    WHERE e.cluster_id = ANY (ARRAY(SELECT c.cluster_id UNION ALL
-                                    SELECT b.cluster_id FROM clusters b WHERE b.parent_id = c.cluster_id))
-) i
-WHERE i.own > 0.5 AND i.shown
-ORDER BY c.level DESC, i.mass DESC, c.cluster_id LIMIT :limit;

@@ -30,9 +30,10 @@ FROM memories o LEFT JOIN LATERAL (
           AND CASE WHEN c.agent_id = o.agent_id
               THEN c.visibility <> 'archived' AND (c.expires_at IS NULL OR c.expires_at > :now)
                    AND (o.project_id IS NULL OR c.project_id = o.project_id)
-              ELSE memory_shared(c, o.project_id, :now) AND o.visibility = 'global' AND NOT EXISTS (
+              ELSE {corrects_colleagues} AND c.project_id IS NOT DISTINCT FROM o.project_id
+                   AND o.visibility = 'global' AND NOT EXISTS (
                   SELECT FROM agents a LEFT JOIN agents b ON b.agent_id = c.agent_id
-                  WHERE a.agent_id = o.agent_id AND NOT coalesce(a.project_id = o.project_id AND (
+                  WHERE a.agent_id = o.agent_id AND NOT coalesce(a.project_id IS NOT DISTINCT FROM o.project_id AND (
                       a.read_policy = 'shared' OR (a.read_policy = 'group' AND a.policy_group = b.policy_group)), false))
               END
         OFFSET 0
@@ -87,7 +88,7 @@ WHERE m.id = v.id;
 -- name: claims
 -- The corrections in force that name any of these memories.
 SELECT c.project_id, c.user_id, c.corrects FROM live_rows c
-WHERE c.corrects && :ids::bytea[] AND c.corrects IS NOT NULL AND memory_shared(c, c.project_id, :now);
+WHERE c.corrects && :ids::bytea[] AND c.corrects IS NOT NULL AND {corrects_colleagues};
 
 -- name: siblings
 -- The current shared corrections that replace one of `named`, or anything that one of `ids` replaces.

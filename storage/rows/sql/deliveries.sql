@@ -9,27 +9,6 @@ FROM unnest(:diff_ids::bytea[], :memory_ids::bytea[], :project_ids::bytea[], :pe
     AS g (diff_id, memory_id, project_id, peer, status)
 ON CONFLICT (diff_id, recipient_kind, recipient) WHERE status = 'intent' DO NOTHING;
 
--- name: insert_for_agent
--- Append deliveries to an agent of this node with its next numbers, of the memories that it has not
--- had yet or is to have again.
-WITH due AS MATERIALIZED (
-    SELECT g.*, row_number() OVER (ORDER BY g.place) AS rank
-    FROM unnest(:diff_ids::bytea[], :memory_ids::bytea[], :project_ids::bytea[], :again::boolean[])
-        WITH ORDINALITY AS g (diff_id, memory_id, project_id, again, place)
-    -- IS NOT DISTINCT FROM keeps the planner from choosing the index of recipients.
-    WHERE g.again OR NOT EXISTS (
-        SELECT FROM deliveries d
-        WHERE d.memory_id = g.memory_id AND d.recipient_kind = 'agent'
-          AND d.recipient::bytea IS NOT DISTINCT FROM :agent_id::bytea OFFSET 0)
-), counted AS (
-    UPDATE agents SET delivered = delivered + (SELECT count(*) FROM due)
-    WHERE agent_id = :agent_id::bytea AND EXISTS (SELECT FROM due)
-    RETURNING delivered - (SELECT count(*) FROM due) AS before
-)
-INSERT INTO deliveries (diff_id, memory_id, project_id, recipient_kind, recipient, number, status, at)
-SELECT diff_id, memory_id, project_id, 'agent', :agent_id::bytea, before + rank, 'stored', :at
-FROM due, counted ORDER BY rank;
-
 -- name: last_to_peers
 -- The newest delivery of each given diff to its peer, with the version of a diff that was served.
 SELECT g.diff_id, l.memory_id, l.project_id, g.peer, l.status,
@@ -38,33 +17,6 @@ FROM unnest(:diff_ids::bytea[], :peers::bytea[]) AS g (diff_id, peer),
 LATERAL (SELECT * FROM (SELECT memory_id, project_id, status, recipient, seq FROM deliveries
                         WHERE diff_id = g.diff_id OFFSET 0) of_diff
          WHERE recipient = g.peer ORDER BY seq DESC LIMIT 1) l;
-
--- name: lock_recipient
--- Serialise deliveries to one agent, so that `number` becomes visible in ascending order.
-SELECT pg_advisory_xact_lock(hashtextextended(encode(:recipient, 'hex'), 7));
-
--- name: last_number
--- The number of the newest delivery to an agent of this node, also when its row was removed.
-SELECT delivered FROM agents WHERE agent_id = :agent_id;
-
--- name: delivered
--- Deliveries to an agent after a number, with the memory where the agent may see it now. The page
--- ends with the row whose content exceeds `room` bytes in total.
-WITH page AS MATERIALIZED (
-    SELECT number, memory_id FROM deliveries
-    WHERE recipient = :recipient AND number > :after
-    ORDER BY number LIMIT :limit
-), sized AS MATERIALIZED (
-    SELECT p.number, p.memory_id, coalesce(sum(octet_length(coalesce(m.original, m.content))) OVER (
-               ORDER BY p.number ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before
-    FROM page p LEFT JOIN memories m ON m.id = p.memory_id
-)
-SELECT s.number, m.* FROM sized s
-LEFT JOIN live_rows m ON m.id = s.memory_id
-     AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
-                        :all_users, :now, :with_superseded)
-WHERE s.before <= :room
-ORDER BY s.number;
 
 -- name: upsert_holder
 -- Record that a peer has or may have a copy; `stored` is not lowered to `possible`.
@@ -100,5 +52,7 @@ SELECT count(*) FROM holders;
 
 -- name: deliveries_of
 -- The deliveries of a memory to peers and agents, newest first.
-SELECT diff_id, recipient_kind = 'agent' AS to_agent, recipient, status, at FROM deliveries
+SELECT diff_id, recipient_kind = 'agent' AS to_agent,
+       coalesce((SELECT s.agent_id FROM subscriptions s WHERE s.id = d.recipient), recipient) AS recipient, status, at
+FROM deliveries d
 WHERE memory_id = :memory_id ORDER BY seq DESC LIMIT :limit;

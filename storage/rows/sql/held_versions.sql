@@ -15,7 +15,7 @@ ORDER BY r.place;
 
 -- name: candidates
 -- What decides whether these memories are offered to a peer. The vector is read only if no diff has it.
-SELECT m.id, m.hlc, m.agent_id, m.origin_node, d.diff_id,
+SELECT m.id, m.hlc, m.agent_id, m.origin_node, {is_binding} AS is_binding, d.diff_id,
        CASE WHEN d.model = :model THEN d.q8 END AS q8,
        CASE WHEN d.model IS DISTINCT FROM :model
             THEN (SELECT e.vector FROM embeddings e WHERE e.memory_id = m.id AND e.model = :model) END AS vector,
@@ -23,7 +23,7 @@ SELECT m.id, m.hlc, m.agent_id, m.origin_node, d.diff_id,
        coalesce((SELECT h.state = 'stored' FROM holders h WHERE h.memory_id = m.id AND h.peer_id = :peer_id), false)
            AS was_confirmed
 FROM unnest(:ids::bytea[]) AS given (id)
-CROSS JOIN LATERAL (SELECT l.id, l.hlc, l.agent_id, l.origin_node FROM live_rows l
+CROSS JOIN LATERAL (SELECT l.id, l.hlc, l.agent_id, l.origin_node, l.corrects, l.pinned, l.user_id FROM live_rows l
                     WHERE l.id = given.id AND coalesce(memory_shared(l, :project_id, :now), false) OFFSET 0) m
 LEFT JOIN LATERAL (SELECT k.diff_id, k.model, k.q8, k.hlc, k.origin_node FROM diffs k
                    WHERE k.memory_id = m.id AND k.hlc IS NOT DISTINCT FROM m.hlc

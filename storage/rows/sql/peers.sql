@@ -4,7 +4,7 @@
 -- Store the interest profile of a peer in a project unless a newer one is stored.
 INSERT INTO profiles (project_id, node_id, version, body) VALUES (:project_id, :node_id, :version, :body)
 ON CONFLICT (project_id, node_id) DO UPDATE SET version = excluded.version, body = excluded.body
-    WHERE profiles.version < excluded.version;
+    WHERE profiles.version <= excluded.version;
 
 -- name: profiles
 -- The interest profiles of all peers.

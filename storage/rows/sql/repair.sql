@@ -58,6 +58,7 @@ FROM (SELECT DISTINCT project_id FROM members) p;
 -- for other models than `model` comes with this node's vector.
 SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.hlc, d.kind,
        coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user,
+       coalesce((SELECT {is_binding} FROM memories m WHERE m.id = d.memory_id), false) AS is_binding,
        (:with_users OR (SELECT u.user_id FROM memories u WHERE u.id = d.memory_id) IS NULL)
        AND (SELECT true FROM tombstones t WHERE t.memory_id = d.memory_id LIMIT 1) IS NULL
        AND (d.drop_after < 'infinity'

@@ -207,7 +207,8 @@ WITH due AS MATERIALIZED (
 DELETE FROM deliveries d USING due
 WHERE d.seq = due.seq
   AND NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id);
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id)
+RETURNING d.recipient, d.number, d.at;
 
 -- name: delete_marks
 -- Delete marks whose diff and deliveries are deleted.

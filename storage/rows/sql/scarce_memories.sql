@@ -6,7 +6,7 @@ SELECT (SELECT id FROM memories WHERE id::bytea > :after::bytea ORDER BY id OFFS
 
 -- name: page
 -- Those in a range of ids that fewer than `least` members store, and that a linked one lacks.
-SELECT m.id, m.agent_id, e.vector, held.peers,
+SELECT m.id, m.agent_id, m.user_id IS NOT NULL AS of_user, {is_binding} AS is_binding, e.vector, held.peers,
        (SELECT d.diff_id FROM diffs d WHERE d.memory_id = m.id AND d.hlc = m.hlc AND d.model = :model LIMIT 1)
 FROM live_rows m
 CROSS JOIN LATERAL (
@@ -16,7 +16,8 @@ CROSS JOIN LATERAL (
 ) held
 CROSS JOIN LATERAL (SELECT vector FROM embeddings WHERE memory_id = m.id AND model = :model OFFSET 0) e
 WHERE m.id::bytea > :after::bytea AND m.id::bytea <= :upto::bytea
-  AND memory_announced(m, :project_id, :now) AND m.announced_at IS NOT NULL AND m.origin_node = :node_id
+  AND memory_shared(m, :project_id, :now) AND m.superseded_by IS NULL AND (:with_users OR m.user_id IS NULL)
+  AND m.announced_at IS NOT NULL AND m.origin_node = :node_id
   AND m.kind = 'cell' AND cardinality(held.peers) < :least AND NOT held.peers @> :linked::bytea[]
 ORDER BY m.id;
 

@@ -61,6 +61,28 @@ WHERE is_general(m.user_id) AND m.agent_id = :viewer::bytea AND m.kind = 'cell'
                      :with_superseded)
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit;
 
+-- name: newest_of_colleagues
+-- What others have noted among the newest memories of the viewer's project, or of no project. Turns
+-- and items are no notes.
+SELECT m.id, m.hlc, e.vector FROM (
+    (SELECT id, created_at, first_hlc FROM memories WHERE project_id = :project::bytea
+     ORDER BY created_at DESC, first_hlc DESC LIMIT :searched)
+    UNION ALL
+    (SELECT id, created_at, first_hlc FROM memories WHERE :project::bytea IS NULL AND project_id IS NULL
+     ORDER BY created_at DESC, first_hlc DESC LIMIT :searched)
+    ORDER BY created_at DESC, first_hlc DESC OFFSET 0
+) newest
+CROSS JOIN LATERAL (
+    SELECT m.id, m.hlc FROM live_rows m
+    WHERE m.id = newest.id AND m.agent_id <> :viewer::bytea AND m.kind = 'cell' AND m.user_id IS NULL
+      AND coalesce(m.source_type, '') NOT IN ('turn', 'session-summary', 'store-item') AND {filters}
+      AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
+                         :with_superseded)
+    OFFSET 0
+) m
+CROSS JOIN LATERAL (SELECT vector FROM embeddings WHERE memory_id = m.id AND model = :model OFFSET 0) e
+ORDER BY newest.created_at DESC, newest.first_hlc DESC LIMIT :limit;
+
 -- name: history_of_user
 -- The newest memories of a user.
 SELECT id FROM memories WHERE user_id = :user_id::text ORDER BY created_at DESC, first_hlc DESC LIMIT :limit;

@@ -48,3 +48,7 @@ WITH acked AS MATERIALIZED (
 )
 DELETE FROM withdrawals w USING due WHERE w.memory_id = due.memory_id AND w.agent_id = due.agent_id
 RETURNING w.project_id, coalesce(w.received_at, to_timestamp((w.hlc >> 16) / 1000.0)) AS arrived_at;
+
+-- name: note_held
+-- Record since when this node had the copy that a withdrawal removes.
+UPDATE withdrawals SET held_since = least(held_since, :since) WHERE memory_id = :memory_id AND agent_id = :agent_id;

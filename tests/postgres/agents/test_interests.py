@@ -1,99 +1,142 @@
-"""The interests in a node's profile: positions of agents first, then settled aggregates."""
+"""What agents' interests are made from, and when they are renewed."""
 
 from __future__ import annotations
 
-import numpy as np
+from dataclasses import replace
+
 import pytest
 
+from gossip.cores.affinity import cos_ppm, from_q8, quantise
 from gossip.hooks import LocalInterests
-from node.agents.interests import AgentInterests
 from node.memory import forget as ending
-from storage.model import MemoryKind, ProjectId, Visibility
-from tests.postgres.workers.test_consolidation import many, topics, worker
+from node.memory.modify import Changes, modify
+from storage.model import AgentProfile, Memory, ProjectId, ReadPolicy, Visibility
+from storage.postgres.pool import Database
 from tests.support.memory import World
 
 
-def source(world: World, k_min: int = 5) -> AgentInterests:
-    agents, model = world.context.agents, world.context.embedder.model_id
-    return AgentInterests(world.node, world.db, agents, model, lambda: k_min)
-
-
-async def published(world: World, project: ProjectId, k_min: int = 5) -> LocalInterests:
-    found = await source(world, k_min).for_profile(project)
+async def published(world: World, project: ProjectId) -> LocalInterests:
+    await world.update_recipients()
+    found = await world.context.subscriptions.for_profile(project)
     assert found is not None
     return found
 
 
-@pytest.mark.slow
-async def test_settled_aggregates_follow_the_positions(world: World) -> None:
+async def write(
+    world: World, agent: AgentProfile, words: str, count: int, **options
+) -> list[Memory]:
+    texts = [f"{words} a{words[0]}{n} b{words[0]}{n}" for n in range(count)]
+    return [await world.store(agent, x, project_id=agent.project_id, **options) for x in texts]
+
+
+async def busy_project(world: World) -> tuple[ProjectId, AgentProfile, list[Memory]]:
+    """A gardener with a description, and a colleague who has written on three other subjects."""
     project = await world.project("team")
-    agent = await world.agent("a1", project_id=project)
-    await many(world, agent, project)
-    await worker(world, agent).tick()
-    assert (await published(world, project)).summaries == ()
-    world.pass_time(hours=2)
-    found = await published(world, project)
-    assert len(found.agent_vectors) == 1
-    kinds = [each.kind for each in found.summaries]
-    assert kinds == sorted(kinds, key=[MemoryKind.L2, MemoryKind.L1].index)
-    assert {MemoryKind.L2, MemoryKind.L1} == set(kinds)
-    assert max(each.weight for each in found.summaries) == 1.0
+    gardener = await world.agent("gardener", description="roses soil", project_id=project)
+    colleague = await world.agent("colleague", project_id=project)
+    subjects = ("ships cranes", "violins bows", "taxes invoices")
+    return (
+        project,
+        gardener,
+        [x for each in subjects for x in await write(world, colleague, each, 8)],
+    )
 
 
-async def test_a_dirty_aggregate_and_one_below_k_min_are_in_no_profile(world: World) -> None:
+async def test_a_description_counts_beside_what_is_learnt(world: World) -> None:
     project = await world.project("team")
-    agent = await world.agent("a1", project_id=project)
-    rows = await topics(world, agent, project)
-    await worker(world, agent).tick()
-    world.pass_time(hours=2)
-    assert len((await published(world, project)).summaries) == 1
-    assert (await published(world, project, k_min=1_000)).summaries == ()
-    await ending.forget(world.context, agent, [rows[0][0].id])
-    assert (await published(world, project)).summaries == ()
+    agent = await world.agent("a1", description="roses soil", project_id=project)
+    await write(world, agent, "ships cranes", 4)
+    assert len((await published(world, project)).interests) == 1
+    await world.store(agent, "ships cranes harbour", project_id=project)
+    interests = (await published(world, project)).interests
+    vectors = await world.context.embedder.embed(["roses soil", "ships cranes"])
+    for each, vector in zip(interests, vectors, strict=True):
+        assert cos_ppm(from_q8(each.interest.q), quantise(vector)) > 850_000
 
 
-async def test_aggregates_of_memories_from_peers_are_no_interest(world: World) -> None:
-    project = await world.project("team")
-    agent = await world.agent("a1", project_id=project)
-    await topics(world, agent, project)
-    await world.change("UPDATE memories SET origin_node = decode(repeat('11', 16), 'hex')")
-    await worker(world, agent).tick()
-    world.pass_time(hours=2)
-    assert (await published(world, project)).summaries == ()
+async def test_nothing_private_shapes_what_peers_see(world: World) -> None:
+    project, gardener, _ = await busy_project(world)
+    await write(world, gardener, "roses compost", 6)
+    before = await published(world, project)
+    hidden = await write(world, gardener, "salary euro", 30, visibility=Visibility.PRIVATE)
+    await write(world, gardener, "allergy nuts", 30, user_id="ann", visibility=Visibility.GLOBAL)
+    assert (await published(world, project)).interests == before.interests
+    assert world.context.subscriptions.interests.states[gardener.id].private is not None
+    await ending.forget(world.context, gardener, [hidden[0].id])
+    after = await published(world, project)
+    assert (after.interests, after.valid_from) == (before.interests, before.valid_from)
 
 
-async def test_private_memories_and_those_of_other_projects_do_not_shape_what_is_announced(
-    world: World,
+@pytest.mark.parametrize("removal", ["forget", "delete", "edit", "unshare"])
+async def test_a_colleagues_removed_memory_leaves_every_interest(
+    world: World, removal: str
 ) -> None:
-    project, other = await world.project("team"), await world.project("other")
-    agent = await world.agent("a1", project_id=project)
-    shown = ["roses and their garden soil", "the garden soil for roses"]
-    hidden = [f"salary of person {n} in euro" for n in range(30)]
-    for text in shown:
-        await world.remember(agent, text, project_id=project)
-    for text in hidden:
-        await world.remember(agent, text, project_id=project, visibility=Visibility.PRIVATE)
-    found = await published(world, project, k_min=2)
-    ((_, vector),) = found.agent_vectors
-    vectors = await world.context.embedder.embed([*shown, hidden[0]])
-    assert np.allclose(vector, np.mean(vectors[:2], axis=0), atol=0.01)
-    assert abs(float(vector @ vectors[2])) < 0.5
-    assert len(await source(world).sample(project)) == 2
-    assert (await published(world, project)).agent_vectors == ()
-    assert (await published(world, other, k_min=1)).agent_vectors == ()
+    project, _, theirs = await busy_project(world)
+    before = await published(world, project)
+    interests = world.context.subscriptions.interests
+    gone = next(each for each in theirs if each.id in interests.backgrounds[project].versions)
+    author = world.context.agents.get(gone.agent_id)
+    if removal == "forget":
+        await ending.forget(world.context, author, [gone.id])
+    elif removal == "delete":
+        await ending.soft_delete(world.context, author, [gone.id])
+    elif removal == "edit":
+        await modify(world.context, author, gone.id, Changes(content="something else"))
+    else:
+        await modify(world.context, author, gone.id, Changes(visibility=Visibility.PRIVATE))
+    interests._grow_at = float("inf")  # as on a busy node
+    after = await world.context.subscriptions.for_profile(project)
+    assert after.valid_from > before.valid_from
+    assert interests.backgrounds[project].versions.get(gone.id) != gone.hlc
+    assert not {each.interest for each in after.interests} & {x.interest for x in before.interests}
+
+
+@pytest.mark.parametrize(
+    ("settings", "ppm"), [({"tau": 0.61}, 610_000), ({"tau_floor": 0.7}, 700_000)]
+)
+async def test_a_configured_threshold_applies_to_every_interest(
+    world: World, settings: dict[str, float], ppm: int
+) -> None:
+    project, gardener, _ = await busy_project(world)
+    await write(world, gardener, "roses compost", 6)
+    assert ppm not in {
+        x.interest.threshold_ppm for x in (await published(world, project)).interests
+    }
+    replica = world.services.mesh.replica
+    replica.settings = replace(replica.settings, **settings)
+    interests = (await published(world, project)).interests
+    assert [each.interest.threshold_ppm for each in interests] == [ppm] * 3
+
+
+async def test_an_erased_project_has_no_interests(world: World) -> None:
+    project, _, _ = await busy_project(world)
     await world.change(
         "UPDATE scopes SET closed_epoch = open_epoch, open_epoch = NULL WHERE kind = 'project'"
     )
-    assert await source(world).for_profile(project) is None
+    assert await world.context.subscriptions.for_profile(project) is None
 
 
-async def test_a_new_agent_is_served_without_a_look_at_all_others(world: World) -> None:
-    interests = source(world, k_min=1)
-    first = await world.agent("first", description="roses")
-    (before,) = await interests.for_delivery()
-    await world.remember(first, "ships and cranes")
-    await world.agent("second", description="bread")
-    kept, _ = await interests.for_delivery(anew=False)
-    assert kept.interests.raw == before.interests.raw
-    moved, _ = await interests.for_delivery()
-    assert moved.interests.raw != before.interests.raw
+async def test_only_an_agent_that_has_changed_learns_again(world: World) -> None:
+    project, gardener, _ = await busy_project(world)
+    await world.update_recipients()
+    states = world.context.subscriptions.interests.states
+    before = dict(states)
+    await world.store(gardener, "a note", project_id=project, visibility=Visibility.PRIVATE)
+    new = await world.agent("new", ReadPolicy.SHARED, description="bread", project_id=project)
+    await world.update_recipients()
+    states = world.context.subscriptions.interests.states
+    assert {key for key, each in states.items() if each is not before.get(key)} == {
+        gardener.id,
+        new.id,
+    }
+
+
+async def test_an_idle_node_reads_nothing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    await busy_project(world)
+    await world.update_recipients()
+    version = world.context.subscriptions.version
+    for name in ("read", "read_committed", "transact"):
+        monkeypatch.setattr(Database, name, lambda *_: pytest.fail("a query"))
+    await world.update_recipients()
+    monkeypatch.undo()
+    assert world.context.subscriptions.version == version

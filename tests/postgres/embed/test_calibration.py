@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+import msgspec
 import numpy as np
 import pytest
 
 from gossip.cores.affinity import quantise
-from gossip.cores.profile import Profile, ProfileCandidate, select_entries
+from gossip.cores.interests import Rule, described, learnt
+from gossip.cores.profile import AgentInterest, Profile, entries_of
 from gossip.settings import PPM
 from node.embed.calibration import Calibration, calibrate, stored_calibration
 from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import with_prefixes
 from node.embed.settings import EmbeddingSettings
-from storage.model import MemoryKind
 from storage.postgres.pool import Database
 from storage.text.scripts import OTHER, SAMPLED
 from tests.support.memory import FakeEmbedder, World, make_world
@@ -49,7 +50,7 @@ class Recorded(FakeEmbedder):
 
 
 async def test_weight_and_threshold_follow_the_scale_of_a_model() -> None:
-    assert await calibrate(bundled()) == Calibration(
+    assert msgspec.structs.replace(await calibrate(bundled()), routine=None) == Calibration(
         alpha=0.5, tau=0.19, tau_of_means=0.25, floor=0.09, unread_scripts=(*SAMPLED, OTHER)
     )
     narrow = await calibrate(Narrow())
@@ -67,10 +68,14 @@ async def test_a_cook_wants_a_recipe_and_no_invoice(
     assert measured.tau is not None
     assert measured.tau_of_means is not None
     dishes = ["Grill the trout with herbs", "Bake bread for dinner", "Simmer the lemon sauce"]
-    interest = await model().embed(["cooking and recipes"] if is_description else dishes)
-    candidate = ProfileCandidate(bytes(16), MemoryKind.AGENT, interest.mean(0), 1.0, is_description)
-    entries = select_entries([candidate], round((measured.tau_of_means - measured.tau) * PPM))
-    profile = Profile(bytes(16), entries, round(measured.tau * PPM), "model", 0, bytes(16))
+    rule = Rule(measured.tau, measured.tau_of_means, k_min=3, routine=measured.routine)
+    vectors = await model().embed(["cooking and recipes"] if is_description else dishes)
+    young = vectors[:0]
+    interest = (
+        described(vectors[0], young, rule) if is_description else learnt(vectors, young, rule)
+    )
+    entries, tau_ppm = entries_of([AgentInterest(bytes(16), bytes(16), interest)], PPM)
+    profile = Profile(bytes(16), entries, tau_ppm, "model", 0, bytes(16))
     texts = await model().embed(["Bake the salmon with lemon for dinner", "The invoice is overdue"])
     assert [profile.wants(quantise(each)) for each in texts] == [True, False]
 
@@ -84,8 +89,17 @@ async def test_a_model_is_measured_at_the_first_start_at_which_it_answers(db: Da
 
 @pytest.mark.parametrize(("measured", "ppm"), [(0.87, 870_000), (0.1, 100_000)])
 async def test_the_threshold_is_that_of_the_model(world: World, measured: float, ppm: int) -> None:
-    world.services.mesh.profile_exchange.model_tau = measured
-    assert world.services.mesh.profile_exchange.tau_ppm() == ppm
+    interests = world.context.subscriptions.interests
+    interests.calibration = Calibration(tau=measured)
+    assert round(interests.plain_rule().tau * PPM) == ppm
+
+
+@pytest.mark.parametrize("model", [bundled, Narrow])
+async def test_routine_notes_are_told_from_findings(model: Callable[[], Embedder]) -> None:
+    routine = (await calibrate(model())).routine
+    assert routine is not None
+    texts = ["Started the next task in the queue.", "The motor supplier has filed for insolvency."]
+    assert (routine.scores(await model().embed(texts)) >= routine.likely).tolist() == [True, False]
 
 
 async def test_questions_and_memories_have_their_own_prefixes(db: Database, tmp_path: Path) -> None:

@@ -10,7 +10,8 @@ import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from gossip.cores import profile
+from gossip.cores import profile, profile_format
+from gossip.cores.affinity import quantise
 from gossip.cores.limits import PeerGrade
 from gossip.drivers.links.channel import PeerChannel
 from gossip.settings import AckSettings
@@ -47,7 +48,7 @@ from storage.identity import clock, records
 from storage.identity.access_list import AclBody
 from storage.identity.keyring import public_bytes
 from storage.items.values import ITEM
-from storage.model import AgentProfile, MemoryId, MemoryKind, NodeId, ProjectId, Scope, ScopeKind
+from storage.model import AgentProfile, MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
 
@@ -308,7 +309,7 @@ async def test_profiles_and_cards_of_others_are_refused(link: HostileLink) -> No
     before = a.mesh.replica.profiles.get(m.id, link.project)
     version = m.local.clock.now()
     q = (await m.embedder.embed(["roses"]))[0]
-    entries = profile.select_entries([profile.ProfileCandidate(bytes(16), MemoryKind.AGENT, q)])
+    entries = (profile.ProfileEntry(bytes(16), quantise(q).raw, 0),)
     key = m.local.identity.private_key
     late = clock.from_millis(a.now_ms() + 3_600_000)
     for node_id, project, stamp in (
@@ -318,8 +319,8 @@ async def test_profiles_and_cards_of_others_are_refused(link: HostileLink) -> No
         (m.id, link.project, late),
     ):
         made = profile.Profile(node_id, entries, 0, a.embedder.model_id, stamp, project)
-        body = profile.encode(made)
-        await channel.send(ProfileMsg(body, profile.sign(key, body)))
+        body = profile_format.encode(made)
+        await channel.send(ProfileMsg(body, profile_format.sign(key, body)))
     gardeners, liars = a.local.keys.agent(link.gardener.id), m.local.keys.agent(link.liar.id)
     assert gardeners is not None
     assert liars is not None

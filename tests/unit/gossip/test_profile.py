@@ -4,33 +4,37 @@ import numpy as np
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from gossip.cores.affinity import quantise
+from gossip.cores.affinity import from_q8, quantise
+from gossip.cores.interests import Interest
 from gossip.cores.profile import (
     CURRENT_MS,
-    SMALL_PROFILE,
+    AgentInterest,
     KnownProfiles,
     Profile,
-    ProfileBody,
-    ProfileCandidate,
     ProfileEntry,
+    Subscription,
+    asks_for_more,
+    entries_of,
+    should_keep_all,
+    should_publish,
+)
+from gossip.cores.profile_format import (
+    ProfileBody,
     decode,
     decode_signed,
     encode,
     fitting,
-    moved,
-    select_entries,
-    should_keep_all,
-    should_publish,
     sign,
+    simplified,
+    small,
 )
+from gossip.cores.traits import Traits
 from gossip.wire import codec
 from gossip.wire.field_limits import MAX_FRAME
 from gossip.wire.messages import ProfileMsg
-from storage.errors import InvalidInput
 from storage.identity import clock, records
 from storage.identity.keyring import public_bytes
 from storage.identity.records import BadSignature, InvalidRecord
-from storage.model import MemoryKind
 
 NODE = b"n" * 16
 PROJECT = b"p" * 16
@@ -51,8 +55,21 @@ def profile(node=NODE, version=1, entries=None, model="m"):
     )
 
 
-def interest(number, kind, weight=1.0, dim=2):
-    return ProfileCandidate(bytes([number]) * 16, kind, np.ones(dim, dtype=np.float32), weight)
+def full(entries=(), **fields):
+    return replace(profile(), entries=tuple(entries), is_full=True, **fields)
+
+
+def many(count, dim):
+    """Entries with different directions."""
+    rows = np.random.default_rng(0).standard_normal((count, dim))
+    ids = [number.to_bytes(16, "big") for number in range(count)]
+    return [
+        ProfileEntry(at, quantise(row).raw, -999_999, at) for at, row in zip(ids, rows, strict=True)
+    ]
+
+
+EAST, NORTH, WEST = (quantise(unit(*each)) for each in ((1, 0), (0, 1), (-1, 0)))
+NORTHERN = Subscription(NODE, since=100, with_users=False, subjects=(Interest(NORTH.raw, 200_000),))
 
 
 def test_a_signed_profile_comes_back_equal():
@@ -91,61 +108,72 @@ def test_a_signed_profile_that_makes_no_sense_is_refused(entries):
         decode_signed(body, sign(KEY, body), NODE, public_bytes(KEY))
 
 
-def test_seventeen_entries_are_refused():
-    with pytest.raises(InvalidInput):
-        profile(entries=tuple(entry(n, 1, 0) for n in range(1, 18)))
+def test_a_full_profile_comes_back_equal():
+    conditions = ((b"12345678", b"abcdefgh"),)
+    subscriptions = NORTHERN, Subscription(None, 0, True, conditions=conditions)
+    made = full(many(40, 2), subscriptions=subscriptions, keep_all_dim=2, keeps_users=True)
+    assert decode(encode(made)) == made
 
 
-def test_agents_come_first_then_aggregates_by_weight():
-    chosen = select_entries(
-        [
-            interest(1, MemoryKind.L1, 1.0),
-            interest(2, MemoryKind.L2, 0.2),
-            interest(3, MemoryKind.L2, 0.9),
-            interest(4, MemoryKind.BEACON, 0.1),
-            interest(5, MemoryKind.AGENT),
-        ]
-    )
-    assert [e.memory_id[0] for e in chosen] == [5, 4, 3, 2, 1]
+def test_each_entry_keeps_its_own_threshold_and_equal_ones_are_merged():
+    interests = [Interest(EAST.raw, 100_000), Interest(NORTH.raw, 900_000)]
+    named = [AgentInterest(bytes([n]) * 16, NODE, interests[n % 2]) for n in range(6)]
+    entries, tau_ppm = entries_of(named, 300_000)
+    made = full(entries, tau_ppm=tau_ppm)
+    assert [made.interest_of(each) for each in entries] == interests
+    assert made.wants(quantise(unit(0.2, -1)))
+    assert not made.wants(quantise(unit(-1, 1)))
 
 
-def test_a_light_interest_has_a_bias_below_zero():
-    chosen = select_entries([interest(1, MemoryKind.L2, 0.5), interest(2, MemoryKind.L2, 1.0)])
-    assert [e.bias_ppm for e in chosen] == [0, -20_794]
+def test_only_a_full_profile_asks_for_rules_and_corrections():
+    assert full().wants(WEST, Traits(is_binding=True))
+    assert not full().wants(WEST)
+    assert not profile().wants(WEST, Traits(is_binding=True))
 
 
-def test_at_most_sixteen_entries_and_never_more_than_a_message_holds():
-    many = [interest(n, MemoryKind.L1, dim=4) for n in range(1, 30)]
-    assert len(select_entries(many)) == 16
+def test_a_subscription_asks_for_its_subject_from_its_start_on():
+    made = full(subscriptions=(NORTHERN,))
+    assert made.wants(NORTH, Traits(version=100))
+    assert not made.wants(NORTH, Traits(version=99))
+    assert not made.wants(EAST, Traits(version=100))
+    assert not made.wants(NORTH, Traits(of_user=True, version=100))
 
 
-@pytest.mark.parametrize("dim", [950, 1_536, 3_072, 4_000])
-def test_sixteen_interests_fit_a_frame_at_every_dimension(dim):
-    entries = select_entries([interest(n, MemoryKind.L1, 1e-30, dim=dim) for n in range(1, 30)])
-    whole = replace(profile(entries=entries), model="m" * 200)
-    assert len(decode(encode(whole)).entries) == 16
-    assert len(codec.encode(ProfileMsg(encode(whole), bytes(64)))) <= MAX_FRAME
-    assert len(encode(replace(whole, entries=fitting(entries, SMALL_PROFILE)))) <= 16 * 1_024
+@pytest.mark.parametrize("dim", [256, 950, 1_536, 4_096])
+@pytest.mark.parametrize("count", [10, 16, 17, 1_000])
+def test_every_form_fits_a_frame_and_asks_for_all_that_the_agents_want(dim, count):
+    entries = many(count, dim)
+    subjects = tuple(Interest(each.q, 0) for each in entries[:5])
+    subscriptions = (Subscription(NODE, 0, False, subjects),)
+    made = fitting(full(entries, tau_ppm=-500_000, model="m" * 200, subscriptions=subscriptions))
+    simple = simplified(made, dim)
+    for form in (made, simple):
+        assert len(codec.encode(ProfileMsg(encode(form), bytes(64)))) <= MAX_FRAME
+        received = decode(encode(form))
+        assert all(received.wants(from_q8(each.q)) for each in (entries[0], entries[-1]))
+    assert len(encode(small(simple, dim))) <= 16 * 1_024
 
 
-@pytest.mark.parametrize(
-    "bad", [interest(1, MemoryKind.CELL), interest(1, MemoryKind.L1, 0.0)], ids=["cell", "weight"]
-)
-def test_what_is_no_interest_is_refused(bad):
-    with pytest.raises(InvalidInput):
-        select_entries([bad])
+def test_earlier_releases_get_the_subjects_of_subscriptions_as_interests():
+    simple = decode(encode(simplified(full([entry(1, 1, 0)], subscriptions=(NORTHERN,)), 2)))
+    assert [simple.wants(each) for each in (EAST, NORTH, WEST)] == [True, True, False]
+    assert not simple.wants(quantise(unit(0.25, -1)))
 
 
-def test_an_interest_moves_by_more_than_a_twentieth_cosine():
-    old = profile(entries=(entry(1, 1, 0),))
-    assert not moved(old, (entry(1, 0.97, 0.2),))
-    assert moved(old, (entry(1, 0.9, 0.4),))
+def test_earlier_releases_are_asked_for_everything_in_place_of_filters():
+    filtered = Subscription(NODE, 100, False, conditions=((b"12345678",),))
+    simple = decode(encode(simplified(full(subscriptions=(filtered,)), 2)))
+    assert simple.wants(WEST)
+    assert not simple.keeps_all
 
 
-def test_an_appearing_or_vanishing_interest_is_a_move():
-    old = profile(entries=(entry(1, 1, 0),))
-    assert moved(old, ())
-    assert moved(old, (entry(1, 1, 0), entry(2, 1, 0)))
+def test_only_an_addition_makes_a_node_look_at_older_memories():
+    old = full([entry(1, 1, 0)])
+    assert asks_for_more(old, replace(old, subscriptions=(NORTHERN,)))
+    assert asks_for_more(old, replace(old, keep_all_dim=2))
+    assert not asks_for_more(old, full([entry(1, 0, 1)]))
+    assert not asks_for_more(old, full())
+    assert not asks_for_more(full(keep_all_dim=2, keeps_users=True), old)
 
 
 @pytest.mark.parametrize(
@@ -159,14 +187,15 @@ def test_an_appearing_or_vanishing_interest_is_a_move():
 )
 def test_when_to_advertise_again(turned, since_ms, expected):
     old = profile(entries=(entry(1, 1, 0),))
-    assert (
-        should_publish(old, (entry(1, 0, 1) if turned else entry(1, 1, 0),), since_ms) is expected
-    )
+    new = profile(entries=(entry(1, 0.9, 0.4) if turned else entry(1, 0.97, 0.2),))
+    assert should_publish(old, new, since_ms) is expected
 
 
 @pytest.mark.parametrize("entries", [(), (entry(1, 1, 0), entry(2, 0, 1))], ids=["lost", "new"])
 def test_a_lost_or_new_interest_is_advertised_at_once(entries):
-    assert should_publish(profile(entries=(entry(1, 1, 0),)), entries, 0)
+    assert should_publish(
+        profile(entries=(entry(1, 1, 0),)), replace(profile(), entries=entries), 0
+    )
 
 
 def test_only_the_newest_version_is_kept():
@@ -215,9 +244,9 @@ def test_a_node_that_keeps_everything_selects_only_the_memories_of_users(entries
     assert received == sent
     near, far = quantise(unit(1, 0)), quantise(unit(-1, -1))
     assert received.wants(far)
-    assert not received.wants(far, of_user=True)
-    assert received.wants(near, of_user=True) == bool(entries)
-    assert not received.wants(quantise(unit(1, 0, 0)))
+    assert not received.wants(far, Traits(of_user=True))
+    assert received.wants(near, Traits(of_user=True)) == bool(entries)
+    assert replace(received, keeps_users=True).wants(far, Traits(of_user=True))
 
 
 def test_earlier_releases_read_such_a_profile_as_the_lowest_threshold():
@@ -225,12 +254,6 @@ def test_earlier_releases_read_such_a_profile_as_the_lowest_threshold():
     entries = tuple(ProfileEntry(each.memory, each.q, each.bias_ppm) for each in body.entries)
     as_read = replace(profile(), entries=entries, tau_ppm=body.tau_ppm)
     assert all(as_read.wants(quantise(unit(x, y))) for x in (-1, 1) for y in (-1, 0, 1))
-
-
-def test_keeping_everything_takes_the_room_of_one_interest():
-    entries = tuple(entry(number, 1, number) for number in range(16))
-    full = replace(profile(), entries=fitting(entries, keeps_all=True), keep_all_dim=2)
-    assert decode(encode(full)).entries == entries[:15]
 
 
 def test_a_node_at_its_limit_does_not_resume_after_one_deletion():

@@ -1,0 +1,305 @@
+"""Who listens on this node: its agents, and the subscriptions in which they say what they want.
+
+A subscription is known by a keyed hash of what it asks for, so a watch with the same arguments
+resumes it. Its subjects and filters stay in RAM, where it is *active* until a day after its last
+use: it gets deliveries, and the node's profile asks peers for its memories. When it becomes active
+again, it is offered what the node has stored meanwhile, and repair fetches what peers have.
+"""
+
+from __future__ import annotations
+
+import hmac
+import math
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from typing import Final
+
+import msgspec
+import trio
+
+from gossip.cores import profile
+from gossip.cores.interests import Interest, Vectors
+from gossip.cores.traits import conditions_of
+from gossip.hooks import LocalInterests
+from gossip.settings import PPM
+from node.agents.directory import AgentDirectory
+from node.agents.interests import AgentInterests, AgentState, Background
+from node.embed.embedder import Embedder
+from node.memory.delivery.listeners import Listener, Listeners, Source
+from node.memory.delivery.local import LocalDelivery
+from storage.errors import InvalidInput
+from storage.filters import NO_FILTERS, Filters, arguments
+from storage.identity import clock
+from storage.local_node import LocalNode
+from storage.model import AgentProfile, Hlc, ProjectId, ReadPolicy, Scope, ScopeKind, to_ms
+from storage.postgres.pool import Database, Tx
+from storage.rows.deletion import scopes, user_scopes
+from storage.rows.memory import memories
+from storage.rows.mesh import subscriptions
+from storage.rows.mesh.feeds import FeedId
+from storage.rows.mesh.subscriptions import Coverage
+from storage.users import EVERYONE
+
+ACTIVE_S: Final = 86_400.0
+MAX_ACTIVE: Final = 512
+"""Beyond this number, the one that was used longest ago rests. No open watch is among those."""
+COVER_S: Final = 3_600.0
+"""How often the progress of active subscriptions is saved."""
+WRITE_TIME: Final = timedelta(minutes=10)
+"""A write commits within this time after it has read the clock."""
+CLOCK_ERROR: Final = timedelta(seconds=5)
+"""How far a peer's clock may lag, so that a memory seems older than the subscription."""
+PAGE: Final = 250
+
+
+class UnknownSequence(InvalidInput):
+    """This watch has no delivery of that number. The number is from another node, from a replaced
+    database or from a watch with other subjects or filters, or the watch was erased."""
+
+    code = "unnumbered"
+
+
+class Wish(msgspec.Struct, frozen=True):
+    """What a subscriber asks for; without subjects and filters, that is everything."""
+
+    about: tuple[str, ...] = ()
+    filters: Filters = NO_FILTERS
+
+
+@dataclass(eq=False)
+class _Active:
+    agent: AgentProfile  # with the users that the subscriber sees
+    filters: Filters
+    vectors: Vectors  # of its subjects
+    subjects: tuple[Interest, ...]
+    background: Background | None  # on which the subjects were measured
+    since: Hlc
+    used_at: float
+    has_caught_up: bool = False
+
+
+@dataclass(eq=False)
+class Subscriptions:
+    """Keeps the listeners of `delivery` current, and tells gossip what they want."""
+
+    node: LocalNode
+    db: Database
+    agents: AgentDirectory
+    interests: AgentInterests
+    delivery: LocalDelivery
+    embedder: Embedder
+    kept: Callable[[], timedelta]  # how long deliveries are kept
+    tell_peers: Callable[[], Awaitable[None]]
+    version: int = field(default=0, init=False)
+    """Grows whenever the listeners change."""
+    _active: dict[FeedId, _Active] = field(default_factory=dict, init=False)
+    _updating: trio.Lock = field(default_factory=trio.Lock, init=False)
+    _activating: trio.Lock = field(default_factory=trio.Lock, init=False)
+    _built_for: object = field(default=None, init=False)
+    _erasures: int = field(default=0, init=False)
+    _covered_at: float = field(default=-math.inf, init=False)
+
+    def feed_of(self, agent: AgentProfile, wish: Wish) -> FeedId:
+        """The id of a subscription."""
+        filters = {key: each for key, each in arguments(wish.filters).items() if each is not None}
+        asked = ("subscription", agent.id, agent.users, sorted({*wish.about}), filters)
+        return hmac.digest(self.node.scopes.handle_key, msgspec.msgpack.encode(asked), "sha256")[
+            :16
+        ]
+
+    async def begin(self, agent: AgentProfile, wish: Wish, *, with_stored: bool) -> None:
+        """Let a subscription cover all from now on, or `with_stored` also the recent past.
+
+        Raises ScopeErased and UserRestricted.
+        """
+        feed = self.feed_of(agent, wish)
+        now = self.node.wall()
+        oldest = now - self.kept()
+        start = oldest if with_stored else now
+        coverage = Coverage(clock.from_millis(max(0, to_ms(start - CLOCK_ERROR))), start)
+
+        async def save(tx: Tx) -> bool:
+            await self.node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
+            await user_scopes.check_writable(tx, agent.id, agent.project_id, agent.user_id)
+            return await subscriptions.begin(tx, feed, agent, coverage, expired_before=oldest)
+
+        async with self._activating:
+            if await self.db.transact(save):
+                await self._activate(feed, agent, wish, may_have_missed=with_stored)
+
+    async def use(self, feed: FeedId, agent: AgentProfile, wish: Wish) -> None:
+        """Keep a subscription active, or make it so. Raises UnknownSequence if it is gone."""
+        if not self._touch(feed, agent):
+            async with self._activating:
+                if not self._touch(feed, agent):
+                    await self._activate(feed, agent, wish, may_have_missed=True)
+
+    def _touch(self, feed: FeedId, agent: AgentProfile) -> bool:
+        active = self._active.get(feed)
+        if active is None or not active.has_caught_up:
+            return False
+        active.used_at = trio.current_time()
+        return active.agent.project_id == agent.project_id
+
+    async def _activate(
+        self, feed: FeedId, agent: AgentProfile, wish: Wish, *, may_have_missed: bool
+    ) -> None:
+        if (earlier := self._active.get(feed)) is not None:
+            earlier.has_caught_up = False
+        coverage = await self.db.transact(subscriptions.resume, feed, agent)
+        if coverage is None:
+            raise UnknownSequence
+        vectors = await self.embedder.embed(sorted({*wish.about}))
+        background = self.interests.backgrounds.get(agent.project_id)
+        subjects = await self.interests.in_subjects(agent, vectors)
+        now = trio.current_time()
+        active = _Active(agent, wish.filters, vectors, subjects, background, coverage.since, now)
+        self._active[feed] = active
+        if len(self._active) > MAX_ACTIVE:
+            del self._active[min(self._active, key=lambda each: self._active[each].used_at)]
+        self._build()
+        if may_have_missed:
+            await self._catch_up(self._listener_of(feed, active), agent, coverage.covered_until)
+        await self.db.transact(subscriptions.cover, [feed], self.node.wall() - WRITE_TIME)
+        active.has_caught_up = True
+        await self.tell_peers()
+
+    async def _catch_up(self, listener: Listener, agent: AgentProfile, since: datetime) -> None:
+        """Offer what was stored while the subscription was not active."""
+        await self.db.changes.wait_for_writers("memories")  # they have not seen this listener
+        ids = await self.db.read(subscriptions.stored_since, agent, since, self.node.wall())
+
+        async def offer(tx: Tx, page: list[bytes]) -> None:
+            await memories.lock_live(tx, page)  # so that an erasure finds the new rows
+            rows = await memories.with_vectors(tx, page, self.embedder.model_id)
+            by_id = {each.memory.id: each for each in rows}
+            await self.delivery.catch_up(tx, listener, [by_id[one] for one in page if one in by_id])
+
+        for start in range(0, len(ids), PAGE):
+            await self.db.transact(offer, ids[start : start + PAGE])
+
+    async def update(self, *, at_once: bool = False) -> None:
+        """Follow changes of agents, memories and subscriptions; no query while there are none.
+
+        With `at_once`, agents learn from their new memories even on a busy node.
+        """
+        async with self._updating:
+            has_changed = await self.interests.refresh(at_once=at_once)
+            has_changed |= await self._drop_unused()
+            has_changed |= await self._measure_subjects()
+            inputs = self.agents.all(), self.agents.project_ids
+            if has_changed or inputs != self._built_for:
+                self._built_for = inputs
+                self._build()
+
+    async def _drop_unused(self) -> bool:
+        """Let unused subscriptions rest, and forget erased ones; True if there were any."""
+        now = trio.current_time()
+        if now - self._covered_at >= COVER_S:
+            self._covered_at = now
+            if complete := [feed for feed, each in self._active.items() if each.has_caught_up]:
+                await self.db.transact(subscriptions.cover, complete, self.node.wall() - WRITE_TIME)
+        ended = {
+            feed
+            for feed, each in self._active.items()
+            if now - each.used_at > ACTIVE_S or self.agents.get(each.agent.id) is None
+        }
+        erasures = self.db.changes.version("erasures", "erasure_batches")
+        if erasures != self._erasures and (active := {*self._active}):
+            ended |= active - await self.db.read_committed(subscriptions.existing, active)
+        self._erasures = erasures
+        for feed in ended:
+            self._active.pop(feed, None)
+        return bool(ended)
+
+    async def _measure_subjects(self) -> bool:
+        has_changed = False
+        for each in [*self._active.values()]:
+            background = self.interests.backgrounds.get(each.agent.project_id)
+            if each.subjects and background is not each.background:
+                each.subjects = await self.interests.in_subjects(each.agent, each.vectors)
+                each.background = background
+                has_changed = True
+        return has_changed
+
+    def _build(self) -> None:
+        states = self.interests.states.values()
+        readers = [each for each in states if each.agent.read_policy is not ReadPolicy.ISOLATED]
+        listeners = [*map(self._listener_of_agent, readers)]
+        listeners += [self._listener_of(feed, each) for feed, each in self._active.items()]
+        self.delivery.listeners = Listeners(listeners)
+        self.version += 1
+
+    def _listener_of_agent(self, state: AgentState) -> Listener:
+        """Its feed has the memories of all users; a watch shows only those of its own."""
+        interests: list[tuple[Source, Interest]] = []
+        if state.description is not None:
+            interests.append(("description", state.description.interest))
+        if state.shared is not None:
+            interests.append(("shared_memories", state.shared.interest))
+        if state.private is not None:
+            interests.append(("private_memories", state.private))
+        agent = state.agent
+        viewer = self.agents.viewer(replace(agent, users=EVERYONE))
+        return Listener(agent.id, viewer, self._handle(agent), tuple(interests))
+
+    def _listener_of(self, feed: FeedId, active: _Active) -> Listener:
+        agent = self.agents.get(active.agent.id) or active.agent
+        return Listener(
+            feed,
+            self.agents.viewer(replace(agent, users=active.agent.users)),
+            self._handle(agent),
+            tuple(("subscription", each) for each in active.subjects),
+            active.filters,
+            takes_any_subject=not active.subjects,
+        )
+
+    def _handle(self, agent: AgentProfile) -> bytes:
+        return self.node.handle(Scope(ScopeKind.AGENT, agent.id))
+
+    async def for_profile(self, project_id: ProjectId) -> LocalInterests | None:
+        """What peers are asked for in a project; None if that is erased."""
+        scope = Scope(ScopeKind.PROJECT, project_id)
+        row = await self.db.read(scopes.by_handle, scope.kind, self.node.handle(scope))
+        if row is not None and row.open_epoch is None:
+            return None
+        await self.update()
+        interests = self.interests
+        states = [one for one in interests.states.values() if one.agent.project_id == project_id]
+        states.sort(key=lambda each: each.agent.id)
+        background = interests.backgrounds.get(project_id)
+        rule = interests.plain_rule() if background is None else background.rule
+        return LocalInterests(
+            tuple(each for state in states for each in state.published),
+            tuple(self._for_peers(project_id)),
+            plain_ppm=round(rule.tau * PPM),
+            valid_from=interests.valid_from[project_id],
+        )
+
+    def _for_peers(self, project_id: ProjectId) -> list[profile.Subscription]:
+        """The subscriptions of end users become one for everything, which reveals none of them."""
+        general = []
+        users_since = []
+        for _, each in sorted(self._active.items()):
+            agent = self.agents.get(each.agent.id)
+            if agent is None or agent.project_id != project_id:
+                continue
+            if agent.read_policy is ReadPolicy.ISOLATED:
+                continue
+            if each.agent.user_id is not None:
+                users_since.append(each.since)
+                continue
+            conditions = conditions_of(each.filters)
+            general.append(
+                profile.Subscription(
+                    agent.id,
+                    each.since,
+                    with_users=False,
+                    subjects=each.subjects,
+                    conditions=conditions,
+                )
+            )
+        if users_since:
+            return [*general, profile.Subscription(None, min(users_since), with_users=True)]
+        return general

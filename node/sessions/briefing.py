@@ -1,0 +1,62 @@
+"""The recent findings of an agent's colleagues, which take the spare room of its context.
+
+A question such as "what has the team found?" has no word in common with any answer.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from node.sessions.entries import Entries
+from node.sessions.offers import ContextRequest
+from node.sessions.small_talk import is_pleasantry, is_trace
+from storage.model import ReadPolicy, Resident
+from storage.postgres.pool import Tx
+from storage.rows.memory import standing
+
+SEARCHED: Final = 2_000
+"""The newest memories of the project, among which those of colleagues are looked for."""
+READ: Final = 200
+SHOWN: Final = 30
+EXAMINED_CHARS: Final = 600
+
+
+def is_due(entries: Entries, wanted: ContextRequest) -> bool:
+    """Whether the context is for an agent with colleagues, and not for a user or a repository."""
+    agent = entries.agent
+    if agent.user_id is not None or wanted.is_for_assistant or "recent" not in wanted.sections:
+        return False
+    if agent.read_policy is ReadPolicy.ISOLATED:
+        return False
+    return agent.project_id is not None or any(
+        each.project_id is None and each.id != agent.id for each in entries.context.agents.all()
+    )
+
+
+async def read_findings(tx: Tx, entries: Entries, wanted: ContextRequest) -> list[Resident]:
+    """The newest first. What may be a routine note comes last, and what surely is one stays out."""
+    context = entries.context
+    viewer = context.agents.viewer(entries.agent)
+    found = await standing.newest_of_colleagues(
+        tx,
+        viewer,
+        wanted.filters,
+        context.embedder.model_id,
+        context.now(),
+        searched=SEARCHED,
+        limit=READ,
+    )
+    versions = [version for version, _ in found]
+    routine = context.settings.routine
+    if routine is not None and found:
+        scores = routine.scores(np.array([vector for _, vector in found], np.float32))
+        order = np.argsort(scores >= routine.likely, kind="stable")
+        versions = [versions[at] for at in order if scores[at] < routine.typical]
+    records = await entries.records(tx, versions[:SHOWN])
+    return [
+        each
+        for each in records
+        if not (is_pleasantry(each.content) or is_trace(each.content[:EXAMINED_CHARS]))
+    ]

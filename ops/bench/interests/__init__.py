@@ -1,0 +1,1 @@
+"""What agents hear and what members hold, against the labels of public texts."""

@@ -1,0 +1,110 @@
+"""Feeds: the numbered deliveries to an agent of this node, or to one of its subscriptions."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from typing import NamedTuple, TypeAlias
+
+from storage.model import Handle, Memory, MemoryId, ProjectId, Viewer
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+from storage.rows.memory import memories
+
+SQL = load("feeds")
+
+FeedId: TypeAlias = bytes
+"""The id of an agent or of a subscription."""
+
+
+class NewDelivery(NamedTuple):
+    """A memory for a feed."""
+
+    feed: FeedId
+    diff_id: bytes | None
+    memory_id: MemoryId
+    project_id: ProjectId | None
+    again_if_before: datetime | None  # it is repeated if the feed last had it before this time
+
+
+class Head(NamedTuple):
+    """The state of a feed."""
+
+    delivered: int  # the number of its newest delivery, also if that row was removed
+    missed: int  # deliveries after the given number that were purged
+
+
+async def lock(tx: Tx, feeds: Collection[FeedId], agents: Collection[Handle]) -> set[FeedId]:
+    """Block other deliveries to these feeds until the commit; returns those that are open."""
+    return {row["id"] for row in await tx.fetch(SQL.lock, feeds=[*feeds], handles=[*agents])}
+
+
+async def append(tx: Tx, rows: Sequence[NewDelivery], now: datetime) -> None:
+    """Append deliveries in order; a feed may have each memory only once among them.
+
+    The caller holds `lock`, so that the numbers become visible in ascending order and a subscriber
+    that resumes after a number misses none.
+    """
+    await tx.execute(
+        SQL.append,
+        feeds=[row.feed for row in rows],
+        diff_ids=[row.diff_id for row in rows],
+        memory_ids=[row.memory_id for row in rows],
+        project_ids=[row.project_id for row in rows],
+        again_if_before=[row.again_if_before for row in rows],
+        at=now,
+    )
+
+
+async def hearers(tx: Tx, ids: Collection[MemoryId]) -> defaultdict[MemoryId, set[FeedId]]:
+    """The feeds that have had each memory or may have had it, and that of its author."""
+    found: defaultdict[MemoryId, set[FeedId]] = defaultdict(set)
+    for memory_id, feed in await tx.fetch(SQL.hearers, ids=[*ids]) if ids else ():
+        found[memory_id].add(feed)
+    return found
+
+
+async def having_had(tx: Tx, memory_id: MemoryId) -> set[FeedId]:
+    """The feeds whose delivery of a memory is still kept."""
+    return {row["recipient"] for row in await tx.fetch(SQL.having_had, memory_id=memory_id)}
+
+
+async def head(tx: Tx, feed: FeedId, after: int) -> Head | None:
+    """The state of a feed; None if it does not exist."""
+    row = await tx.fetchrow(SQL.head, feed=feed, after=after)
+    return None if row is None else Head(*row)
+
+
+async def delivered(
+    tx: Tx, feed: FeedId, viewer: Viewer, now: datetime, *, after: int, limit: int, room: int
+) -> list[tuple[int, Memory | None]]:
+    """The deliveries after number `after`; None for a memory that the viewer may not see now.
+
+    At most `limit` rows; the page ends with the row that exceeds `room` bytes of content.
+    """
+    rows = await tx.fetch(
+        SQL.delivered,
+        recipient=feed,
+        after=after,
+        limit=limit,
+        room=room,
+        **memories.viewer_arguments(viewer, now, False),
+    )
+    return [
+        (row["number"], memories.from_row(row) if row["id"] is not None else None) for row in rows
+    ]
+
+
+async def note_purged(tx: Tx, purged: Sequence[tuple[FeedId, int, datetime]]) -> None:
+    """Record deliveries that retention has deleted, each with its number and time."""
+    newest = {feed: (number, at) for feed, number, at in sorted(purged)}
+    if not newest:
+        return
+    for query in (SQL.note_purged_of_agents, SQL.note_purged_of_subscriptions):
+        await tx.execute(
+            query,
+            feeds=[*newest],
+            numbers=[number for number, _ in newest.values()],
+            times=[at for _, at in newest.values()],
+        )

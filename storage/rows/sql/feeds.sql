@@ -1,0 +1,107 @@
+-- A feed is the numbered deliveries to an agent of this node, or to one of its subscriptions.
+
+-- name: lock
+-- Lock the counters of feeds, and return those that exist, unless their agent was erased or has
+-- moved. An erasure or a move that begins now waits for this transaction.
+WITH open AS MATERIALIZED (
+    SELECT ext_id FROM scopes
+    WHERE kind = 'agent' AND handle = ANY (:handles::bytea[]) AND open_epoch IS NOT NULL AND moved_to IS NULL
+    ORDER BY handle FOR SHARE
+), of_agents AS MATERIALIZED (
+    SELECT agent_id FROM agents WHERE agent_id = ANY (:feeds::bytea[]) AND agent_id IN (SELECT ext_id FROM open)
+    ORDER BY agent_id FOR NO KEY UPDATE
+), of_subscriptions AS MATERIALIZED (
+    SELECT id FROM subscriptions WHERE id = ANY (:feeds::bytea[]) AND agent_id IN (SELECT ext_id FROM open)
+    ORDER BY id FOR NO KEY UPDATE
+)
+SELECT agent_id AS id FROM of_agents UNION ALL SELECT id FROM of_subscriptions;
+
+-- name: append
+-- Append deliveries with the next numbers of their feeds. A memory that a feed has had is left out,
+-- unless that was before `again_if_before`.
+WITH given AS MATERIALIZED (
+    SELECT * FROM unnest(:feeds::bytea[], :diff_ids::bytea[], :memory_ids::bytea[], :project_ids::bytea[],
+                         :again_if_before::timestamptz[])
+        WITH ORDINALITY AS g (feed, diff_id, memory_id, project_id, again_if_before, place)
+), had AS MATERIALIZED (
+    SELECT d.* FROM (SELECT DISTINCT memory_id FROM given) g, LATERAL (
+        SELECT memory_id, recipient, at FROM deliveries WHERE memory_id = g.memory_id AND recipient_kind = 'agent' OFFSET 0
+    ) d
+), due AS MATERIALIZED (
+    SELECT g.*, row_number() OVER (PARTITION BY g.feed ORDER BY g.place) AS rank FROM given g
+    WHERE g.place NOT IN (SELECT r.place FROM had h JOIN given r ON (r.memory_id, r.feed) = (h.memory_id, h.recipient)
+                          WHERE r.again_if_before IS NULL OR h.at >= r.again_if_before)
+), counts AS MATERIALIZED (
+    SELECT feed, count(*) AS added FROM due GROUP BY feed
+), of_agents AS (
+    UPDATE agents SET delivered = delivered + c.added FROM counts c WHERE agent_id = c.feed
+    RETURNING c.feed, delivered - c.added AS before
+), of_subscriptions AS (
+    UPDATE subscriptions SET delivered = delivered + c.added FROM counts c WHERE id = c.feed
+    RETURNING c.feed, delivered - c.added AS before
+)
+INSERT INTO deliveries (diff_id, memory_id, project_id, recipient_kind, recipient, number, status, at)
+SELECT d.diff_id, d.memory_id, d.project_id, 'agent', d.feed, counted.before + d.rank, 'stored', :at
+FROM due d JOIN (TABLE of_agents UNION ALL TABLE of_subscriptions) counted USING (feed)
+ORDER BY d.place;
+
+-- name: hearers
+-- The feeds that have had each of these memories, and the agent that wrote it. Once its deliveries
+-- are purged, every feed counts that has lost a delivery from that time or later.
+WITH original AS MATERIALIZED (
+    SELECT g.id, m.agent_id,
+           coalesce(m.announced_at, m.created_at,
+                    (SELECT min(w.held_since) FROM withdrawals w WHERE w.memory_id = g.id)) AS held_since,
+           ARRAY(SELECT d.recipient::bytea FROM deliveries d WHERE d.memory_id = g.id AND d.recipient_kind = 'agent') AS feeds
+    FROM unnest(:ids::bytea[]) AS g (id)
+    LEFT JOIN LATERAL (SELECT agent_id, announced_at, created_at FROM memories WHERE id = g.id OFFSET 0) m ON true
+)
+SELECT o.id, o.agent_id::bytea AS feed FROM original o WHERE o.agent_id IS NOT NULL
+UNION
+SELECT o.id, unnest(o.feeds) FROM original o
+UNION
+SELECT o.id, f.id FROM original o JOIN {feed_heads} f ON f.purged_at >= o.held_since WHERE cardinality(o.feeds) = 0;
+
+-- name: having_had
+-- The feeds that have a delivery of a memory.
+SELECT DISTINCT recipient FROM deliveries WHERE memory_id = :memory_id AND recipient_kind = 'agent';
+
+-- name: head
+-- The number of a feed's newest delivery, and how many of those after a number were purged.
+SELECT f.delivered, greatest(0, f.purged_number - :after::bigint - (
+           SELECT count(*) FROM deliveries d
+           WHERE d.recipient = f.id AND d.number > :after::bigint AND d.number <= f.purged_number)) AS missed
+FROM {feed_heads} f WHERE f.id = :feed::bytea;
+
+-- name: delivered
+-- Deliveries of a feed after a number, with the memory where the agent may see it now. The page
+-- ends with the row whose content exceeds `room` bytes in total.
+WITH page AS MATERIALIZED (
+    SELECT number, memory_id FROM deliveries
+    WHERE recipient = :recipient AND number > :after
+    ORDER BY number LIMIT :limit
+), sized AS MATERIALIZED (
+    SELECT p.number, p.memory_id, coalesce(sum(octet_length(coalesce(m.original, m.content))) OVER (
+               ORDER BY p.number ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before
+    FROM page p LEFT JOIN memories m ON m.id = p.memory_id
+)
+SELECT s.number, m.* FROM sized s
+LEFT JOIN live_rows m ON m.id = s.memory_id
+     AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                        :all_users, :now, :with_superseded)
+WHERE s.before <= :room
+ORDER BY s.number;
+
+-- name: note_purged_of_agents
+-- Record the newest purged delivery of each agent. The counters are locked in the order of `lock`.
+UPDATE agents SET purged_number = greatest(purged_number, p.number), purged_at = greatest(purged_at, p.at)
+FROM (SELECT g.* FROM unnest(:feeds::bytea[], :numbers::bigint[], :times::timestamptz[]) AS g (feed, number, at)
+      JOIN agents a ON a.agent_id = g.feed ORDER BY g.feed FOR NO KEY UPDATE OF a) p
+WHERE agent_id = p.feed;
+
+-- name: note_purged_of_subscriptions
+-- The same for subscriptions.
+UPDATE subscriptions SET purged_number = greatest(purged_number, p.number), purged_at = greatest(purged_at, p.at)
+FROM (SELECT g.* FROM unnest(:feeds::bytea[], :numbers::bigint[], :times::timestamptz[]) AS g (feed, number, at)
+      JOIN subscriptions s ON s.id = g.feed ORDER BY g.feed FOR NO KEY UPDATE OF s) p
+WHERE id = p.feed;

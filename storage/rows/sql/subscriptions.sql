@@ -1,0 +1,59 @@
+-- A subscription has been offered every memory that this node stored before `covered_until`.
+
+-- name: skip_gap
+-- Let a subscription that has rested since before a time begin anew. The number that this uses up
+-- counts as purged, so a subscriber with an older position is told of the gap.
+UPDATE subscriptions SET since = :since, covered_until = :covered_until, delivered = delivered + 1, purged_number = delivered + 1
+WHERE id = :id AND covered_until < :before
+RETURNING id;
+
+-- name: begin
+-- Insert a subscription, or move its start back; no row if it began early enough.
+INSERT INTO subscriptions AS s (id, agent_id, project_id, user_id, since, covered_until)
+VALUES (:id, :agent_id, :project_id, :user_id, :since, :covered_until)
+ON CONFLICT (id) DO UPDATE SET since = excluded.since, covered_until = least(s.covered_until, excluded.covered_until)
+    WHERE excluded.since < s.since
+RETURNING id;
+
+-- name: resume
+-- The state of a subscription, which follows its agent into another project.
+UPDATE subscriptions SET project_id = :project_id WHERE id = :id RETURNING since, covered_until;
+
+-- name: cover
+-- Advance `covered_until`. A locked row waits for the next time, so that no deadlock is possible.
+UPDATE subscriptions SET covered_until = greatest(covered_until, :until)
+WHERE id IN (SELECT id FROM subscriptions WHERE id = ANY (:ids::bytea[]) FOR NO KEY UPDATE SKIP LOCKED);
+
+-- name: existing
+-- Those of the given subscriptions that have a row.
+SELECT id FROM subscriptions WHERE id = ANY (:ids::bytea[]);
+
+-- name: stored_since
+-- The memories of colleagues that this node has stored or changed since a time, in that order.
+SELECT m.id FROM live_rows m
+WHERE {readable_by_colleagues} AND m.updated_at >= :since AND m.agent_id <> :agent_id
+  AND (m.user_id IS NULL OR m.user_id = :user_id)
+ORDER BY m.updated_at, m.hlc;
+
+-- name: drop_unused
+-- Delete the subscriptions that nobody has resumed for a long time, and those of agents that are gone.
+DELETE FROM subscriptions s
+WHERE s.covered_until < :before OR NOT EXISTS (SELECT FROM agents a WHERE a.agent_id = s.agent_id);
+
+-- name: plan
+-- Erasure: the subscriptions of a scope.
+SELECT encode(id, 'hex') AS rid, 'remove' AS plan FROM subscriptions WHERE agent_id = :agent OR project_id = :project;
+
+-- name: plan_of_user
+-- Erasure: those of a user.
+SELECT encode(id, 'hex') AS rid, 'remove' AS plan FROM subscriptions
+WHERE user_id IS NOT NULL AND user_digest(user_id) = :user AND :owner IN (agent_id, project_id);
+
+-- name: remove
+-- Erasure: delete subscriptions with their deliveries.
+WITH gone AS MATERIALIZED (
+    SELECT decode(r, 'hex') AS id FROM unnest(:rids::text[]) AS r
+), delivered AS (
+    DELETE FROM deliveries d USING gone WHERE d.recipient = gone.id AND d.recipient_kind = 'agent'
+)
+DELETE FROM subscriptions s USING gone WHERE s.id = gone.id;

@@ -1,0 +1,116 @@
+# Model-written and model-labelled notes of a team that builds electric bicycles. Of each subject, the
+# first six are a specialist's own, the next six the project's history, and the last six are new.
+"suppliers, prices and the budget":
+  - The frame supplier raised its price for the bike by eight percent.
+  - Our tooling budget for the new bike is nearly spent.
+  - A second supplier quoted lower prices for the motors.
+  - The invoice for the saddles was higher than the purchase order.
+  - Ordering 500 wheels at once would cut the unit cost.
+  - Finance approved another 20,000 euros for parts.
+  - The vendor of the chains wants payment in advance.
+  - Freight costs for the bike parts have doubled since spring.
+  - We negotiated a discount with the tyre supplier.
+  - The budget for the third quarter leaves no room for new tools.
+  - Customs duty adds six euros to the cost of each frame.
+  - Our contract price for the displays is fixed until June.
+  - The motor supplier has filed for insolvency.
+  - Two suppliers raised their prices, so the bike exceeds its budget.
+  - A cheaper vendor offers the same pedals at half the price.
+  - Spending on prototypes is 15 percent over budget.
+  - The purchase order for the handlebars costs more than the quote.
+  - The supplier of the lamps gives a discount for early payment.
+"batteries and charging":
+  - The bike's battery pack overheats while it is charging.
+  - The cells lose a fifth of their capacity after 500 cycles.
+  - A full charge takes four hours with the standard charger.
+  - Cold weather cuts the battery's range by a third.
+  - The voltage of one cell drops faster than that of the others.
+  - The charger should stop at 80 percent to spare the battery.
+  - The new lithium cells store more energy at the same weight.
+  - Fast charging raises the pack's temperature to 55 degrees.
+  - The battery of the test bike drains overnight.
+  - A larger battery would give the bike 90 km of range.
+  - The charging socket corrodes in the rain.
+  - The battery management board balances the cells too slowly.
+  - Two battery packs caught fire in the drop test.
+  - The charger delivers only 36 volts instead of 42.
+  - Deep discharge damaged the cells of the prototype.
+  - The bike's battery gauge jumps from half to empty.
+  - Charging below freezing plates lithium inside the cells.
+  - A spare battery fits into the rear rack.
+"the mobile app and its software":
+  - The app crashes on Android when the bike connects.
+  - A firmware update over Bluetooth fails on older phones.
+  - The login screen of the app needs a password reset link.
+  - The server's API returns an error for long rides.
+  - Version 2.1 of the app fixes the bug in the map.
+  - The iPhone app uses too much memory in the background.
+  - The app should sync the rides to the cloud when it is online.
+  - Push notifications from the bike arrive twice.
+  - The database query for the ride history is slow.
+  - Our code review found a bug in the pairing logic.
+  - The app store rejected the build because of a missing icon.
+  - Automated tests now cover the app's settings screen.
+  - The app freezes while it downloads the firmware.
+  - A software bug shows the wrong speed on the phone.
+  - The Android release adds a dark mode to the app.
+  - Users cannot log in since the server was upgraded.
+  - The app's Bluetooth library must be updated for iOS.
+  - Crash reports point to the code that draws the route.
+"marketing and advertising":
+  - The launch campaign for the bike starts with a video ad.
+  - Our Instagram posts reach mostly young commuters.
+  - The new slogan tested well with the target audience.
+  - A cycling influencer will promote the bike in May.
+  - The newsletter brought 300 visitors to the landing page.
+  - Posters at stations should make the brand better known.
+  - The press release goes out to the cycling magazines on Monday.
+  - Search ads get more clicks than the banners do.
+  - The brand's logo will appear on the jerseys of a local race.
+  - A survey shows that customers remember our green colour.
+  - The photo shoot for the bike's brochure is in the park.
+  - Our social media followers doubled after the contest.
+  - The advertising agency proposes a radio campaign.
+  - The promotional video of the bike has 40,000 views.
+  - We will present the brand at the trade fair with free test rides.
+  - The Facebook ads perform best with pictures of families.
+  - A referral campaign could win new customers.
+  - The magazine offers us a full-page advertisement.
+"hiring and staff":
+  - We interviewed three candidates for the job of bike mechanic.
+  - The new engineer starts work on the first of March.
+  - Two employees asked for a higher salary.
+  - The job advert for a designer got forty applications.
+  - Our workshop manager goes on parental leave in autumn.
+  - The recruiter suggests a signing bonus for senior staff.
+  - An intern will join the bike team for the summer.
+  - The employment contract includes thirty days of holiday.
+  - One of the welders resigned last week.
+  - New hires need a week of training in the workshop.
+  - The staff survey shows that overtime is a problem.
+  - The candidate's references from her last employer are excellent.
+  - We should hire a second accountant before the summer.
+  - The best applicant turned down our job offer.
+  - Salaries of the assembly workers rise by three percent.
+  - The interview with the new team lead is on Thursday.
+  - Several employees want to work part time.
+  - The apprentice has passed his probation period.
+"law, patents and regulations":
+  - EU regulations limit the bike's motor to 250 watts.
+  - Our lawyer is reviewing a competitor's patent on folding frames.
+  - The bike needs a CE certificate before it may be sold.
+  - The trademark application was published without objections.
+  - Product liability law requires a warning in the manual.
+  - The court dismissed the lawsuit about the design.
+  - A faster bike would legally count as a moped.
+  - The warranty terms must comply with consumer law.
+  - The patent office asks for clearer claims.
+  - Data protection rules restrict how long we keep locations.
+  - The attorney drafted a licence agreement for the lock.
+  - A new directive obliges us to take back old bikes.
+  - A competitor has sued us for patent infringement.
+  - The regulator demands proof of compliance by April.
+  - Our lawyer says that the disclaimer is not legally valid.
+  - Swiss law requires a licence plate for the faster bike.
+  - The patent on the hinge was granted for twenty years.
+  - The new regulation bans throttles without pedalling.

@@ -1,0 +1,162 @@
+"""What reaches a member that does not keep everything, judged by its rows."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import NamedTuple
+
+import pytest
+import trio
+
+from gossip.wire.hello import COMPARES, FEATURES, FULL_PROFILES
+from node.memory.delivery.feed import Feed, follow
+from node.memory.delivery.subscriptions import Wish
+from node.memory.modify import Changes, modify
+from storage.filters import Filters
+from storage.model import AgentProfile, Memory, ProjectId, ReadPolicy, Visibility
+from tests.support.mesh import FAST, MeshNode, Town, until, walks_only
+from tests.support.watching import read_all
+
+__all__ = ["walks_only"]
+pytestmark = pytest.mark.slow
+
+ROSES = "roses garden soil"
+RELEASE_6 = tuple(each for each in FEATURES if each not in (COMPARES, FULL_PROFILES))
+URGENT = Filters(tags=frozenset({"urgent"}))
+
+
+class Pair(NamedTuple):
+    home: MeshNode
+    member: MeshNode
+    project: ProjectId
+    writer: AgentProfile
+    gardener: AgentProfile
+
+    async def arrives(self, *memories: Memory) -> None:
+        async def are_there() -> bool:
+            return {each.id for each in memories} <= await self.member.live()
+
+        await until(are_there, "the copies", 30)
+
+    async def watch(self, after: int | None, **wish) -> Feed:
+        feed = await follow(self.member.context, lambda: self.gardener, after, Wish(**wish))
+        await self.member.mesh.profile_exchange.publish()
+        return feed
+
+
+async def pair(town: Town, home: dict | None = None, **member) -> Pair:
+    a = await town.node("home", **home or {})
+    b = await town.node("member", **member)
+    project = await town.join("team", a, b)
+    writer = await a.agent("writer", "writing", project, ReadPolicy.SHARED)
+    gardener = await b.agent("gardener", ROSES, project, ReadPolicy.SHARED)
+    await a.linked(b)
+    return Pair(a, b, project, writer, gardener)
+
+
+@pytest.mark.parametrize("route", ["walk", "pull", "comparison"])
+async def test_rules_corrections_and_subscribed_memories_arrive_by_every_route(
+    town: Town, route: str, request: pytest.FixtureRequest
+) -> None:
+    if route == "walk":
+        request.getfixturevalue("walks_only")
+    two = await pair(town)
+    home, member, writer = two.home, two.member, two.writer
+    earlier = await home.remember(writer, "ships before the watch", tags=("urgent",))
+    original = await home.remember(writer, f"{ROSES} is dry")
+    await two.arrives(original)
+    member.skew = home.skew = timedelta(seconds=10)  # beyond the error of clocks
+    starts = [
+        (await two.watch(None, **x)).after for x in ({"filters": URGENT}, {"about": ("tax",)})
+    ]
+    await home.linked(member)
+    if route != "walk":
+        await member.stop()
+
+    rule = await home.remember(writer, "never push to main", type="constraint", pinned=True)
+    correction = await home.remember(writer, "that was wrong", replaces=(original.id,))
+    urgent = await home.remember(writer, "a crane has fallen", tags=("urgent",))
+    taxes = await home.remember(writer, "tax tax return")
+    other = await home.remember(writer, "violins need rosin")
+    if route == "comparison":
+        await home.change("DELETE FROM diffs")
+    if route != "walk":
+        await member.start()
+        await member.services.update_recipients()
+
+    filtered = await two.watch(starts[0], filters=URGENT)
+    about = await two.watch(starts[1], about=("tax",))
+    await two.arrives(rule, correction, urgent, taxes)
+    assert await read_all(filtered) == [urgent.content]
+    assert {*await read_all(about)} == {rule.content, taxes.content}
+    assert {earlier.id, other.id}.isdisjoint(await member.live())
+    if route == "walk":
+        heard = await read_all(Feed(member.context, lambda: two.gardener, 1))
+        assert {*heard} == {rule.content, correction.content}
+
+
+async def test_a_member_without_agents_gets_a_memory_once_it_is_pinned(town: Town) -> None:
+    home, member = [await town.node(name) for name in ("home", "member")]
+    project = await town.join("team", home, member)
+    writer = await home.agent("writer", "writing", project)
+    note = await home.remember(writer, "reviews need two approvals")
+    await modify(home.context, writer, note.id, Changes(pinned=True))
+    await until(lambda: member.has(note.id), "the rule", 30)
+
+
+async def test_an_edit_that_leaves_the_subject_is_heard_by_who_heard_the_original(
+    town: Town,
+) -> None:
+    two = await pair(town)
+    original = await two.home.remember(two.writer, f"{ROSES} is dry")
+    feed = Feed(two.member.context, lambda: two.gardener, 0)
+    with trio.fail_after(30):
+        await feed.read(1)
+        await modify(two.home.context, two.writer, original.id, Changes(content="never mind"))
+        assert [each.memory.content for each in await feed.read(1)] == ["never mind"]
+
+
+@pytest.mark.parametrize("features", [FEATURES, RELEASE_6], ids=["current", "0.6"])
+async def test_forty_agents_are_served(town: Town, features: tuple[str, ...]) -> None:
+    two = await pair(town, {"features": features})
+    subjects = [f"alpha{number} beta{number}" for number in range(40)]
+    for subject in subjects:
+        await two.member.services.registry.put(
+            subject, description=subject, project_id=two.project, read_policy=ReadPolicy.SHARED
+        )
+    news = [await two.home.remember(two.writer, f"news {subject}") for subject in subjects]
+    await two.arrives(*news)
+    for subject, memory in zip(subjects, news, strict=True):
+        agent = two.member.services.agents.named(subject)
+        assert memory.content in await read_all(Feed(two.member.context, lambda a=agent: a, 0))
+
+
+async def test_a_subscription_gets_the_memories_of_an_earlier_release(town: Town) -> None:
+    two = await pair(town, {"features": RELEASE_6})
+    feed = await two.watch(None, filters=URGENT)
+    await two.home.remember(two.writer, "violins need rosin")
+    urgent = await two.home.remember(two.writer, "a crane has fallen", tags=("urgent",))
+    await two.arrives(urgent)
+    assert await read_all(feed) == [urgent.content]
+    assert not two.home.mesh.replica.profiles.get(two.member.id, two.project).is_full
+
+
+@pytest.mark.parametrize("keep_users", [True, False])
+@pytest.mark.parametrize("setting", [{"keep_all": 100}, {"min_copies": 1}])
+async def test_a_users_global_memory_travels_like_others_only_with_keep_users(
+    town: Town, setting: dict[str, int], keep_users: bool
+) -> None:
+    settings = replace(FAST, keep_users=keep_users, **setting)
+    two = await pair(town, {"settings": settings}, settings=settings)
+    remember = two.home.remember
+    private = await remember(
+        two.writer, "ann has a secret", user_id="ann", visibility=Visibility.PRIVATE
+    )
+    shared = await remember(
+        two.writer, "ann likes tea", user_id="ann", visibility=Visibility.GLOBAL
+    )
+    general = await remember(two.writer, "violins need rosin")
+    await two.arrives(general, *([shared] if keep_users else []))
+    live = await two.member.live()
+    assert (shared.id in live, private.id in live) == (keep_users, False)

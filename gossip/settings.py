@@ -6,8 +6,8 @@ starts with the full key. Fields made by `_hot` may change while the node runs; 
 code. `ops/dev reference` copies the comment of each field into the example file and the manual.
 
 Each message that carries a memory is a copy, with a hop header that each sender rewrites. A node
-wants (replicates) a memory whose affinity reaches `tau`, which is set, or measured on the node's
-own vectors. Exploration sends copies to peers regardless of their interests.
+wants (replicates) a memory that reaches the threshold of one of its interests, which is `tau` or is
+measured on the project's texts. Exploration sends copies to peers regardless of their interests.
 """
 
 from __future__ import annotations

@@ -28,7 +28,9 @@ Scores: TypeAlias = NDArray[np.float32]
 MIN_BACKGROUND: Final = 20
 """Fewer texts do not show what is usual in a project."""
 SAME_TEXT: Final = 0.8
-"""The cosine above which two texts count as one, such as two reports from one template."""
+"""The cosine above which two texts count as one."""
+TEMPLATE_TEXTS: Final = 3
+"""So many such texts come from a template, as status reports do."""
 DEVIATIONS: Final = 2.5
 """How far above the background's median a text must be to match a description."""
 DEVIATIONS_BESIDE_LEARNT: Final = 3.0
@@ -83,11 +85,14 @@ class _Candidate(NamedTuple):
 
 
 def substantial(vectors: Vectors, rule: Rule) -> NDArray[np.bool_]:
-    """Marks the texts that neither repeat an earlier one nor look like a routine note."""
-    repeats = np.triu(vectors @ vectors.T > SAME_TEXT, k=1).any(axis=0)
-    if rule.routine is None:
-        return np.logical_not(repeats)
-    return np.logical_not(repeats) & (rule.routine.scores(vectors) < rule.routine.likely)
+    """Marks the texts that are no repetition, follow no template, and do not look like routine."""
+    are_alike = vectors @ vectors.T > SAME_TEXT
+    is_repetition = np.triu(are_alike, k=1).any(axis=0)
+    follows_template = are_alike.sum(axis=0) >= TEMPLATE_TEXTS
+    is_left_out = is_repetition | follows_template
+    if rule.routine is not None:
+        is_left_out |= rule.routine.scores(vectors) >= rule.routine.likely
+    return np.logical_not(is_left_out)
 
 
 def described(
@@ -115,7 +120,7 @@ def learnt(own: Vectors, background: Vectors, rule: Rule) -> Interest | None:
     if rule.is_fixed:
         return _interest(own.mean(axis=0), rule.tau_of_means)
     texts = own[substantial(own, rule)]
-    if len(texts) < max(rule.k_min, 2):  # they vary too little to be measured
+    if len(texts) < max(rule.k_min, 2):  # too few to measure, so all of them count
         return None if _is_routine(own, rule) else _interest(own.mean(axis=0), rule.tau_of_means)
 
     # Each text is scored against the mean of the others, as a new text on the subject would be.

@@ -2,8 +2,8 @@
 
 Each run does a bounded part of every step, in small transactions, with the arithmetic in a thread.
 A trigger marks a cluster dirty when a member leaves it, so that its centroid and text are
-recomputed. Summaries are never sent to peers: they describe the topics that the node wants from
-peers. A beacon is the summary of a parent cluster that was unchanged for 24 h.
+recomputed. Summaries are never sent to peers. A beacon is the summary of a parent cluster that was
+unchanged for 24 h.
 """
 
 from __future__ import annotations

@@ -125,6 +125,8 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
                 page.keyboard.press("Enter")
                 expect(page.get_by_role("region", name="Holders")).to_contain_text("stored")
                 expect(page.get_by_role("region", name="Sent by")).to_contain_text("sent")
+                reasons = page.get_by_role("region", name="Who gets it, and why")
+                expect(reasons).to_contain_text("it confirmed that it stored a copy")
                 path = page.get_by_role("figure", name="Path of the memory")
                 expect(path).to_contain_text("has a copy")
             if name == "graph":

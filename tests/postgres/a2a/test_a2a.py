@@ -145,6 +145,27 @@ async def test_a_subscription_goes_on_where_it_broke_off_until_it_is_cancelled(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("wish", [{"about": "tax returns"}, {"tags": "urgent"}])
+async def test_a_task_keeps_what_its_watch_asked_for(served: Edge, wish: dict[str, str]) -> None:
+    world = served.world
+    project, (ada, _) = await sailors(world, "ada", "bob")
+    token = served.token("agent", {"agent": "bob"})
+    watched = await task(served, "watch", wish, token=token)
+    await announce(world, ada, project, SEA)
+    await world.store(ada, "The tax return is due in May", project_id=project, tags=("urgent",))
+
+    async def first() -> str:
+        async with a2a_client(served, token=token) as client:
+            request = types.SubscribeToTaskRequest(id=watched["id"])
+            async with aclosing(client.subscribe(request)) as events:
+                await anext(events)
+                (part,) = (await anext(events)).artifact_update.artifact.parts
+                return part.data.struct_value["memory"]["content"]
+
+    assert await served.asyncio_thread.call(first) == "The tax return is due in May"
+
+
+@pytest.mark.slow
 async def test_an_erasure_is_a_task_with_a_certificate_and_removes_those_of_its_agent(
     served: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:

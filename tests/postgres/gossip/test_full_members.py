@@ -10,6 +10,9 @@ import pytest
 import trio
 
 from gossip.wire.hello import COMPARES, FEATURES, FULL_PROFILES
+from node.access.authority import TRUSTED_LOCAL
+from node.agents.operations.deliveries import ExplainInput, explain_delivery
+from node.api.operation import Call
 from node.memory.delivery.feed import Feed, follow
 from node.memory.delivery.subscriptions import Wish
 from node.memory.modify import Changes, modify
@@ -94,6 +97,26 @@ async def test_rules_corrections_and_subscribed_memories_arrive_by_every_route(
     if route == "walk":
         heard = await read_all(Feed(member.context, lambda: two.gardener, 1))
         assert {*heard} == {rule.content, correction.content}
+
+
+async def test_explain_names_the_interest_of_a_member(town: Town) -> None:
+    two = await pair(town)
+    await two.watch(None, filters=URGENT)
+    await two.home.linked(two.member)
+    services = two.home.services
+
+    async def explained(text: str, **options) -> tuple[bool, str | None, str | None]:
+        memory = await two.home.remember(two.writer, text, **options)
+        call = Call(services, services.authority, TRUSTED_LOCAL, explain_delivery)
+        (member,) = (await call.run(ExplainInput(id=memory.id))).members
+        interest = member.interest
+        is_wanted = member.verdict in ("stored", "sent", "pending")
+        return is_wanted, interest and interest.source, interest and interest.agent
+
+    assert await explained(f"{ROSES} is dry") == (True, "description", "gardener")
+    assert await explained("violins need rosin") == (False, "description", "gardener")
+    assert await explained("a crane fell", tags=("urgent",)) == (True, "subscription", "gardener")
+    assert await explained("never push to main", pinned=True) == (True, None, None)
 
 
 async def test_a_member_without_agents_gets_a_memory_once_it_is_pinned(town: Town) -> None:

@@ -95,9 +95,9 @@ def test_routine_notes_teach_nothing():
     assert heard(interest, 1) < 0.05
 
 
-def test_reports_from_one_template_count_once_but_still_show_a_subject():
+def test_reports_from_one_template_show_a_subject_if_there_is_nothing_else():
     reports = unit(texts(2, 1) + 0.1 * texts(2, 50, seed=3))
-    assert substantial(reports, RULE).sum() == 1
+    assert not substantial(reports, RULE).any()
     assert heard(learnt(reports, project(range(2, 12)), RULE), 2) > 0.9
 
 

@@ -24,7 +24,7 @@ from tests.support.watching import read_all
 pytestmark = pytest.mark.postgres
 
 SUBJECTS = yaml.safe_load(Path(__file__).with_name("subjects.yaml").read_bytes())
-F1_FLOORS = {"described": 0.0, "busy": 0.0, "specialist": 0.0, "busy specialist": 0.0}
+F1_FLOORS = {"described": 0.8, "busy": 0.8, "specialist": 0.55, "busy specialist": 0.25}
 
 
 @pytest.fixture

@@ -26,3 +26,5 @@ CREATE TABLE subscriptions (
     purged_at timestamptz
 );
 ALTER TABLE subscriptions ALTER user_id SET STATISTICS 0;
+CREATE INDEX subscriptions_user_digest ON subscriptions (user_digest(user_id)) WHERE user_id IS NOT NULL;
+ALTER INDEX subscriptions_user_digest ALTER COLUMN 1 SET STATISTICS 0;

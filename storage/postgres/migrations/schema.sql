@@ -2757,6 +2757,9 @@ ALTER INDEX public.sessions_user_digest ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX subject_requests_open ON public.subject_requests USING btree (due_at) WHERE (decided_at IS NULL);
 
+CREATE INDEX subscriptions_user_digest ON public.subscriptions USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.subscriptions_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
 CREATE INDEX suppressed_texts_expiry ON public.suppressed_texts USING btree (expires_at);
 
 CREATE INDEX task_meta_graph ON public.task_meta USING btree (graph_id);

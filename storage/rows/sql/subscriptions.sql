@@ -51,9 +51,9 @@ WHERE user_id IS NOT NULL AND user_digest(user_id) = :user AND :owner IN (agent_
 
 -- name: remove
 -- Erasure: delete subscriptions with their deliveries.
-WITH gone AS MATERIALIZED (
-    SELECT decode(r, 'hex') AS id FROM unnest(:rids::text[]) AS r
+WITH gone AS (
+    DELETE FROM subscriptions WHERE id IN (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r) RETURNING id
 ), delivered AS (
     DELETE FROM deliveries d USING gone WHERE d.recipient = gone.id AND d.recipient_kind = 'agent'
 )
-DELETE FROM subscriptions s USING gone WHERE s.id = gone.id;
+SELECT id FROM gone;

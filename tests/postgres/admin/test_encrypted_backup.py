@@ -62,6 +62,8 @@ REMAINING_ROWS = (
     """INSERT INTO memory_hints (memory_id, number, graph_id, hint, terms, words)
     SELECT id, 1, graph_id, content, '{}', 1 FROM memories JOIN graphs USING (agent_id, user_id)
     ON CONFLICT DO NOTHING""",
+    """INSERT INTO subscriptions (id, agent_id, project_id, user_id, since, covered_until)
+    SELECT id, agent_id, project_id, user_id, 1, now() FROM sessions""",
     "INSERT INTO task_meta (entity_id, graph_id, status) SELECT id, graph_id, 'open' FROM entities",
 )
 """Rows for the tables that only peers and workers fill."""

@@ -21,7 +21,7 @@ from erasure import driver
 from mnemesh.client import Answer, Client, Refused, filters
 from mnemesh.client.wire import messages
 from node.http.openapi import ALL_ROUTES
-from node.memory.operations import transfer
+from node.memory.operations import watch as watching
 from node.workers.consolidation import Consolidation
 from storage.model import ReadPolicy, parse_id
 from tests.support.mcp_calls import tool
@@ -186,7 +186,7 @@ PATHS: Final[dict[str, Path]] = {
     ),
     "http recall, by words": Path(RECALL, lambda a: a.recall(vector=[-x for x in a.vector])),
     "http context": Path("POST /api/context", lambda a: a.context(TEXT)),
-    "http context, recent": Path("POST /api/context", lambda a: a.context(""), own=True),
+    "http context, recent": Path("POST /api/context", lambda a: a.context("")),
     "http search": Path(SEARCH, lambda a: a.get("/api/memory/search", q=TEXT)),
     "http search, fast": Path(SEARCH, lambda a: a.get("/api/memory/search", q=TEXT, fast="true")),
     "http get": Path("GET /api/memory/{id}", lambda a: a.get(f"/api/memory/{a.memory_id}")),
@@ -527,7 +527,7 @@ def expected(path: Path, case: Case, reader: str) -> bool:
 async def test_every_path_shows_a_memory_to_those_who_may_see_it_alone(
     name: str, port: Port, served: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(transfer, "KEEP_ALIVE_S", 0.05)
+    monkeypatch.setattr(watching, "KEEP_ALIVE_S", 0.05)
     case, edge = CASES[name], port.edge
     await a_harbour(edge)
     lives = {"ttl_seconds": 3600} if expire in case.happen else {}

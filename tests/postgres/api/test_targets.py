@@ -237,6 +237,8 @@ def ways(route: ServedRoute) -> dict[str, str]:
         if "user_id" in fields and "project" in fields:
             return {"agent_id": REPORTED, "project": OF_USERS}
         return {"scope": ERASED} if "scope" in fields else {"name": REPORTED}
+    if name == "watch":
+        fields.remove("about")  # there, it names subjects
     found = dict.fromkeys(fields & {"agent_id", "session_key", "name", "about", "agent"}, AGENTS)
     if "project" in fields:
         found["project"] = DESTINATIONS if name in WRITING else PROJECTS

@@ -94,6 +94,8 @@ OTHER_ROWS = (
     " VALUES ({memory}, 0, 1, 1, 1, now())",
     "INSERT INTO session_memories SELECT id, 1, {memory}, 'memories', true FROM session_contexts"
     " WHERE session_id = {memory}",
+    "INSERT INTO subscriptions (id, agent_id, project_id, since, covered_until)"
+    " VALUES ({memory}, {agent}, {project}, 1, now())",
     "INSERT INTO memory_accesses (memory_id, n) VALUES ({memory}, 1)",
     "INSERT INTO memory_jobs (memory_id, agent_id, kind, created_at)"
     " VALUES ({memory}, {agent}, 'embed', now()) ON CONFLICT DO NOTHING",

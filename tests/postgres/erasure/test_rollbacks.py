@@ -60,7 +60,7 @@ LOGGED = {
 }
 """The tables and columns that protect something, and the kinds of step that repeat them."""
 OTHER_COLUMNS = {
-    "agents": "agent_id name description delivered",
+    "agents": "agent_id name description delivered purged_number purged_at",
     "issued_tokens": "token_id role scope_id label created_at expires_at user_id",
     "memories": """id kind agent_id scope_label normalized_content content_hash
         hash_version type tags who importance pinned source_type source_id idempotency_key
@@ -76,7 +76,8 @@ OTHER_TABLES = {
         entities entity_aliases entity_aspects entity_attributes entity_dependencies
         entity_dependency_history epistemic_assertions graphs memory_accesses
         memory_entity_mentions memory_history model_usage ontology_contradictions
-        ontology_proposals recall_log session_contexts session_memories task_meta""",
+        ontology_proposals recall_log session_contexts session_memories
+        subscriptions task_meta""",
     "computed again": """changed_topics clusters deleted_memories embeddings entity_communities
         entity_comparisons followers generations memory_hints memory_jobs node_lease providers
         reembeddings schema_migrations""",

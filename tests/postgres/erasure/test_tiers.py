@@ -160,6 +160,8 @@ async def test_the_counters_find_every_row_that_a_removal_left(
             " VALUES ($1::bytea, $2, 1, now())",
             "INSERT INTO sessions (id, agent_id, key, started_at, active_at)"
             " VALUES ($1::bytea, $2, 'talk', now(), now())",
+            "INSERT INTO subscriptions (id, agent_id, since, covered_until)"
+            " VALUES ($1::bytea, $2, 1, now())",
             "INSERT INTO graphs (agent_id, project_id, agent_epoch, project_epoch)"
             " SELECT agent_id, project_id, 1, 1 FROM memories WHERE id = $1 AND agent_id = $2",
         ):

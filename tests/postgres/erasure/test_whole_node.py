@@ -8,7 +8,6 @@ import signal
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
-from datetime import timedelta
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -25,7 +24,6 @@ from gossip.drivers.copies import repair
 from gossip.drivers.interests.profile_exchange import ProfileExchange
 from gossip.drivers.links.channel import PeerChannel
 from gossip.wire.messages import Message
-from node.agents import interests
 from node.memory.forget import forget
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember_batch
@@ -96,7 +94,7 @@ async def test_a_copy_is_refused_and_counted_after_a_deletion_by_any_entry_point
 async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_erasure(
     town: Town, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Their difference is the erased vector. Peers get centroids in interest profiles."""
+    """Their difference is the erased vector. Peers get that of an agent as its interest."""
     sent: list[bytes] = []
     send, publish_profiles = PeerChannel.send, ProfileExchange.publish
 
@@ -107,18 +105,18 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
     caplog.set_level("DEBUG")
     monkeypatch.setattr(PeerChannel, "send", record)
     monkeypatch.setattr(ProfileExchange, "publish", AsyncMock())  # only the test publishes
-    monkeypatch.setattr(interests, "SUMMARY_AGE", -timedelta(hours=1))
     a, b = [await town.node(name) for name in "ab"]
     team, ctx = await town.join("p", a, b), a.services.erasure
     ctx.settings = replace(ctx.settings, k_min=5)
-    writers = [await a.agent(name, "boats", team) for name in ("a1", "a2")]
-    notes = [await a.remember(writers[n % 2], f"roses in garden soil {n}") for n in range(6)]
+    writer = await a.agent("a1", "boats", team)
+    notes = [await a.remember(writer, f"roses in garden soil {n}") for n in range(6)]
     await a.linked(b)
 
     async def publish() -> list[bytes]:
         """The forms of the centroid when the peer has it; none without a summary."""
         await a.services.workers.consolidation.tick()
         await a.services.workers.snapshots.write()
+        await a.services.update_recipients()
         rows = await a.rows(
             "SELECT aggregate_id, centroid::text FROM clusters WHERE aggregate_id IS NOT NULL"
         )
@@ -128,8 +126,8 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
             await publish_profiles(a.mesh.profile_exchange)
             await a.linked(b)
             known = b.mesh.replica.profiles.get(a.id, team)
-            entries = {one.memory_id: one.q for one in known.entries} if known else {}
-            return [[entries[row[0]] for row in rows]] if all(r[0] in entries for r in rows) else []
+            learnt = [x.q for x in known.entries if x.memory_id == writer.id] if known else []
+            return [learnt] if len(learnt) == len(rows) else []
 
         (vectors,) = await until(arrived, "the peer has the profile")
         return [

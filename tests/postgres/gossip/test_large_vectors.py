@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from erasure import requests
-from gossip.wire.hello import FEATURES, LARGE_PROFILES
+from gossip.wire.hello import FEATURES, FULL_PROFILES, LARGE_PROFILES
 from node.embed.embedder import MAX_DIMENSION, make_model_id
 from storage.model import Scope, ScopeKind
 from tests.support.erasure_nodes import request
@@ -26,7 +26,7 @@ async def test_memories_are_shared_clustered_and_erased_at_the_largest_dimension
     town: Town,
 ) -> None:
     a, b = [await town.node(name, embedder=WidestEmbedder()) for name in "ab"]
-    older = tuple(each for each in FEATURES if each != LARGE_PROFILES)
+    older = tuple(each for each in FEATURES if each not in (LARGE_PROFILES, FULL_PROFILES))
     old = await town.node("old", embedder=WidestEmbedder(), features=older)
     project = await town.join("p", a, b, old)
     leaving, staying = [await a.agent(name, name, project) for name in ("leaving", "staying")]
@@ -44,7 +44,7 @@ async def test_memories_are_shared_clustered_and_erased_at_the_largest_dimension
             old.mesh.replica.profiles.get(b.id, project),
             b.mesh.replica.own_profile(project),
         )
-        return bool(known and own and known.entries == own.entries[:3])
+        return bool(known and own and known.entries == own.simple.entries[:3])
 
     await until(old_peer_knows_some, "an older peer gets the interests that fit in 16 KiB")
 

@@ -161,12 +161,12 @@ async def test_an_erasure_removes_subscriptions_with_their_deliveries(
     _, (ada, bob) = await sailors(world, "ada", "bob")
     feed = await watch(world, replace(bob, users=UserView("ann")), None, about=("roses compost",))
     await share(world, ada, ROSES)
-    scope = {
-        "agent": {"kind": "agent", "id": "bob"},
-        "user": {"kind": "project", "id": "harbour", "user_id": "ann"},
-        "project": {"kind": "project", "id": "harbour"},
+    path, asked = {
+        "agent": ("", {"scope": {"kind": "agent", "id": "bob"}}),
+        "user": ("/user", {"project": "harbour", "user_id": "ann", "wait": False}),
+        "project": ("", {"scope": {"kind": "project", "id": "harbour"}}),
     }[erased]
-    begun = await edge.post("/api/erasures", {"scope": scope})
+    begun = await edge.post(f"/api/erasures{path}", asked)
     assert begun.status_code < 300, begun.text
     await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
     assert await world.value("SELECT count(*) FROM subscriptions") == 0

@@ -242,8 +242,8 @@ async def test_descriptions_and_upper_summaries_outlast_the_ceiling_and_idleness
     assert len(small.graph) == small.graph.stats().exempt == 0
     interests = await small.services.mesh.replica.hooks.interests(project)
     assert interests is not None
-    assert interests.agent_vectors
-    assert kind in {each.kind for each in interests.summaries}
+    assert "agent" in {exempt.get(each.id) for each in interests.interests}
+    assert await small.value(f"SELECT count(*) FROM live_rows WHERE kind = '{kind}'") > 0
 
     await small.restart()
     await evict_all_others()

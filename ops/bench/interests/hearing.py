@@ -15,6 +15,7 @@ from rich.table import Table
 from mnemesh import BlockingClient
 from ops.bench.interests.subjects import SETTLE_S, Score, Subject, routine_notes
 from ops.bench.result import Result
+from ops.mesh.api import BATCH
 from ops.mesh.nodes import Node
 
 USUAL: Final = ("described", "described, busy", "specialist", "generalist")
@@ -65,9 +66,8 @@ class Team:
 
     def store(self, agent: str, texts: Sequence[str]) -> None:
         """Share texts in the project."""
-        if texts:
-            with BlockingClient(self.node.workspace, agent=agent) as client:
-                client.remember_batch(texts)
+        for first in range(0, len(texts), BATCH):
+            self.node.api.remember_batch(agent, None, texts[first : first + BATCH])
 
     def score(self, listener: Listener) -> Score:
         """What a listener has heard of the news."""

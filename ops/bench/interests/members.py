@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from statistics import mean
 from typing import Final
+from uuid import UUID
 
 from rich.console import Console
 
@@ -81,9 +82,9 @@ def _measure(
 
     rng = random.Random(1)
     news = [text for each in subjects for text in each.news]
-    _store(author, rng.sample(news, len(news)))
+    texts_by_id = _store(author, rng.sample(news, len(news)))
     time.sleep(QUIET_S)
-    held = [_texts(each) & {*news} for each in members]
+    held = [_held(each, texts_by_id) for each in members]
     scores = [Score.of(texts, each.news) for texts, each in zip(held, subjects, strict=True)]
     copies = mean(map(len, held))
     result.figures[f"{model}_copies_per_member"] = [round(copies), len(news)]
@@ -101,14 +102,15 @@ def _measure(
     result.aim(f"{model}_found", what, by_members / by_author, ">=", 0.95)
 
 
-def _store(node: Node, texts: Sequence[str]) -> None:
-    node.api.remember_batch(OWN_AGENT, None, texts)
+def _store(node: Node, texts: Sequence[str]) -> dict[UUID, str]:
+    stored = node.api.remember_batch(OWN_AGENT, None, texts)
+    return {UUID(each["id"]): text for each, text in zip(stored, texts, strict=True)}
 
 
-def _texts(node: Node) -> set[str]:
-    """What the node's database holds."""
-    rows = evidence.query(node, "SELECT coalesce(original, content) AS text FROM live_rows")
-    return {row["text"] for row in rows}
+def _held(node: Node, texts_by_id: Mapping[UUID, str]) -> set[str]:
+    """Those of the texts that the node's database holds."""
+    ids = {UUID(bytes=row["id"]) for row in evidence.query(node, "SELECT id FROM live_rows")}
+    return {text for memory_id, text in texts_by_id.items() if memory_id in ids}
 
 
 def _finds(node: Node, text: str) -> bool:

@@ -9,7 +9,8 @@
     Packing          takes constraints, pinned memories and then the best texts, up to the budget
 
 The opening is the part of a context that tells where the last session ended. Room that is left
-after that goes to the recent findings of colleagues; see `briefing.py`.
+after that, or half the budget if nothing clearly matches the prompt, goes to the recent findings of
+colleagues; see `briefing.py`.
 """
 
 from __future__ import annotations
@@ -151,7 +152,14 @@ async def fill(
         await read_conflicts(found.newest)
         return found
 
+    async def load_findings() -> list[Resident]:
+        found = await context.db.read(briefing.read_findings, entries, wanted)
+        await read_conflicts(found)
+        return found
+
     opening = await load_opening() if background.has_opening and wanted.with_opening else None
+    is_briefed = briefing.is_due(entries, wanted)
+    findings = await load_findings() if is_briefed and not offers.has_clear_hit else None
     for depth in SHORTLIST_DEPTHS:
         shortlist = Shortlist(offers, depth)
         await reader.read_texts(candidates, shortlist.is_listed)
@@ -166,6 +174,9 @@ async def fill(
             opening_tokens = budget // 4 if offers.has_clear_hit else budget // 2
             chooser.take(options, budget - opening_tokens)
             _add_opening(entries, chooser, opening, hidden, budget)
+        if findings:  # weak matches, such as routine notes, must leave room for them
+            chooser.take(options, budget // 2)
+            _add_findings(entries, chooser, findings)
         chooser.take(options, budget)
         is_full = packing.tokens >= FULL_SHARE * budget
         if is_full or not shortlist.has_left_out(packing.characters_left(budget)):
@@ -173,12 +184,8 @@ async def fill(
 
     if background.has_opening and opening is None and packing.tokens < budget // 2:
         _add_opening(entries, chooser, await load_opening(), hidden, budget // 2)
-    if packing.tokens < FULL_SHARE * budget and briefing.is_due(entries, wanted):
-        findings = await context.db.read(briefing.read_findings, entries, wanted)
-        await read_conflicts(findings)
-        for finding in findings:
-            if finding.id not in packing and not chooser.is_secret(finding):
-                packing.add([entries.of("recent", finding)])
+    if is_briefed and findings is None and packing.tokens < FULL_SHARE * budget:
+        _add_findings(entries, chooser, await load_findings())
     chooser.repeats.drop_from(packing, packing.entries)
     expected = {*profile, *(each.id for each in hits)} - chooser.repeats.dropped
     offered = set(options.places)
@@ -193,6 +200,12 @@ async def fill(
     if reader.lacks_older_history:
         degraded.append(COLD_NOT_SEARCHED)
     return Filled(packing, omitted, profile, candidates, degraded)
+
+
+def _add_findings(entries: Entries, chooser: Chooser, findings: Iterable[Resident]) -> None:
+    for finding in findings:
+        if finding.id not in chooser.packing and not chooser.is_secret(finding):
+            chooser.packing.add([entries.of("recent", finding)])
 
 
 def _add_constraints_and_pinned(

@@ -50,6 +50,12 @@ async def test_later_routine_notes_do_not_displace_findings(edge: Edge) -> None:
     assert "Thanks!" not in found
 
 
+async def test_weak_matches_leave_room_for_findings(edge: Edge) -> None:
+    await team(edge, *(f"Picking up item {number} next" for number in range(60)), *FINDINGS)
+    found = await context(edge, max_tokens=200)
+    assert {*FINDINGS} < {*found}
+
+
 @pytest.mark.parametrize(
     "asked", [{"user_id": "ann"}, {"folder": "/work/bikes"}, {"sections": ["memories"]}]
 )

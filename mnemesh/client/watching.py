@@ -23,15 +23,17 @@ def watch_request(
 ) -> messages.Watch:
     """The request for the arguments of `watch`, with a provisional id. Raises InvalidArgument."""
     check_credit(credit)
+    if about is None and filters is None and not everything:
+        return messages.Watch(1, after, credit)
     subjects = () if about is None else as_tuple(about, "about")
     if about is not None and not subjects:
         raise InvalidArgument("about: expected at least one subject")
-    return messages.Watch(1, after, credit, subjects, as_filters(filters), everything)
+    return messages.WatchFor(1, after, credit, subjects, as_filters(filters), everything)
 
 
 def refusal_of(request: messages.Watch, version: int) -> Refused | None:
     """The error if a node with this protocol version would not understand the request."""
-    if version >= messages.WISH_VERSION or not request.has_wish:
+    if version >= messages.WISH_VERSION or not isinstance(request, messages.WatchFor):
         return None
     text = "about, filters and everything need a node of version 0.7 or later; upgrade the node"
     return Refused("node_outdated", text, False)
@@ -39,10 +41,11 @@ def refusal_of(request: messages.Watch, version: int) -> Refused | None:
 
 def report_gap(reply: messages.Watching) -> int:
     """Log that deliveries were purged before they were read, if any were; returns their number."""
-    if reply.missed:
-        log.warning(
-            "the watch has missed %d deliveries after number %d, which the node no longer keeps",
-            reply.missed,
-            reply.after,
-        )
+    if not isinstance(reply, messages.WatchingAfterGap):
+        return 0
+    log.warning(
+        "the watch has missed %d deliveries after number %d, which the node no longer keeps",
+        reply.missed,
+        reply.after,
+    )
     return reply.missed

@@ -223,7 +223,7 @@ def _filters(given: values.RecallFilters | None) -> HitFilters:
     )
 
 
-def _watch(services: Services, request: messages.Watch) -> WatchInput:
+def _watch_for(services: Services, request: messages.WatchFor) -> WatchInput:
     filters = _filters(request.filters)
     about = parse(WatchInput, {"about": request.about}).about if request.about else ()
     return WatchInput(
@@ -340,6 +340,7 @@ MESSAGES: Final[Mapping[type[messages.Message], MessageRow[Any, Any, Any]]] = {
     messages.SearchItems: MessageRow(items.search_items, _search_items, views.items),
     messages.ListNamespaces: MessageRow(items.list_namespaces, _namespaces, views.namespaces),
     messages.Ping: MessageRow(health, lambda _, m: Nothing(), views.pong),
-    messages.Watch: MessageRow(watch, _watch, views.watching),
+    messages.Watch: MessageRow(watch, lambda _, m: WatchInput(after=m.after), views.watching),
+    messages.WatchFor: MessageRow(watch, _watch_for, views.watching),
 }
 """`AgentSession` handles Hello, Cancel, Credit (flow control) and Invoke itself."""

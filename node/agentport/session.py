@@ -412,14 +412,14 @@ class AgentSession:
     ) -> None:
         """Run a subscription until it fails or is cancelled."""
         reply: messages.Reply | None = None
-        row = MESSAGES[messages.Watch]
+        row = MESSAGES[type(request)]
         call = self._call(row.operation, agent)
         send = partial(send_detached, nursery, self._send)
         try:
             with scope:
                 call.admit()
                 feed: Feed = await call.run(row.read(self._services, request))
-                if self._version < messages.WISH_VERSION:  # such a client refuses the field
+                if self._version < messages.WISH_VERSION:  # such a client cannot be told of a gap
                     feed.missed = 0
                 await send(encode(row.write(self._services, request, feed)))
                 window = self._windows[request.id]

@@ -321,7 +321,9 @@ def pong(services: Services, request: messages.Ping, health: Health) -> messages
 
 def watching(services: Services, request: messages.Watch, feed: Feed) -> messages.Watching:
     """The reply that confirms a subscription, with its start position."""
-    return messages.Watching(request.id, feed.after, feed.missed)
+    if feed.missed:
+        return messages.WatchingAfterGap(request.id, feed.after, feed.missed)
+    return messages.Watching(request.id, feed.after)
 
 
 def fault(error: MnemeshError) -> values.DraftFault:

@@ -29,7 +29,12 @@ from storage.postgres.database_errors import CommitUnknown
 
 _UNFINISHED: Final = frozenset(
     each.__struct_config__.tag
-    for each in (messages.Watching, messages.Delivery, messages.ResultPart)
+    for each in (
+        messages.Watching,
+        messages.WatchingAfterGap,
+        messages.Delivery,
+        messages.ResultPart,
+    )
 )
 """The replies after which a request goes on."""
 

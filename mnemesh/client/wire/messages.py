@@ -41,7 +41,7 @@ from mnemesh.client.wire.values import (
 
 VERSION: Final = 4
 WISH_VERSION: Final = 4
-"""The first protocol with the last three fields of `Watch`, and with `Watching.missed`."""
+"""The first protocol with `WatchFor` and `WatchingAfterGap`, that of release 0.7."""
 TIMED_VERSION: Final = 3
 """The first protocol with `Timed`, `TimedWelcome` and `Late`, that of release 0.6."""
 FIRST_VERSION: Final = 1
@@ -144,21 +144,20 @@ class Ping(Message, tag=8, frozen=True):
     id: RequestId
 
 
-class Watch(Message, tag=9, frozen=True, omit_defaults=True):
+class Watch(Message, tag=9, frozen=True):
     """Subscribe to other agents' relevant memories; the reply is `Watching`, then `Delivery`."""
 
     id: RequestId
     after: Sequence | None = None  # `seq` of the last one received; 0: all, None: new ones
     credit: Annotated[int, Meta(ge=1, le=MAX_CREDIT)] = 64  # initial credit, in deliveries
-    # Any of these replaces the agent's interests.
+
+
+class WatchFor(Watch, tag=26, frozen=True):
+    """A `Watch` that says what it wants, in place of the agent's interests."""
+
     about: tuple[str, ...] = ()
     filters: RecallFilters | None = None
     everything: bool = False
-
-    @property
-    def has_wish(self) -> bool:
-        """Whether it says what it wants."""
-        return bool(self.about) or self.filters is not None or self.everything
 
 
 class Credit(Message, tag=10, frozen=True):
@@ -299,6 +298,7 @@ NumberedRequest: TypeAlias = (
     | History
     | Ping
     | Watch
+    | WatchFor
     | Credit
     | Modify
     | List
@@ -391,12 +391,11 @@ class Pong(Message, tag=8, frozen=True):
     id: int
 
 
-class Watching(Message, tag=9, frozen=True, omit_defaults=True):
+class Watching(Message, tag=9, frozen=True):
     """The subscription is active."""
 
     id: int
     after: int  # deliveries have a larger `seq`
-    missed: int = 0  # those of them that the node no longer keeps
 
 
 class Delivery(Message, tag=10, frozen=True):
@@ -525,6 +524,12 @@ class Late(Failed, tag=26, frozen=True):
     time: int = 0  # after that removal
 
 
+class WatchingAfterGap(Watching, tag=27, frozen=True):
+    """The subscription is active, but the node no longer keeps some deliveries after its start."""
+
+    missed: int  # their number
+
+
 Reply: TypeAlias = (
     Welcome
     | Remembered
@@ -552,4 +557,5 @@ Reply: TypeAlias = (
     | ExplainedAnswer
     | TimedWelcome
     | Late
+    | WatchingAfterGap
 )

@@ -438,7 +438,7 @@ BY_MESSAGE: Final[dict[type[messages.Message], str]] = {
     messages.List: PROJECTS,
 }
 WITHOUT_NAMES: Final = {
-    *(messages.Ping, messages.Watch, messages.PutItems, messages.GetItems),
+    *(messages.Ping, messages.Watch, messages.WatchFor, messages.PutItems, messages.GetItems),
     *(messages.DeleteItems, messages.SearchItems, messages.ListNamespaces),
 }
 """Items are those of the connection's agent."""

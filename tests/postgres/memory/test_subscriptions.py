@@ -326,7 +326,7 @@ async def test_every_interface_reports_a_gap(port: Port, caplog: pytest.LogCaptu
     async with port.client("bob") as client, client.watch(after=1) as deliveries:
         assert deliveries.missed == 2
     assert "missed 2 deliveries" in caplog.text
-    raw = await port.raw(hello=False)  # an earlier client refuses the field
+    raw = await port.raw(hello=False)  # an earlier client knows no reply for a gap
     await raw.say(messages.Hello(3, "bob"), messages.Watch(1, 1))
     assert [await raw.hear() for _ in range(2)][1] == messages.Watching(1, 1)
 

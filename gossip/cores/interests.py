@@ -92,7 +92,8 @@ def substantial(vectors: Vectors, rule: Rule) -> NDArray[np.bool_]:
     is_left_out = is_repetition | follows_template
     if rule.routine is not None:
         is_left_out |= rule.routine.scores(vectors) >= rule.routine.likely
-    return np.logical_not(is_left_out)
+    is_telling: NDArray[np.bool_] = ~is_left_out
+    return is_telling
 
 
 def described(

@@ -239,8 +239,8 @@ def _records() -> Iterator[tuple[str, msgspec.Struct]]:
         "keeps_users": True,
     }
     own = ((_ID, b"\x01\x7f", 0, _ID),)
-    body = profile_format.FullProfileBody(**about, **full, entries=own, tau_ppm=1, version=_STAMP)
-    yield "profile", body
+    whole = profile_format.FullProfileBody(**about, **full, entries=own, tau_ppm=1, version=_STAMP)
+    yield "profile", whole
     yield "profile", profile_format.ProfileBody(**about, entries=entries, tau_ppm=1, version=_STAMP)
     groups: dict[str, Any] = {"codes": b"\x01\x02", "sizes": b"\x01\x00" * 2, "stems": bytes(4)}
     yield "digest", digest.DigestBody(**about, **groups, version=_STAMP, memories=2)

@@ -146,9 +146,9 @@ async def followed_over_http(asked: Asked, **headers: str) -> str:
     return found
 
 
-async def followed_over_port(client: Client, last: bool) -> str:
+async def followed_over_port(client: Client, last: bool, **wish: Any) -> str:
     found: list[str] = []
-    async with client.watch(after=0) as deliveries:
+    async with client.watch(after=0, **wish) as deliveries:
         with trio.move_on_after(30 if last else 0.1):
             async for one in deliveries:
                 found.append(one.memory.content)
@@ -173,6 +173,16 @@ PATHS: Final[dict[str, Path]] = {
     "http watch, lines": Path(WATCH, followed_over_http, handed=True),
     "http watch, events": Path(WATCH, lambda a: followed_over_http(a, **EVENTS), handed=True),
     "port watch": Path("Watch", by_port(lambda c, a: followed_over_port(c, a.last)), handed=True),
+    "port watch, everything": Path(
+        "WatchFor",
+        by_port(lambda c, a: followed_over_port(c, a.last, everything=True)),
+        handed=True,
+    ),
+    "port watch, by subject": Path(
+        "WatchFor",
+        by_port(lambda c, a: followed_over_port(c, a.last, about=[TEXT, LAST])),
+        handed=True,
+    ),
     "http recall, fast": Path(RECALL, lambda a: a.recall(fast=True)),
     "http recall": Path(RECALL, lambda a: a.recall()),
     "http recall, explained": Path(RECALL, lambda a: a.recall(explain=True)),

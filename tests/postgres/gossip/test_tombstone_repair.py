@@ -9,7 +9,7 @@ import pytest
 
 from gossip import views
 from gossip.drivers.links.channel import PeerChannel
-from gossip.wire.messages import Message, TombIds, TombPull, Tombs, TombSynced
+from gossip.wire.messages import Busy, Compare, Message, TombIds, TombPull, Tombs, TombSynced
 from storage.model import ProjectId
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
@@ -64,6 +64,8 @@ class ManualPeer:
             message = await self.channel.receive()
             if isinstance(message, TombPull):
                 return message.after_seq
+            if isinstance(message, Compare):  # unanswered, it would hold up the next pull
+                await self.channel.send(Busy(retry_ms=600_000))
 
     async def answer(self, wires: list[bytes], upto: int) -> None:
         if wires:
@@ -80,6 +82,7 @@ async def manual_peer(town: Town) -> tuple[MeshNode, MeshNode, ManualPeer, list[
     await until(lambda: _card(a, project, writer.id), "the card is known")
     ids = await m.remember_many(writer, ["one", "two", "three"])
     await m.stop()
+    a.mesh.diff_repair.mark_absent(m.id)  # a comparison is due, whether or not one has ended
     await m.start(gossiping=False)
     await m.forget(writer, *ids)
     wires = [row["wire"] for row in await m.rows("SELECT wire FROM tombstones ORDER BY recv_seq")]

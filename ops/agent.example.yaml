@@ -206,8 +206,10 @@ auth:                               # The node authenticates its callers and lim
                                     # files or remove an agent with its memories in each `window`.
     erase: {window: 1m, max: 120}   # An officer may make `max` calls for erasures and data subject requests in each
                                     # `window`.
+    agents: {window: 1m, max: 6000} # A caller may make `max` requests that create, change, retire or remove an agent in
+                                    # each `window`.
     admin: {window: 1m, max: 10}    # A caller may make `max` administrative requests in each `window`, such as reloads,
-                                    # audits and changes of agents, projects or tokens.
+                                    # audits and changes of projects or tokens.
 
 agents:                             # [hot] You can declare agents in this file instead of adding them with commands.
   roster: []                        # The node creates or updates these agents at each start and reload. An entry has

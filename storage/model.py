@@ -387,6 +387,8 @@ class AgentProfile:
     confined: bool = False
     """Whether it reads and changes only memories of its project, as with a token of the project."""
     users: UserView = GENERAL
+    retired: bool = False
+    """Whether it has ended. It then makes no calls, but stays the author of what it has shared."""
 
     @property
     def user_id(self) -> UserId | None:

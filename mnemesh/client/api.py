@@ -1,7 +1,7 @@
 """The public names of `mnemesh.client`."""
 
 from mnemesh.client.async_client import AsyncClient
-from mnemesh.client.blocking import BlockingClient, Deliveries
+from mnemesh.client.blocking import BlockingClient, BlockingProject, Deliveries
 from mnemesh.client.client import Client, Subscription, open_client
 from mnemesh.client.drafts import item_draft
 from mnemesh.client.exceptions import (
@@ -12,6 +12,7 @@ from mnemesh.client.exceptions import (
     ProtocolError,
     Refused,
 )
+from mnemesh.client.projects import Project
 from mnemesh.client.recall_filters import filters
 from mnemesh.client.results import (
     Answer,
@@ -39,6 +40,7 @@ __all__ = [
     "Answer",
     "AsyncClient",
     "BlockingClient",
+    "BlockingProject",
     "Client",
     "ClientError",
     "Closed",
@@ -58,6 +60,7 @@ __all__ = [
     "MemoryRecord",
     "NodeUnavailable",
     "Outcome",
+    "Project",
     "ProtocolError",
     "RecallFilters",
     "Refused",

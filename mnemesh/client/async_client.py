@@ -102,9 +102,12 @@ class LoopConnections:
         *,
         is_repeatable: bool = True,
         users: Users | None = None,
+        agent: bytes | None = None,
     ) -> R:
         """See `Connection.request`."""
-        return await self.current().request(make, kind, is_repeatable=is_repeatable, users=users)
+        return await self.current().request(
+            make, kind, is_repeatable=is_repeatable, users=users, agent=agent
+        )
 
     async def disconnect(self) -> None:
         """Close the connection of this event loop; its next call opens another."""

@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import Any, Never, Self, TypeVar, cast
 
 from mnemesh.client.address import Addresses
-from mnemesh.client.arguments import check_number
+from mnemesh.client.arguments import Lifetime, check_number
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.client import (
     CONNECT_TIMEOUT_S,
@@ -20,6 +20,7 @@ from mnemesh.client.client import (
 from mnemesh.client.deliveries import Deliveries as Deliveries
 from mnemesh.client.exceptions import Closed
 from mnemesh.client.invocation import invoke
+from mnemesh.client.projects import TICKET_TTL_S, Project, ProjectAgent, welcome_of
 from mnemesh.client.recall_filters import FiltersLike
 from mnemesh.client.watching import watch_request
 from mnemesh.client.wire import messages
@@ -55,6 +56,7 @@ class BlockingClient(BlockingCalls):
             address, agent, token, fingerprint, connect_timeout_s, place, patience_s
         )
         self._users: Users | None = None
+        self._agent: ProjectAgent | None = None
         self._routes: dict[int, BlockingRoute] = {}
         """By process id. A forked process leaves that of its parent alone."""
         self._is_closed = False
@@ -82,12 +84,30 @@ class BlockingClient(BlockingCalls):
     @property
     def node(self) -> messages.Welcome | None:
         """See `Client.node`."""
-        return self._destination.welcome
+        return welcome_of(self._destination, self._agent)
 
     def for_user(self, user_id: str, *, include_general: bool = True) -> BlockingClient:
         """See `Client.for_user`."""
-        client = Client(self._route(), self._users)
-        return _ForUser(self, client.for_user(user_id, include_general=include_general)._users)
+        client = Client(self._route(), self._users, self._agent)
+        return _View(self, client.for_user(user_id, include_general=include_general))
+
+    def project(self, name: str) -> BlockingProject:
+        """See `Client.project`."""
+        return BlockingProject(self, self._call(lambda client: client.project(name)))
+
+    def join(
+        self,
+        ticket: str,
+        *,
+        name: str | None = None,
+        listen: str | None = None,
+        advertise: str | None = None,
+    ) -> BlockingProject:
+        """See `Client.join`."""
+        joined = self._call(
+            lambda client: client.join(ticket, name=name, listen=listen, advertise=advertise)
+        )
+        return BlockingProject(self, joined)
 
     def close(self) -> None:
         """Close the connection. Idempotent."""
@@ -98,7 +118,7 @@ class BlockingClient(BlockingCalls):
     def run(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Run `work` with an asynchronous `Client` in a trio thread; not possible under gevent."""
         loop = self._route().loop
-        return loop.run(lambda: work(Client(loop.connection, self._users)))
+        return loop.run(lambda: work(Client(loop.connection, self._users, self._agent)))
 
     def watch(
         self,
@@ -118,12 +138,13 @@ class BlockingClient(BlockingCalls):
         request = watch_request(after, credit, about, filters, everything=everything)
         wait_s = math.inf if idle_s is None else idle_s
         check_number(wait_s, "idle_s")
-        return Deliveries(self._route(), self._users, request, wait_s)
+        agent_id = None if self._agent is None else self._agent.raw_id
+        return Deliveries(self._route(), self._users, request, wait_s, agent_id)
 
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Run a method of `Client` in this thread; it awaits only requests, which block here."""
         try:
-            next(work(Client(self._route(), self._users)).__await__())
+            next(work(Client(self._route(), self._users, self._agent)).__await__())
         except StopIteration as done:
             return cast("T", done.value)
         raise RuntimeError("a blocking call must not wait for an event loop")
@@ -137,13 +158,53 @@ class BlockingClient(BlockingCalls):
         return self._routes[pid]
 
 
-class _ForUser(BlockingClient):
-    """Makes a user's calls over the connection of the client that made it."""
+class BlockingProject:
+    """`Project` for synchronous programs."""
 
-    def __init__(self, parent: BlockingClient, users: Users | None) -> None:
+    name: str
+    id: str  # a UUID, the same on every node
+
+    def __init__(self, client: BlockingClient, project: Project[Client]) -> None:
+        self._client = client
+        self._info = project._info
+        self.name = project.name
+        self.id = project.id
+
+    def __repr__(self) -> str:
+        return f"BlockingProject(name={self.name!r}, id={self.id!r})"
+
+    def agent(self, name: str, *, description: str | None = None) -> BlockingClient:
+        """See `Project.agent`."""
+        agent = self._call(lambda project: project.agent(name, description=description))
+        return _View(self._client, agent)
+
+    def invite(
+        self,
+        *,
+        listen: str | None = None,
+        advertise: str | None = None,
+        ttl_s: Lifetime = TICKET_TTL_S,
+        uses: int = 1,
+    ) -> str:
+        """See `Project.invite`."""
+        return self._call(
+            lambda project: project.invite(
+                listen=listen, advertise=advertise, ttl_s=ttl_s, uses=uses
+            )
+        )
+
+    def _call(self, work: Callable[[Project[Client]], Awaitable[T]]) -> T:
+        return self._client._call(lambda client: work(client._project_of(self._info)))
+
+
+class _View(BlockingClient):
+    """Acts for the user and the agent of `model`, over the connections of `parent`."""
+
+    def __init__(self, parent: BlockingClient, model: Client) -> None:
         self._parent = parent
         self._destination = parent._destination
-        self._users = users
+        self._users = model._users
+        self._agent = model._agent
 
     def close(self) -> None:
         """Does nothing: the connection belongs to the client that made this one."""

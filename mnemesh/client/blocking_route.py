@@ -55,9 +55,10 @@ class BlockingRoute:
         *,
         is_repeatable: bool = True,
         users: Users | None = None,
+        agent: bytes | None = None,
     ) -> R:
         """See `Connection.request`."""
-        call = _Call(self, make(REQUEST_ID), users, is_repeatable)
+        call = _Call(self, make(REQUEST_ID), users, agent, is_repeatable)
         reply = call.send_until_answered()
         if isinstance(reply, kind):
             return reply
@@ -79,11 +80,12 @@ class _Call:
         route: BlockingRoute,
         request: messages.NumberedRequest,
         users: Users | None,
+        agent: bytes | None,
         is_repeatable: bool,
     ) -> None:
         self._pool = route.pool
         self._destination = route.destination
-        self._frame = request_frame(request, users)
+        self._frame = request_frame(request, users, agent)
         self._attempts = Attempts() if may_store(request) else None
         self._is_repeatable = is_repeatable
         self._may_send_again = True

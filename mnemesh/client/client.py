@@ -72,6 +72,7 @@ from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.invocation import invoke
 from mnemesh.client.item_calls import ItemCalls
+from mnemesh.client.projects import Project, ProjectAgent, find_or_create, welcome_of
 from mnemesh.client.recall_filters import FiltersLike, as_filters
 from mnemesh.client.results import (
     Answer,
@@ -178,10 +179,19 @@ def destination_of(
 class Client(ItemCalls, SessionCalls):
     """The API of a node for one agent. Many tasks of one trio run or event loop can share it."""
 
-    def __init__(self, connection: Route, users: values.Users | None = None) -> None:
+    def __init__(
+        self,
+        connection: Route,
+        users: values.Users | None = None,
+        agent: ProjectAgent | None = None,
+    ) -> None:
         self._shared = connection
         self._users = users
-        self._connection = connection if users is None else UserConnection(connection, users)
+        self._agent = agent
+        self._agent_id = None if agent is None else agent.raw_id
+        self._connection: Route | UserConnection = connection
+        if users is not None or agent is not None:
+            self._connection = UserConnection(connection, users, self._agent_id)
 
     def for_user(self, user_id: str, *, include_general: bool = True) -> Client:
         """A client whose every call acts for one end user, and cannot name another.
@@ -189,7 +199,8 @@ class Client(ItemCalls, SessionCalls):
         It stores memories for that user, and sees those and, with `include_general`, the ones
         without a user. It shares this client's connection, so it needs no closing.
         """
-        return Client(self._shared, self._chosen(user_text(user_id), include_general, False))
+        users = self._chosen(user_text(user_id), include_general, all_users=False)
+        return Client(self._shared, users, self._agent)
 
     def _chosen(self, user_id: str | None, general: bool, all_users: bool) -> values.Users:
         known = self._users or values.Users()
@@ -204,7 +215,9 @@ class Client(ItemCalls, SessionCalls):
     ) -> Route | UserConnection:
         if user_id is None and general and not all_users:
             return self._connection
-        return UserConnection(self._shared, self._chosen(user_id, general, all_users))
+        return UserConnection(
+            self._shared, self._chosen(user_id, general, all_users), self._agent_id
+        )
 
     @property
     def api(self) -> Api:
@@ -214,7 +227,78 @@ class Client(ItemCalls, SessionCalls):
     @property
     def node(self) -> messages.Welcome | None:
         """The node's embedding model and dimension, and the agent; None before the first call."""
-        return self._shared.destination.welcome
+        return welcome_of(self._shared.destination, self._agent)
+
+    async def project(self, name: str) -> Project[Client]:
+        """The project with this name, which is created if the node has none.
+
+        A project is a team: its agents share their memories, on all of its nodes. Creating one
+        needs the permission `admin`.
+        """
+        return self._project_of(await find_or_create(self.api, name))
+
+    async def join(
+        self,
+        ticket: str,
+        *,
+        name: str | None = None,
+        listen: str | None = None,
+        advertise: str | None = None,
+    ) -> Project[Client]:
+        """Join the project of a ticket from `Project.invite`; needs the permission `admin`.
+
+        Returns once this node has the project's memories, or has fetched them for 30 seconds. A
+        node that has joined can repeat the call, even if the ticket has expired or the inviter is
+        offline.
+
+        `name`: this node's name among the members; default: the host name. `listen`, `advertise`:
+        as for `Project.invite`. Without them the node only dials, which also works behind NAT.
+        """
+        if not isinstance(ticket, str):
+            raise wrong_type("ticket", "a string", ticket)
+        if (name, listen, advertise) != (None, None, None):
+            await self.api.configure_gossip(name=name, listen=listen, advertise=advertise)
+        joined = await self.api.redeem_ticket(ticket, same_model=True, wait=True)
+        return self._project_of(await self.api.get_project(joined.project_id))
+
+    async def retire(self) -> types.AgentRetired:
+        """End this client's agent: keep what it has shared, and forget its other memories.
+
+        Those include its users' private conversations. Colleagues still read and correct the shared
+        memories, and `erase_agent` removes them. The agent's tokens are revoked. Needs the
+        permission `admin`, or the agent's own token.
+        """
+        name = self._shared.destination.hello.agent if self._agent is None else self._agent.id
+        return await self.api.retire_agent(agent_id=name)
+
+    async def erase_agent(
+        self,
+        name: str,
+        *,
+        basis: str | None = None,
+        by: str | None = None,
+        request_date: Moment | None = None,
+        request_id: str | None = None,
+        dry_run: bool = False,
+        wait: bool = True,
+    ) -> types.ErasureInfo:
+        """Erase an agent of this node with all its memories, on all nodes; it may have retired.
+
+        The result and the options are as for `erase_user`. Needs the permission `erase`, or the
+        agent's own token. `api.erase_agent` has further options.
+        """
+        return await self.api.erase_agent(
+            name,
+            basis=cast("Any", basis),
+            by=by,
+            request_date=request_date,
+            request_id=request_id,
+            dry_run=dry_run,
+            wait=wait,
+        )
+
+    def _project_of(self, info: types.ProjectInfo) -> Project[Client]:
+        return Project(self.api, info, partial(Client, self._shared, self._users))
 
     async def remember(
         self,
@@ -601,7 +685,7 @@ class Client(ItemCalls, SessionCalls):
 
     def _subscribe(self, request: messages.Watch) -> Subscription:
         connection = self._shared.current()
-        return Subscription(connection, connection.subscribe(request, self._users))
+        return Subscription(connection, connection.subscribe(request, self._users, self._agent_id))
 
 
 class Subscription:

@@ -80,9 +80,12 @@ class SubscriptionState:
     `watch` is its first request.
     """
 
-    def __init__(self, watch: messages.Watch, users: Users | None = None) -> None:
+    def __init__(
+        self, watch: messages.Watch, users: Users | None = None, agent: bytes | None = None
+    ) -> None:
         self.watch = watch
         self.users = users
+        self.agent = agent
         self.number = watch.id
         self.after = watch.after
         self.credit = watch.credit
@@ -100,7 +103,7 @@ class SubscriptionState:
         self._consumed = 0
         free = max(1, self.credit - len(self.arrived))
         request = msgspec.structs.replace(self.watch, after=self.after, credit=free)
-        return request_frame(request, self.users)
+        return request_frame(request, self.users, self.agent)
 
     def activate(self, reply: messages.Watching) -> None:
         """Mark the subscription as confirmed by the node."""
@@ -198,6 +201,7 @@ class Route(Protocol):
         *,
         is_repeatable: bool = True,
         users: Users | None = None,
+        agent: bytes | None = None,
     ) -> R:
         """See `Connection.request`."""
 
@@ -271,8 +275,11 @@ class Connection:
         *,
         is_repeatable: bool = True,
         users: Users | None = None,
+        agent: bytes | None = None,
     ) -> R:
         """Send the request that `make` builds from an id; returns the reply, of type `kind`.
+
+        `agent` is the id of the agent to act for, if that is not the connection's own.
 
         Raises Refused by the node, InvalidArgument for a field outside its limits, NodeUnavailable
         after the timeout, and Closed.
@@ -281,7 +288,7 @@ class Connection:
         give_up_at = math.inf
         attempts = Attempts()
         while True:
-            reply = await self._once(make, is_repeatable, users, give_up_at, attempts)
+            reply = await self._once(make, is_repeatable, users, agent, give_up_at, attempts)
             if isinstance(reply, kind):
                 return reply
             if not isinstance(reply, messages.Failed):
@@ -300,13 +307,14 @@ class Connection:
         make: Callable[[int], messages.NumberedRequest],
         is_repeatable: bool,
         users: Users | None,
+        agent: bytes | None,
         give_up_at: float,
         attempts: Attempts,
     ) -> messages.Reply | None:
         self._check_open()
         number = self._next_id()
         request = make(number)
-        pending = pending_request(request_frame(request, users))
+        pending = pending_request(request_frame(request, users, agent))
         pending.attempts = attempts if may_store(request) else None
         pending.is_repeatable = is_repeatable
         pending.give_up_at = give_up_at
@@ -328,10 +336,13 @@ class Connection:
             raise pending.error
         return pending.reply
 
-    def subscribe(self, watch: messages.Watch, users: Users | None = None) -> SubscriptionState:
+    def subscribe(
+        self, watch: messages.Watch, users: Users | None = None, agent: bytes | None = None
+    ) -> SubscriptionState:
         """Subscribe now and after each reconnect, until `unsubscribe`."""
         self._check_open()
-        state = SubscriptionState(msgspec.structs.replace(watch, id=self._next_id()), users)
+        numbered = msgspec.structs.replace(watch, id=self._next_id())
+        state = SubscriptionState(numbered, users, agent)
         if self._connected and (refusal := refusal_of(watch, self._version)):
             raise refusal
         frame = state.request()
@@ -552,11 +563,12 @@ class Connection:
 
 
 class UserConnection:
-    """Makes the requests of a connection for an end user."""
+    """Makes the requests of a connection for an end user, for another agent, or for both."""
 
-    def __init__(self, connection: Route, users: Users) -> None:
+    def __init__(self, connection: Route, users: Users | None, agent: bytes | None = None) -> None:
         self.connection = connection
         self.users = users
+        self.agent = agent
 
     async def request(
         self,
@@ -567,7 +579,7 @@ class UserConnection:
     ) -> R:
         """See `Connection.request`."""
         return await self.connection.request(
-            make, kind, is_repeatable=is_repeatable, users=self.users
+            make, kind, is_repeatable=is_repeatable, users=self.users, agent=self.agent
         )
 
 
@@ -581,10 +593,16 @@ def interrupted(address: NodeAddress) -> NodeUnavailable:
     return NodeUnavailable(f"the connection to {address} was lost; the call may have taken effect")
 
 
-def request_frame(request: messages.NumberedRequest, users: Users | None) -> bytes:
-    """The frame of a request for these users. Raises InvalidArgument."""
+def request_frame(
+    request: messages.NumberedRequest, users: Users | None, agent: bytes | None = None
+) -> bytes:
+    """The frame of a request for these users and this agent. Raises InvalidArgument."""
     frame = checked_frame(request)
-    return frame if users is None else checked_frame(messages.ForUsers(users, frame[HEADER:]))
+    if users is not None:
+        frame = checked_frame(messages.ForUsers(users, frame[HEADER:]))
+    if agent is not None:
+        frame = checked_frame(messages.ForAgent(agent, frame[HEADER:]))
+    return frame
 
 
 def checked_frame(request: messages.Request) -> bytes:

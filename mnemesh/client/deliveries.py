@@ -40,9 +40,11 @@ class Deliveries:
         users: Users | None,
         request: messages.Watch,
         idle_s: float,
+        agent: bytes | None = None,
     ) -> None:
         self._route = route
         self._users = users
+        self._agent = agent
         self._request = request
         self._after = request.after
         self._credit = request.credit
@@ -95,7 +97,7 @@ class Deliveries:
 
     def _subscribe(self) -> BlockingSocket:
         request = msgspec.structs.replace(self._request, id=REQUEST_ID, after=self._after)
-        frame = request_frame(request, self._users)
+        frame = request_frame(request, self._users, self._agent)
         opened = self._route.pool.connect()
         try:
             if refusal := refusal_of(request, opened.version):

@@ -60,6 +60,45 @@ class BlockingCalls(ABC):
     @abstractmethod
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T: ...
 
+    def retire(self) -> types.AgentRetired:
+        """End this client's agent: keep what it has shared, and forget its other memories.
+
+        Those include its users' private conversations. Colleagues still read and correct the shared
+        memories, and `erase_agent` removes them. The agent's tokens are revoked. Needs the
+        permission `admin`, or the agent's own token.
+        """
+        return self._call(lambda client: client.retire())
+
+    def erase_agent(
+        self,
+        name: str,
+        *,
+        basis: str | None = None,
+        by: str | None = None,
+        request_date: Moment | None = None,
+        request_id: str | None = None,
+        dry_run: bool = False,
+        wait: bool = True,
+        **unknown: Never,
+    ) -> types.ErasureInfo:
+        """Erase an agent of this node with all its memories, on all nodes; it may have retired.
+
+        The result and the options are as for `erase_user`. Needs the permission `erase`, or the
+        agent's own token. `api.erase_agent` has further options.
+        """
+        return self._call(
+            lambda client: client.erase_agent(
+                name,
+                basis=basis,
+                by=by,
+                request_date=request_date,
+                request_id=request_id,
+                dry_run=dry_run,
+                wait=wait,
+                **unknown,
+            )
+        )
+
     def remember(
         self,
         content: str,

@@ -906,15 +906,18 @@ class BlockingApi:
         """
         return self._invoke("copies", mnemesh.types.MemoryCopies, {"id": id}, is_read=True)
 
-    def create_project(self, name: str) -> types.ProjectInfo:
+    def create_project(self, name: str, *, exist_ok: bool | None = None) -> types.ProjectInfo:
         """Create a project with this node as its first member.
 
-        A project to create.
+        A project to create; with `exist_ok`, one of that name is returned instead of an error.
 
         HTTP: `POST /api/projects`. Access: admin.
         """
         return self._invoke(
-            "create_project", mnemesh.types.ProjectInfo, {"name": name}, is_read=False
+            "create_project",
+            mnemesh.types.ProjectInfo,
+            {"name": name, "exist_ok": exist_ok},
+            is_read=False,
         )
 
     def delete(
@@ -1173,6 +1176,54 @@ class BlockingApi:
                 "scope": scope,
                 "assert_absent": assert_absent,
                 "approve": approve,
+            },
+            is_read=False,
+        )
+
+    def erase_agent(
+        self,
+        name: str,
+        *,
+        basis: Literal[
+            "contract",
+            "gdpr-17-1-a",
+            "gdpr-17-1-b",
+            "gdpr-17-1-c",
+            "gdpr-17-1-d",
+            "gdpr-17-1-e",
+            "gdpr-17-1-f",
+            "other",
+            "retention",
+        ]
+        | None = None,
+        by: str | None = None,
+        request_date: datetime | date | str | None = None,
+        request_id: str | None = None,
+        subject_request: int | None = None,
+        dry_run: bool | None = None,
+        approve: str | None = None,
+        wait: bool | None = None,
+    ) -> types.ErasureInfo:
+        """Erase an agent of this node with all its memories, on all nodes.
+
+        The agent to erase, by name or id; `approve` is as for `erase`.
+
+        Defaults: `basis='other'`, `wait=True`.
+        HTTP: `POST /api/erasures/agent`. Access: erase or forget.
+        """
+        return self._invoke(
+            "erase_agent",
+            mnemesh.types.ErasureInfo,
+            {
+                "basis": basis,
+                "by": by,
+                "request_date": request_date,
+                "request_id": request_id,
+                "subject_request": subject_request,
+                "dry_run": dry_run,
+                "name": name,
+                "approve": approve,
+                "wait": wait,
             },
             is_read=False,
         )
@@ -1812,6 +1863,13 @@ class BlockingApi:
         HTTP: `GET /api/model`. Access: diagnostics.
         """
         return self._invoke("get_model", mnemesh.types.EmbeddingModelState, {}, is_read=True)
+
+    def get_project(self, name: str) -> types.ProjectInfo:
+        """One project by name or id, as in the list of projects.
+
+        HTTP: `GET /api/projects/{name}`. Access: recall or erase.
+        """
+        return self._invoke("get_project", mnemesh.types.ProjectInfo, {"name": name}, is_read=True)
 
     def get_proposal(
         self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
@@ -3118,7 +3176,7 @@ class BlockingApi:
         policy_group: str | None = None,
         project: str | None = None,
     ) -> types.AgentInfo:
-        """Create an agent, or change the one with that name.
+        """Create an agent, or change the one with that name; a retired one starts again.
 
         An agent to create or change; fields that are None keep their value.
 
@@ -3302,15 +3360,25 @@ class BlockingApi:
             is_read=False,
         )
 
-    def redeem_ticket(self, ticket: str) -> types.Redeemed:
-        """Join a project with a ticket.
+    def redeem_ticket(
+        self, ticket: str, *, same_model: bool | None = None, wait: bool | None = None
+    ) -> types.Redeemed:
+        """Join a project with a ticket; a member can repeat the call, even after the ticket
+        expires.
 
         A ticket as `issue_ticket` returned it.
+
+        With `wait`, the answer comes once the node has the project's memories, or has fetched them
+        for 30 seconds. A node that restarts to join its first mesh answers `unavailable` until it
+        is back.
 
         HTTP: `POST /api/projects/redeem`. Access: admin.
         """
         return self._invoke(
-            "redeem_ticket", mnemesh.types.Redeemed, {"ticket": ticket}, is_read=False
+            "redeem_ticket",
+            mnemesh.types.Redeemed,
+            {"ticket": ticket, "same_model": same_model, "wait": wait},
+            is_read=False,
         )
 
     def refresh_items(
@@ -3627,6 +3695,17 @@ class BlockingApi:
         HTTP: `POST /api/repair/retention-sweep`. Access: admin.
         """
         return self._invoke("retention_sweep", mnemesh.types.SweepReport, {}, is_read=False)
+
+    def retire_agent(self, *, agent_id: str | None = None) -> types.AgentRetired:
+        """End an agent: keep the memories that it has shared, and forget its others.
+
+        An agent by name or id; without one, that of the credential.
+
+        HTTP: `POST /api/agents/retire`. Access: admin or forget.
+        """
+        return self._invoke(
+            "retire_agent", mnemesh.types.AgentRetired, {"agent_id": agent_id}, is_read=False
+        )
 
     def retry_jobs(self) -> types.Retried:
         """Retry the jobs of the pipeline and of the language model that failed permanently.

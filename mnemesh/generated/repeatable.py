@@ -20,19 +20,23 @@ READS: Final = {
 """The paths of the operations that change nothing."""
 WRITES: Final = {
     "append_turns": "/api/sessions/append",
+    "configure_gossip": "/api/node/gossip",
     "delete": "/api/memory/delete",
     "delete_items": "/api/items/delete",
     "end_session": "/api/sessions/end",
     "erase": "/api/erasures",
+    "erase_agent": "/api/erasures/agent",
     "erase_selection": "/api/erasures/selection",
     "forget": "/api/memory/forget",
     "import_memories": "/api/memory/import",
     "modify": "/api/memory/modify",
     "put_agent": "/api/agents",
     "put_items": "/api/items/put",
+    "redeem_ticket": "/api/projects/redeem",
     "refresh_items": "/api/items/refresh",
     "remember": "/api/memory/remember",
     "remember_batch": "/api/memory/remember/batch",
+    "retire_agent": "/api/agents/retire",
     "start_session": "/api/sessions/start",
 }
 """The paths of the idempotent writes."""

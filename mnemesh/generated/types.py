@@ -69,6 +69,7 @@ class AgentInfo(Record, frozen=True, kw_only=True):
     read_policy: str
     policy_group: str | None
     project: str | None
+    project_id: str | None = None
 
 
 class AgentList(Record, frozen=True, kw_only=True):
@@ -116,6 +117,14 @@ class AgentReport(Record, frozen=True, kw_only=True):
     since: datetime | None
     records: dict[str, int]
     erasures: list[PastErasure]
+
+
+class AgentRetired(Record, frozen=True, kw_only=True):
+    """The retired agent, and how many of its memories were forgotten as not shared."""
+
+    retired: str
+    id: str
+    forgotten: int
 
 
 class AliasAdded(Record, frozen=True, kw_only=True):

@@ -191,7 +191,7 @@ class Connections:
     def _close_oldest_without_hello(self) -> bool:
         """Close the oldest connection without a hello; False when there is none."""
         for scope, session in self._open.items():
-            if session is None or not session.has_agent:
+            if session is None or not session.is_greeted:
                 scope.cancel()
                 del self._open[scope]
                 return True

@@ -29,6 +29,7 @@ class RememberGroup:
         self.requests: list[messages.Remember] = []
         self._bytes = 0
         self.scope = trio.CancelScope()
+        self.agent = call.connection_agent
         self.seen = call.seen
         self._call = call
         self._started = False

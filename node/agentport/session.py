@@ -14,7 +14,7 @@ import logging
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeGuard
 
 import msgspec
 import trio
@@ -22,9 +22,11 @@ import trio
 from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import FrameBuffer, FrameTooLarge, encode, read_request
+from mnemesh.client.wire.values import Users
 from node.access.authority import NO_CREDENTIAL, TRUSTED_LOCAL, Authority, Credential
 from node.access.refusals import TooManyConnections, TooManyWatches
 from node.agentport import no_wait, views
+from node.agentport.envelopes import unwrap
 from node.agentport.invoke import invoke, operation_named
 from node.agentport.message_table import MESSAGES
 from node.agentport.remember_group import GroupedRemember, GroupReply, RememberGroup
@@ -38,8 +40,8 @@ from node.memory.operations.writes import remember
 from node.search.operations.recall import recall
 from node.search.query import now_ms
 from node.services import Services
-from storage.errors import MnemeshError
-from storage.model import AgentProfile
+from storage.errors import MnemeshError, NotFound, ScopeErased
+from storage.model import AgentId, AgentProfile, id_text
 from storage.users import GENERAL
 
 log = logging.getLogger(__name__)
@@ -52,6 +54,8 @@ CLOSE_S: Final = 1.0
 """Seconds allowed for sending the reason before the connection is closed."""
 
 Work: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
+Sender: TypeAlias = AgentProfile | MnemeshError
+"""The agent of a request, or why it has none. Operations that need no agent still run."""
 
 
 class DeadlineExceeded(MnemeshError):
@@ -87,6 +91,9 @@ class AgentSession:
         self._local = local
         self._peer = peer
         self.credential = NO_CREDENTIAL
+        self.is_greeted = False
+        """Whether the hello was accepted."""
+        self._wanted_agent: str | None = None  # as the hello names it
         self._agent_id = b""
         self._version = messages.VERSION
         self._buffer = FrameBuffer(messages.MAX_HELLO)
@@ -96,11 +103,6 @@ class AgentSession:
         self._free_slots = trio.Semaphore(settings.in_flight)
         self._running: dict[int, trio.CancelScope | GroupedRemember] = {}
         self._windows: dict[int, DeliveryWindow] = {}
-
-    @property
-    def has_agent(self) -> bool:
-        """Whether the hello was accepted."""
-        return bool(self._agent_id)
 
     async def run(self) -> None:
         """Serve until the client disconnects or violates the protocol. Raises only Cancelled."""
@@ -113,7 +115,7 @@ class AgentSession:
     async def _read(self, nursery: trio.Nursery) -> None:
         """Read requests until another task does, or else end the connection."""
         try:
-            frames = [] if self.has_agent else await self._handshake()
+            frames = [] if self.is_greeted else await self._handshake()
             if frames is not None and await self._serve(nursery, frames):
                 return
         except (MnemeshError, ProtocolError) as error:
@@ -144,19 +146,30 @@ class AgentSession:
                     "this token has reached its limit of half of all connections; close unused "
                     f"clients, or raise `agent_port.connections` ({self._settings.connections})"
                 )
-            call = Call(self._services, self._authority, self.credential, connect)
-            agent: AgentProfile = await call.run(ConnectInput(agent_id=hello.agent))
-            self._agent_id = agent.id
+            self._wanted_agent = hello.agent
+            agent = await self._bind()
+            if isinstance(agent, MnemeshError) and not self._may_lack_agent(agent):
+                raise agent
+            self.is_greeted = True
             self._buffer.limit = messages.MAX_FRAME
             await self._send(encode(self._welcome(agent)))
             return frames[1:]
         return None
 
-    def _welcome(self, agent: AgentProfile) -> messages.Welcome:
+    def _may_lack_agent(self, reason: MnemeshError) -> bool:
+        """Whether a hello is accepted without an agent.
+
+        A client follows the erasure of its own agent. A token of a project or of an officer has no
+        agent, and names one with each request that needs one.
+        """
+        return self._wanted_agent is None or isinstance(reason, ScopeErased)
+
+    def _welcome(self, agent: Sender) -> messages.Welcome:
+        name = agent.name if isinstance(agent, AgentProfile) else ""
         context = self._services.search
         node = self._services.local
         model = context.embedder
-        fields = (node.node_id, agent.name, model.model_id, model.dimension, now_ms(context))
+        fields = (node.node_id, name, model.model_id, model.dimension, now_ms(context))
         if self._version < messages.TIMED_VERSION:
             return messages.Welcome(self._version, *fields)
         return messages.TimedWelcome(self._version, *fields, node.clock.now())
@@ -167,14 +180,37 @@ class AgentSession:
         header = None if token is None else f"Bearer {token}"
         return self._authority.identify(header, self._peer)
 
-    def _agent(self) -> AgentProfile:
-        """The agent's current profile. Raises when it was removed or the credential is invalid."""
-        return self._call(connect, None).current(self._agent_id)
+    async def _look_up(self, name: str | None) -> Sender:
+        """The agent with this name or id; None is that of the credential, or the node's own."""
+        try:
+            agent: AgentProfile = await self._call(connect, None).run(ConnectInput(agent_id=name))
+        except MnemeshError as error:
+            return error
+        return agent
+
+    async def _bind(self) -> Sender:
+        """Bind the connection to the agent that its hello names."""
+        agent = await self._look_up(self._wanted_agent)
+        if isinstance(agent, AgentProfile):
+            self._agent_id = agent.id
+        return agent
+
+    async def _own_agent(self) -> Sender:
+        """The connection's agent as it is now; when that is gone, a new one of the same name.
+
+        Raises when the credential is no longer valid, or no longer covers the agent.
+        """
+        try:
+            return self._call(connect, None).current(self._agent_id)
+        except NotFound as gone:
+            successor = await self._bind()
+            had_agent = bool(self._agent_id)
+            return gone if had_agent and isinstance(successor, MnemeshError) else successor
 
     def _call(
-        self, operation: Operation[Any, Any], agent: AgentProfile | None, seen: int | None = None
+        self, operation: Operation[Any, Any], agent: Sender | None, seen: int | None = None
     ) -> Call:
-        chosen = GENERAL if agent is None else agent.users
+        chosen = agent.users if isinstance(agent, AgentProfile) else GENERAL
         return Call(
             self._services,
             self._authority,
@@ -185,17 +221,10 @@ class AgentSession:
             seen=seen,
         )
 
-    def _unwrap(
-        self, agent: AgentProfile, given: messages.ForUsers
-    ) -> tuple[AgentProfile | MnemeshError, messages.NumberedRequest]:
-        """The request in an envelope, and the agent that acts for its users, or why it cannot."""
-        request = read_request(given.request)
-        users = given.users
-        if isinstance(
-            request,
-            messages.Hello | messages.Cancel | messages.ForUsers | messages.Timed | messages.Credit,
-        ):
-            raise ProtocolError("this message cannot be sent for a user")
+    def _for_users(
+        self, agent: AgentProfile, users: Users, request: messages.NumberedRequest
+    ) -> tuple[Sender, messages.NumberedRequest]:
+        """The agent as it acts for these users, or why it cannot, and the request to run."""
         try:
             call = self._call(recall, agent).for_user(
                 users.user_id, general=users.include_general, all_users=users.all_users
@@ -253,33 +282,26 @@ class AgentSession:
 
     async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> Work | None:
         """Start the requests received in one socket read, or return the work of a lone read."""
-        own = self._agent()
+        own = await self._own_agent()
         group: RememberGroup | None = None
         for body in frames:
-            agent = own
-            request = read_request(body)
-            seen = None
-            if isinstance(request, messages.Timed):
-                seen = request.seen
-                request = read_request(request.request)
-            if isinstance(request, messages.Timed):
-                raise ProtocolError("a request can have only one time")
-            if isinstance(request, messages.ForUsers):
-                found, request = self._unwrap(own, request)
-                if isinstance(found, MnemeshError):
-                    await self._send(encode(views.failed(request.id, found)))
-                    continue
-                agent = own if found.users == own.users else found
-            if isinstance(request, messages.Hello):
-                raise ProtocolError("only the first message may be a hello")
+            request, seen, agent_id, users = unwrap(body)
             if isinstance(request, messages.Cancel):
                 self._cancel(request.id)
-            elif isinstance(request, messages.Credit):
+                continue
+            if isinstance(request, messages.Credit):
                 if request.id in self._windows:
                     self._windows[request.id].add(request.more)
-            elif isinstance(request, messages.Remember) and request.facts is None and agent is own:
-                # `facts`: entities, claims and links for the knowledge graph
-                if group is not None and group.seen != seen:
+                continue
+            sender = own if agent_id is None else await self._look_up(id_text(agent_id))
+            agent = sender
+            if users is not None and isinstance(sender, AgentProfile):
+                agent, request = self._for_users(sender, users, request)
+            may_need_no_agent = isinstance(request, messages.Invoke | messages.Ping) and not users
+            if isinstance(agent, MnemeshError) and not may_need_no_agent:
+                await self._send(encode(views.failed(request.id, agent)))
+            elif _is_plain_remember(request) and agent == sender:
+                if group is not None and (group.agent, group.seen) != (agent, seen):
                     self._start_group(nursery, group)
                     group = None
                 group = await self._add_to_group(nursery, group, agent, request, len(body), seen)
@@ -297,22 +319,23 @@ class AgentSession:
     async def _admit(
         self,
         nursery: trio.Nursery,
-        agent: AgentProfile,
+        agent: Sender,
         request: messages.NumberedRequest,
         size: int,
         seen: int | None,
     ) -> Work | None:
         """The work of a request, once it has a slot; None if it is refused."""
         self._check_unused(request.id)
-        if isinstance(request, messages.Watch) and len(self._windows) >= self._settings.watches:
+        agent_id = agent.id if isinstance(agent, AgentProfile) else b""
+        if isinstance(request, messages.Watch) and self._has_all_watches(agent_id):
             error = TooManyWatches(
-                f"a connection can have at most {self._settings.watches} watches"
+                f"a connection can have at most {self._settings.watches} watches for each agent"
             )
             await self._send(encode(views.failed(request.id, error)))
             return None
         scope = self._running[request.id] = trio.CancelScope()
         if isinstance(request, messages.Watch):
-            self._windows[request.id] = DeliveryWindow(request.credit)
+            self._windows[request.id] = DeliveryWindow(request.credit, agent_id)
             return partial(self._watch, nursery, agent, request, scope)
         try:
             self._free_slots.acquire_nowait()
@@ -320,11 +343,15 @@ class AgentSession:
             await self._free_slots.acquire()
         return partial(self._run_request, nursery, agent, request, size, seen, scope)
 
+    def _has_all_watches(self, agent_id: AgentId) -> bool:
+        watches = sum(window.agent_id == agent_id for window in self._windows.values())
+        return watches >= self._settings.watches
+
     async def _add_to_group(
         self,
         nursery: trio.Nursery,
         group: RememberGroup | None,
-        agent: AgentProfile,
+        agent: Sender,
         request: messages.Remember,
         size: int,
         seen: int | None,
@@ -361,7 +388,7 @@ class AgentSession:
     async def _run_request(
         self,
         nursery: trio.Nursery,
-        agent: AgentProfile,
+        agent: Sender,
         request: messages.NumberedRequest,
         size: int,
         seen: int | None,
@@ -406,7 +433,7 @@ class AgentSession:
     async def _watch(
         self,
         nursery: trio.Nursery,
-        agent: AgentProfile,
+        agent: Sender,
         request: messages.Watch,
         scope: trio.CancelScope,
     ) -> None:
@@ -432,7 +459,7 @@ class AgentSession:
             await self._send(encode(reply))
 
     async def _reply(
-        self, agent: AgentProfile, request: messages.NumberedRequest, size: int, seen: int | None
+        self, agent: Sender, request: messages.NumberedRequest, size: int, seen: int | None
     ) -> messages.Reply:
         try:
             row = MESSAGES[type(request)]
@@ -450,7 +477,7 @@ class AgentSession:
     async def _invoke(
         self,
         nursery: trio.Nursery,
-        agent: AgentProfile,
+        agent: Sender,
         request: messages.Invoke,
         size: int,
         seen: int | None,
@@ -496,6 +523,11 @@ class AgentSession:
             self._sending.release()
         if self._drained and self._unsent_bytes <= self._settings.backlog_bytes:
             self._drained.unpark_all()
+
+
+def _is_plain_remember(request: messages.NumberedRequest) -> TypeGuard[messages.Remember]:
+    """Whether it can share a commit: it has no `facts` for the knowledge graph."""
+    return isinstance(request, messages.Remember) and request.facts is None
 
 
 def _only_reads(request: messages.NumberedRequest) -> bool:

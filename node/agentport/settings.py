@@ -28,4 +28,4 @@ class PortSettings:
     backlog_bytes: int = 1 << 20
     """Bytes of unsent replies above which reading stops."""
     watches: int = 4
-    """Concurrent subscriptions."""
+    """Concurrent subscriptions of one agent."""

@@ -11,12 +11,14 @@ from mnemesh.client.wire.codec import encode
 from node.agentport import views
 from node.memory.delivery.feed import Feed
 from node.services import Services
+from storage.model import AgentId
 
 
 class DeliveryWindow:
     """The credit of a subscription: deliveries that may still be sent."""
 
-    def __init__(self, credit: int) -> None:
+    def __init__(self, credit: int, agent_id: AgentId) -> None:
+        self.agent_id = agent_id
         self._credit = credit
         self._more = trio.Event()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 import trio
 
@@ -37,7 +38,8 @@ class AgentDirectory:
     """Agents by name and id. `AgentRegistry` updates it after each commit; any thread may read.
 
     `own_name` returns the configured name of the node's own agent, which is used for local
-    requests that name none.
+    requests that name none. Retired agents have their names and ids here, but `all`, `get`,
+    `named`, `find` and `resolve` leave them out.
     """
 
     def __init__(
@@ -59,6 +61,7 @@ class AgentDirectory:
         """Keyed by name and by `name_key`. If names differ only in case, the `name_key` maps to the
         agent that was added first."""
         self._by_id: dict[AgentId, AgentProfile] = {}
+        self._retired: dict[AgentId, AgentProfile] = {}
         self._erased: set[Handle] = set()  # keyed hashes of ids and names
         self._moved: set[Handle] = set()  # keyed hashes of ids and names
         self._leaving: dict[AgentId, AgentProfile] = {}
@@ -67,6 +70,10 @@ class AgentDirectory:
 
     def put(self, agent: AgentProfile) -> None:
         """Add an agent or replace the one with its id."""
+        if agent.retired:
+            self._retired[agent.id] = agent
+            self._unlist(agent.id)
+            return
         if agent.id not in self._by_id:
             self.name_changes += 1
             if self._moved:  # the agent may have moved back
@@ -77,6 +84,7 @@ class AgentDirectory:
         if self._by_name.setdefault(key, agent).id == agent.id:
             self._by_name[key] = agent
         self._by_name[agent.name] = agent
+        self._retired.pop(agent.id, None)
 
     def replace_all(
         self, agents: Iterable[AgentProfile], moved: set[Handle], erased: set[Handle]
@@ -88,8 +96,8 @@ class AgentDirectory:
             for each in agents
             if not gone or self._node.handle(Scope(ScopeKind.AGENT, each.id)) not in gone
         }
-        for agent_id in self._by_id.keys() - listed.keys():
-            self._unlist(agent_id)
+        for agent_id in {*self._by_id, *self._retired} - listed.keys():
+            self._drop(agent_id)
         for agent in listed.values():
             self.put(agent)
         self._moved = moved
@@ -101,7 +109,12 @@ class AgentDirectory:
         Can be retried after OSError.
         """
         self._move_files(agent_id)
-        self._unlist(agent_id)
+        self._drop(agent_id)
+
+    def retire(self, agent: AgentProfile) -> None:
+        """`remove` for an agent that stays known as the author of its shared memories."""
+        self._move_files(agent.id)
+        self.put(replace(agent, description="", retired=True))
 
     def _move_files(self, agent_id: AgentId) -> None:
         agent = self._by_id.get(agent_id)
@@ -110,6 +123,11 @@ class AgentDirectory:
             is_own = own is not None and own.id == agent_id
             with self._moving:
                 archive_identity(self._workspace, agent, is_own=is_own)
+
+    def _drop(self, agent_id: AgentId) -> None:
+        self._unlist(agent_id)
+        if self._retired.pop(agent_id, None) is not None:
+            self.name_changes += 1
 
     def _unlist(self, agent_id: AgentId) -> None:
         if self._by_id.pop(agent_id, None) is None:
@@ -121,12 +139,12 @@ class AgentDirectory:
 
     async def erase(self, agent_id: AgentId) -> None:
         """`remove` for an agent whose erasure has started; a thread moves the files."""
-        agent = self._by_id.get(agent_id) or self._leaving.pop(agent_id, None)
+        agent = self.known(agent_id) or self._leaving.pop(agent_id, None)
         self._erased.add(self._node.handle(Scope(ScopeKind.AGENT, agent_id)))
         if agent is not None:
             self._erased |= self._handles(agent)
             await trio.to_thread.run_sync(self._move_files, agent_id)
-            self._unlist(agent_id)
+            self._drop(agent_id)
 
     def add_erased(self, handles: Iterable[Handle]) -> None:
         """Record the handles (keyed hashes) of the ids and names of erased agents.
@@ -134,7 +152,7 @@ class AgentDirectory:
         Matching agents that are still listed are erased, as after a restart during an erasure.
         """
         self._erased.update(handles)
-        for agent_id in list(self._by_id):
+        for agent_id in [*self._by_id, *self._retired]:
             if self._node.handle(Scope(ScopeKind.AGENT, agent_id)) in self._erased:
                 self.remove(agent_id)
 
@@ -172,9 +190,26 @@ class AgentDirectory:
         """All agents, sorted by name."""
         return sorted([*self._by_id.values()], key=lambda agent: agent.name)
 
+    def authors(self) -> list[AgentProfile]:
+        """All agents, retired ones included."""
+        return [*self._by_id.values(), *self._retired.values()]
+
     def get(self, agent_id: AgentId) -> AgentProfile | None:
         """The agent with this id."""
         return self._by_id.get(agent_id)
+
+    def known(self, agent_id: AgentId) -> AgentProfile | None:
+        """The agent with this id, even if it has retired."""
+        return self._by_id.get(agent_id) or self._retired.get(agent_id)
+
+    def retired(self, text: str) -> AgentProfile | None:
+        """The retired agent with this name or UUID."""
+        if (agent_id := find_id(text)) is not None:
+            return self._retired.get(agent_id)
+        key = name_key(text)
+        return next(
+            (each for each in [*self._retired.values()] if name_key(each.name) == key), None
+        )
 
     def named(self, name: str) -> AgentProfile | None:
         """The agent with this name, ignoring case and Unicode normalization form."""
@@ -199,6 +234,8 @@ class AgentDirectory:
 
     def missing(self, text: str) -> NotFound | ScopeErased | NotHome:
         """The error for an agent that is not found, as `resolve` raises it."""
+        if (retired := self.retired(text)) is not None:
+            return NotFound(f"the agent {retired.name} has retired")
         agent_id = find_id(text)
         handle = (
             self._node.scopes.name_handle(ScopeKind.AGENT, text)
@@ -238,12 +275,12 @@ class AgentDirectory:
 
     def label(self, agent_id: AgentId) -> str:
         """The name of an agent of this node, else the UUID."""
-        agent = self._by_id.get(agent_id)
+        agent = self.known(agent_id)
         return agent.name if agent else id_text(agent_id)
 
     def display_name(self, agent_id: AgentId) -> str | None:
         """The name of a local or remote agent; not unique across nodes."""
-        agent = self._by_id.get(agent_id)
+        agent = self.known(agent_id)
         if agent is not None:
             return agent.name
         cards = (each.cards.get(agent_id) for each in self._access.current.projects.values())
@@ -273,7 +310,7 @@ class AgentDirectory:
         if agent.read_policy is ReadPolicy.GROUP:
             group = frozenset(
                 other.id
-                for other in list(self._by_id.values())
+                for other in self.authors()
                 if other.policy_group == agent.policy_group and other.policy_group is not None
             )
         return Viewer(

@@ -98,10 +98,11 @@ class ProjectDirectory:
             return project
         raise NotFound(f"project not found: {text[:MAX_NAME]}")
 
-    async def create(self, name: str) -> ProjectAccess:
+    async def create(self, name: str, *, exist_ok: bool = False) -> ProjectAccess:
         """Create a project with this node as its only member. Raises InvalidInput, Conflict."""
         async with self._change:
-            return await self._create(name)
+            existing = self._access.current.find(name) if exist_ok else None
+            return existing or await self._create(name)
 
     async def _create(self, name: str) -> ProjectAccess:
         name = check_name(name, "name", MAX_NAME)

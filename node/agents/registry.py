@@ -1,4 +1,4 @@
-"""Creates, changes and removes agents: row, signing key, signed cards and interest memory.
+"""Creates, changes, retires and removes agents: row, signing key, signed cards and interest memory.
 
 A card announces an agent to the other nodes of its project. The interest memory holds the agent's
 description and its vector.
@@ -6,8 +6,8 @@ description and its vector.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
 
@@ -39,6 +39,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Database, Tx
 from storage.rows.deletion import scopes
+from storage.rows.local import issued_tokens
 from storage.rows.memory import history, memories
 from storage.rows.mesh import registry
 from storage.rows.mesh.registry import LiveAccess
@@ -129,7 +130,8 @@ class AgentRegistry:
     ) -> AgentProfile:
         """Create an agent, or change the one of that name; None keeps the old value.
 
-        An empty `project_id` removes the agent from its project; its memories are not moved.
+        An empty `project_id` removes the agent from its project; its memories are not moved. A
+        retired agent starts again, with its id and its shared memories.
 
         The description is one of the agent's interests. Raises
         InvalidInput naming the field, NotFound for the project, NotHome for the name of a moved
@@ -146,7 +148,7 @@ class AgentRegistry:
         policy_group: str | None,
         project_id: ProjectId | None,
     ) -> AgentProfile:
-        old = self._agents.named(check_text(name, "name"))
+        old = self._agents.named(check_text(name, "name")) or self._agents.retired(name)
         if old is None:
             name = check_name(name, "name", MAX_NAME)
             if isinstance(gone := self._agents.missing(name), NotHome):
@@ -170,6 +172,7 @@ class AgentRegistry:
             read_policy=read_policy or agent.read_policy,
             policy_group=policy_group or agent.policy_group,
             project_id=agent.project_id if project_id is None else project_id or None,
+            retired=False,
         )
         _check_group(agent)
         vector = None
@@ -178,7 +181,8 @@ class AgentRegistry:
         if old is None:
             # The id is made from the key, which is stored before the commit.
             agent = replace(agent, id=self._node.keys.create_agent())
-        deleted = await self._db.transact(self._put, agent, vector, self._node.wall())
+        is_return = old is not None and old.retired
+        deleted = await self._db.transact(self._put, agent, vector, self._node.wall(), is_return)
         self._agents.put(agent)
         await self._publish(deleted)
         return agent
@@ -191,6 +195,25 @@ class AgentRegistry:
         """
         self._agents.remove(agent.id)
         await self._publish(await self._db.transact(self._remove, agent))
+
+    @asynccontextmanager
+    async def retiring(self, agent: AgentProfile) -> AsyncIterator[None]:
+        """Retire an agent and revoke its tokens; it cannot start again before the block ends.
+
+        In-flight writes for the agent have committed when the block begins.
+        """
+        async with self._write_lock:
+            current = self._agents.known(agent.id)
+            if current is None:
+                raise self._agents.missing(agent.name)
+            self._agents.retire(current)
+            try:
+                deleted = await self._db.transact(self._retire, agent.id)
+            except BaseException:
+                self._agents.put(current)
+                raise
+            await self._publish(deleted)
+            yield
 
     async def hand_over(self, agent_id: AgentId, home: NodeId, taken: Hlc | None = None) -> Hlc:
         """Refuse writes of an agent from now on, since its home becomes `home`.
@@ -211,7 +234,8 @@ class AgentRegistry:
         """
         _check_group(agent)
         async with self._write_lock:
-            named = self._agents.named(check_name(agent.name, "name", MAX_NAME))
+            name = check_name(agent.name, "name", MAX_NAME)
+            named = self._agents.named(name) or self._agents.retired(name)
             if named is not None and named.id != agent.id:
                 raise Conflict("another agent on this node has this name")
             if self._node.handle(Scope(ScopeKind.AGENT, agent.id)) in await self._db.read(
@@ -242,12 +266,19 @@ class AgentRegistry:
             await self._forget([deleted])
 
     async def _put(
-        self, tx: Tx, agent: AgentProfile, vector: NDArray[np.float32] | None, now: datetime
+        self,
+        tx: Tx,
+        agent: AgentProfile,
+        vector: NDArray[np.float32] | None,
+        now: datetime,
+        was_retired: bool = False,
     ) -> MemoryId | None:
         """Store an agent, with `vector` for a new description; returns the deleted memory's id."""
         epochs = await self._node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         await self._node.scopes.save_name(tx, Scope(ScopeKind.AGENT, agent.id), agent.name)
         await registry.put_agent(tx, agent)
+        if was_retired:  # so that a replay of the log does not retire it again
+            tx.log_deletion("agent_retired", (agent.id, None))
         group = self._node.scopes.name_handle("group", agent.policy_group or "")
         tx.log_deletion("agent", (agent.id, (agent.read_policy.value, group, agent.project_id)))
         if agent.project_id is not None:
@@ -311,7 +342,7 @@ class AgentRegistry:
     async def _backfill_name_hashes(self, tx: Tx) -> None:
         """Store missing name hashes, which are used later to look up an erasure by name."""
         for agent_id in await scopes.unnamed_agents(tx):
-            agent = self._agents.get(agent_id)
+            agent = self._agents.known(agent_id)
             if agent is not None:
                 scope = Scope(ScopeKind.AGENT, agent_id)
                 await self._node.scopes.save_name(tx, scope, agent.name)
@@ -326,6 +357,14 @@ class AgentRegistry:
         await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent.id))
         deleted = await self._delete_description(tx, agent.id)
         await registry.remove_agent(tx, agent.id)
+        return deleted
+
+    async def _retire(self, tx: Tx, agent_id: AgentId) -> MemoryId | None:
+        row = await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent_id))
+        deleted = await self._delete_description(tx, agent_id)
+        await registry.retire_agent(tx, agent_id)
+        await issued_tokens.revoke_of_scope(tx, row.scope_id, self._node.wall())
+        tx.log_deletion("agent_retired", (agent_id, True))
         return deleted
 
     async def _delete_description(self, tx: Tx, agent_id: AgentId) -> MemoryId | None:

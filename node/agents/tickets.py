@@ -12,7 +12,7 @@ import json
 import logging
 import ssl
 from datetime import datetime, timedelta
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 import trio
@@ -35,6 +35,7 @@ from gossip.wire.first_contact import (
     ticket_id_of,
 )
 from node.agents.projects import ProjectDirectory, invited_project, parse_invitation
+from node.embed.catalog import how_to_match, label_of
 from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
 from storage.identity.access_list import build_access_list
 from storage.identity.keyring import node_id_of
@@ -47,6 +48,12 @@ log = logging.getLogger(__name__)
 
 KEPT: Final = timedelta(days=30)
 """How long an expired ticket is listed, and refused as expired instead of unknown."""
+MODEL_CHARS: Final = 200
+"""How much of its model's id the inviting node tells."""
+FIRST_CATCH_UP_S: Final = 30.0
+"""Seconds after joining for which a caller can wait for the project's memories."""
+LATER_CATCH_UP_S: Final = 3.0
+"""The same when a member uses its ticket again; the other members may all be offline."""
 
 
 class NotListening(Conflict):
@@ -80,6 +87,14 @@ class IssuedTicket(msgspec.Struct, frozen=True):
         return "expired" if now >= self.expires_at else "open"
 
 
+class UsedTicket(msgspec.Struct, frozen=True):
+    """What the joining node remembers of a ticket, so that it can be used again offline."""
+
+    project: ProjectId
+    offer: Offer
+    used_at: datetime
+
+
 class Tickets:
     """The tickets that this node issued, and its use of those of others."""
 
@@ -97,7 +112,8 @@ class Tickets:
         if mesh.replica.settings.listen is None or not addresses:
             raise NotListening(
                 "this node does not listen for peers, so nobody could reach it with a ticket; add "
-                "`--listen 0.0.0.0:3851` to `mnemesh invite`, or set gossip.listen in agent.yaml"
+                "`--listen 0.0.0.0:3851` to `mnemesh invite`, pass `listen` to a client's "
+                "`invite`, or set gossip.listen in agent.yaml"
             )
         now = mesh.replica.node.wall()
         secret = mesh.replica.node.random_bytes(16)
@@ -139,9 +155,8 @@ class Tickets:
                 self._projects.check_admission(project, caller)
                 if isinstance(request, Check):
                     name = roster_exchange.own_name(mesh.replica)
-                    return Offer(
-                        project.name, mesh.replica.node.mesh_id, name, mesh.replica.model[:200]
-                    )
+                    model = mesh.replica.model[:MODEL_CHARS]
+                    return Offer(project.name, mesh.replica.node.mesh_id, name, model)
                 return await self._admit(issued, request, caller)
             except MnemeshError as error:
                 log.warning("a node with a valid ticket was not admitted: %s", error)
@@ -163,15 +178,47 @@ class Tickets:
         own = mesh.links.roster.get(issued.project, mesh.replica.node.node_id)
         return Welcome(json.dumps(invitation).encode("ascii"), own.wire if own else b"")
 
-    async def redeem(self, ticket: Ticket) -> tuple[Offer, ProjectId, bool]:
+    async def redeem(self, ticket: Ticket, *, same_model: bool = False) -> tuple[UsedTicket, bool]:
         """Join a ticket's project; True if that takes effect at the next start.
 
-        Raises NoContact, TicketRefused, and Conflict before the ticket is used if this node cannot
-        join the project's mesh.
+        A member that has used the ticket asks nobody. Raises NoContact, TicketRefused, and Conflict
+        before the ticket is used if this node cannot join the project's mesh, or if `same_model` is
+        set and the inviter has another embedding model.
         """
+        replica = self._mesh.replica
+        key = node_state.USED_TICKETS + _digest(ticket.node + ticket.secret).hex()
+        if stored := await replica.db.read(node_state.get, key):
+            used = msgspec.msgpack.decode(stored, type=UsedTicket)
+            project = replica.access.current.projects.get(used.project)
+            if project is not None and replica.node.node_id in project.nodes:
+                return used, False
+        offer = await check_ticket(ticket, replica.node.node_id)
+        if same_model and offer.model != replica.model[:MODEL_CHARS]:
+            raise Conflict(
+                f"{offer.inviter} embeds with {label_of(offer.model)} and this node with "
+                f"{label_of(replica.model)}, so they would exchange no memories; "
+                f"{how_to_match(replica.model, offer.model)}"
+            )
+        await self._check_mesh(offer)
+        invitation = await self._fetch_invitation(ticket)
+        project_id = invited_project(parse_invitation(invitation)).project_id
+        used = UsedTicket(project_id, offer, replica.node.wall())
+        await replica.db.transact(node_state.put, key, msgspec.msgpack.encode(used))
+        joined = await self._projects.join(invitation)
+        return used, joined["pending"]
+
+    async def await_memories(self, used: UsedTicket) -> None:
+        """Wait until this node is in step in the ticket's project, or has had its time for that."""
+        agreement = self._mesh.agreement
+        since_joining = (self._mesh.replica.node.wall() - used.used_at).total_seconds()
+        seconds = min(max(FIRST_CATCH_UP_S - since_joining, LATER_CATCH_UP_S), FIRST_CATCH_UP_S)
+        with trio.move_on_after(seconds):
+            while not agreement.is_in_step(used.project):
+                await agreement.updated.event.wait()
+
+    async def _check_mesh(self, offer: Offer) -> None:
+        """Raises Conflict unless this node is in the offered mesh, or can move there."""
         mesh = self._mesh
-        identity = self._mesh.replica.node.identity
-        offer = await check_ticket(ticket, identity.node_id)
         if offer.mesh_id != mesh.replica.node.mesh_id:
             if mesh.replica.access.current.projects:
                 raise Conflict(
@@ -182,9 +229,13 @@ class Tickets:
                     "this node has erasures on record, so it cannot move to another mesh; join "
                     "from a new workspace with --path"
                 )
-        welcome = await redeem_ticket(ticket, identity, mesh.address())
+
+    async def _fetch_invitation(self, ticket: Ticket) -> dict[str, Any]:
+        """Use the ticket at the inviting node, and note that node's addresses."""
+        mesh = self._mesh
+        welcome = await redeem_ticket(ticket, mesh.replica.node.identity, mesh.address())
         try:
-            invitation = json.loads(welcome.invitation)
+            invitation: dict[str, Any] = json.loads(welcome.invitation)
         except (ValueError, RecursionError) as error:
             raise InvalidInput("the invitation is damaged") from error
         project = invited_project(parse_invitation(invitation))
@@ -192,8 +243,7 @@ class Tickets:
             listed = open_record(welcome.record, build_access_list([project], ()))
             await mesh.replica.db.transact(roster_exchange.save_records, [listed])
             mesh.links.roster.put(listed)
-        joined = await self._projects.join(invitation)
-        return offer, project.project_id, joined["pending"]
+        return invitation
 
     async def _find(self, ticket_id: str) -> IssuedTicket | None:
         stored = await self._mesh.replica.db.read(node_state.get, node_state.TICKETS + ticket_id)

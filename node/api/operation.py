@@ -269,8 +269,8 @@ class Call(msgspec.Struct, frozen=True):
     authority: Authority
     credential: Credential
     operation: Operation[Any, Any]
-    connection_agent: AgentProfile | None = None
-    """The agent of the connection, for inputs that name none."""
+    connection_agent: AgentProfile | MnemeshError | None = None
+    """The agent of the connection, for inputs that name none, or why the connection has none."""
     headers: Mapping[str, str] = NO_HEADERS
     """Those of the HTTP request, for conditional requests and content negotiation."""
     chosen: UserView = GENERAL
@@ -409,6 +409,8 @@ class Call(msgspec.Struct, frozen=True):
     def viewer(self, name: str | None) -> AgentProfile:
         """As `agent`, for reads: also takes an unknown UUID, which sees only its own memories."""
         if name is None:
+            if isinstance(self.connection_agent, MnemeshError):
+                raise self.connection_agent
             if self.connection_agent is not None:
                 return self._with_users(self.connection_agent)
             own_id = None if self.credential.bound is None else self.credential.bound.agent_id
@@ -528,8 +530,9 @@ class Call(msgspec.Struct, frozen=True):
 
     def spend(self, limit: str, calls: int = 1, size: int = 0) -> None:
         """Count calls and bytes against a key of `auth.rate_limits`. Raises TooManyRequests."""
-        agent = None if self.connection_agent is None else self.connection_agent.id
-        self.authority.spend(self.credential, limit, agent, calls, size)
+        agent = self.connection_agent
+        agent_id = agent.id if isinstance(agent, AgentProfile) else None
+        self.authority.spend(self.credential, limit, agent_id, calls, size)
 
 
 def project_label(services: Services, project_id: ProjectId | None) -> str | None:

@@ -1,4 +1,4 @@
-"""`mnemesh agent`: list, add, info, report, move, adopt, remove, purge."""
+"""`mnemesh agent`: list, add, info, report, move, adopt, retire, remove, purge."""
 
 from __future__ import annotations
 
@@ -238,6 +238,24 @@ def agent_adopt(
     print_json(answer) if as_json else print_pairs(answer.items())
 
 
+@agent.command("retire")
+@click.argument("name")
+@json_option
+@with_node
+def agent_retire(node: Node, name: str, as_json: bool) -> None:
+    """End an agent: keep the memories that it has shared, and permanently delete its others.
+
+    The others include its users' private conversations. Colleagues still read and correct the
+    shared memories, and `mnemesh erase agent` removes them. The agent's tokens are revoked.
+
+    \b
+    Example:
+      mnemesh agent retire bob
+    """
+    answer = node.call_long(Api.retire_agent, agent_id=name)
+    print_json(answer) if as_json else print_pairs(answer.items())
+
+
 @agent.command("remove")
 @click.argument("name")
 @json_option
@@ -245,8 +263,9 @@ def agent_adopt(
 def agent_remove(node: Node, name: str, as_json: bool) -> None:
     """Remove an agent and archive its memories, so that no agent can read them.
 
-    Copies on other nodes are deleted. `mnemesh agent purge` also deletes the memories on this node,
-    and `mnemesh erase agent` issues a certificate as well.
+    Copies on other nodes are deleted, and what the agent had corrected is valid again. `mnemesh
+    agent retire` keeps its shared memories instead. `mnemesh agent purge` also deletes the memories
+    on this node, and `mnemesh erase agent` issues a certificate as well.
 
     \b
     Example:

@@ -340,8 +340,11 @@ class RateLimits(Section):
     forceDelete: RateLimit = RateLimit(max=3)
     # An officer may make `max` calls for erasures and data subject requests in each `window`.
     erase: RateLimit = RateLimit(max=120)
+    # A caller may make `max` requests that create, change, retire or remove an agent in each
+    # `window`.
+    agents: RateLimit = RateLimit(max=6_000)
     # A caller may make `max` administrative requests in each `window`, such as reloads, audits and
-    # changes of agents, projects or tokens.
+    # changes of projects or tokens.
     admin: RateLimit = RateLimit(max=10)
 
     @model_validator(mode="before")

@@ -1,6 +1,6 @@
-"""Removal of an agent from its node, with its memories archived or forgotten.
+"""The ends of an agent: removal with all its memories, and retirement, which keeps the shared ones.
 
-A certified removal of everything is an erasure, which works on a removed agent by its UUID.
+A certified removal of everything is an erasure, which works after either.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import msgspec
 
 from node.agents.directory import DEFAULT_AGENT
 from node.memory.context import WriteContext
-from node.memory.forget import forget_all
+from node.memory.forget import forget_all, forget_unshared
 from node.memory.modify import archive_all
 from storage.errors import Conflict
 from storage.model import AgentProfile
@@ -46,3 +46,18 @@ async def remove_agent(
         await context.db.transact(graphs.drop, agent.id)
         await context.db.transact(sessions.delete_of_agent, agent.id)
     return RemovedAgent(forgotten=count) if purge else RemovedAgent(archived=count)
+
+
+async def retire_agent(context: WriteContext, agent: AgentProfile, *, actor: str = "api") -> int:
+    """Retire an agent and forget its memories that are not shared; returns their number.
+
+    Can be repeated after an interruption. Includes memories that are being written meanwhile.
+    Raises Conflict for the agent `default`.
+    """
+    if agent.name == DEFAULT_AGENT:
+        raise Conflict(f"{DEFAULT_AGENT} cannot retire")
+    count = await forget_unshared(context, agent, actor=actor)
+    async with context.registry.retiring(agent):
+        count += await forget_unshared(context, agent, actor=actor)
+        await context.db.transact(sessions.delete_empty_of_agent, context.node.removal(), agent.id)
+    return count

@@ -153,6 +153,18 @@ async def forget_all(context: WriteContext, agent: AgentProfile, *, actor: str) 
     return total
 
 
+async def forget_unshared(context: WriteContext, agent: AgentProfile, *, actor: str) -> int:
+    """`forget_all` for the memories that the agent's colleagues cannot read."""
+    total = 0
+    agent = replace(agent, users=EVERYONE, confined=False)
+    unshared = await context.db.read(memory_lists.unshared_of_agent, agent.id)
+    for start in range(0, len(unshared), MAX_IDS):
+        ids = unshared[start : start + MAX_IDS]
+        done = await _forget_ids(context, agent, ids, actor, None, skip_missing=True)
+        total = total + len(ids) - len(done.kept)
+    return total
+
+
 async def count_matching(
     context: IndexContext, agent: AgentProfile, filters: Filters, limit: int, *, deleted: bool
 ) -> int:

@@ -14,9 +14,10 @@ import msgspec
 import trio
 
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.codec import HEADER, encode, read_reply, read_request
+from mnemesh.client.wire.codec import HEADER, encode, read_reply
 from node.access.authority import Credential
 from node.agentport import views
+from node.agentport.envelopes import unwrap
 from node.agentport.message_table import MESSAGES
 from node.agentport.session import AgentSession, Work
 from node.readers import link
@@ -24,7 +25,6 @@ from node.readers.follower import Follower
 from node.readers.link import Connection, NoActiveNode
 from node.readers.routing import Options, Place, place_of, read_options
 from storage.errors import MnemeshError, Unavailable
-from storage.model import id_text
 from storage.postgres.database_errors import CommitUnknown
 
 _UNFINISHED: Final = frozenset(
@@ -76,16 +76,14 @@ class ReaderSession(AgentSession):
         return credential
 
     async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> Work | None:
-        placed = [_Frame(body, *self._place(read_request(body))) for body in frames]
+        placed = [_Frame(body, *self._place(unwrap(body).request)) for body in frames]
         has_reads = any(frame.place is Place.READER for frame in placed)
         is_current = has_reads and await self._follower.is_current()
         own: list[bytes] = []
         passed: list[_Frame] = []
         for frame in placed:
             body, request, place = frame
-            if isinstance(request, messages.Hello | messages.ForUsers | messages.Timed):
-                own.append(body)  # the session reports it as a violation of the protocol
-            elif isinstance(request, messages.Cancel | messages.Credit):
+            if isinstance(request, messages.Cancel | messages.Credit):
                 is_in_batch = any(request.id == each.request.id for each in passed)
                 if request.id in self._passed or is_in_batch:
                     passed.append(frame)
@@ -125,11 +123,7 @@ class ReaderSession(AgentSession):
             await upstream.close()  # `_relay` then fails the requests
 
     def _place(self, request: messages.Request) -> tuple[messages.Request, Place]:
-        """A request without its envelope, and where it is answered."""
-        if isinstance(request, messages.Timed):
-            request = read_request(request.request)
-        if isinstance(request, messages.ForUsers):
-            request = read_request(request.request)
+        """The request, and where it is answered."""
         if isinstance(request, messages.Invoke):
             return request, place_of(self._services, request.operation, read_options(request.input))
         row = MESSAGES.get(type(request))
@@ -156,9 +150,9 @@ class ReaderSession(AgentSession):
     async def _connect(self, nursery: trio.Nursery) -> Connection:
         """Open the session at the active node. Raises MnemeshError."""
         if self._follower.has_lease:
-            self._agent()  # raises as it would there
+            await self._own_agent()  # raises as it would there
         connection = await self._follower.active.connect(is_agent_port=True)
-        hello = messages.Hello(self._version, id_text(self._agent_id), self._token)
+        hello = messages.Hello(self._version, self._agent_name(), self._token)
         reply = None
         try:
             with trio.move_on_after(link.CONNECT_S), suppress(*link.CONNECTION_ERRORS):
@@ -172,6 +166,13 @@ class ReaderSession(AgentSession):
         self._upstream = connection
         nursery.start_soon(self._relay, nursery, connection)
         return connection
+
+    def _agent_name(self) -> str | None:
+        """The agent for a hello to the active node, which may have another own agent."""
+        agent = self._services.agents.get(self._agent_id)
+        if self._wanted_agent is None and agent is not None and self.credential.is_admin:
+            return agent.name
+        return self._wanted_agent
 
     async def _relay(self, nursery: trio.Nursery, connection: Connection) -> None:
         """Send the active node's replies on; fail what it leaves unanswered."""

@@ -364,6 +364,9 @@ STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
     "revoked": _revoked,
     "ticket": lambda entry, name: node_state.drop(entry.tx, node_state.TICKETS + name),
     "moved": _moved,
-    **{kind: _later(kind) for kind in ("visibility", "agent", "agent_removed", "node_revoked")},
+    **{
+        kind: _later(kind)
+        for kind in ("visibility", "agent", "agent_removed", "agent_retired", "node_revoked")
+    },
 }
 """How each kind of step is repeated."""

@@ -15,7 +15,7 @@ import msgspec
 
 from erasure import users
 from erasure.logged_scopes import LoggedScope
-from node.memory.agent_removal import remove_agent
+from node.memory.agent_removal import remove_agent, retire_agent
 from node.memory.modify import Changes, modify
 from storage.errors import Conflict, MnemeshError
 from storage.local_node import LocalNode
@@ -108,8 +108,13 @@ async def _agent(services: Services, agent_id: bytes, state: Any) -> None:
 
 
 async def _agent_removed(services: Services, agent_id: bytes, purge: bool) -> None:
-    if (agent := services.agents.get(agent_id)) is not None:
+    if (agent := services.agents.known(agent_id)) is not None:
         await remove_agent(services.writing, agent, purge=purge, actor=ACTOR)
+
+
+async def _agent_retired(services: Services, agent_id: bytes, _: object) -> None:
+    if (agent := services.agents.get(agent_id)) is not None:
+        await retire_agent(services.writing, agent, actor=ACTOR)
 
 
 async def _node_revoked(services: Services, subject: bytes, keep_memories: bool) -> None:
@@ -133,6 +138,7 @@ _STEPS: Final[Mapping[str, Callable[[Services, bytes, Any], Awaitable[None]]]] =
     "visibility": _visibility,
     "agent": _agent,
     "agent_removed": _agent_removed,
+    "agent_retired": _agent_retired,
     "node_revoked": _node_revoked,
     "user": _user,
 }

@@ -11,6 +11,9 @@ from ops.clients.source import PACKAGE
 SOURCES: Final = {"client": "Client", "item_calls": "ItemCalls", "session_calls": "SessionCalls"}
 """The classes with the asynchronous methods, by module."""
 
+WRAPPED_BY_HAND: Final = ("watch", "project", "join")
+"""The methods whose results have a blocking counterpart."""
+
 HEAD: Final = '''\
 """The methods of `Client` for synchronous programs."""
 
@@ -59,10 +62,9 @@ def blocking_calls() -> str:
 
 
 def _public_coroutines(kind: ast.ClassDef) -> Iterator[ast.AsyncFunctionDef]:
-    """Decorated methods, such as the context manager `watch`, are wrapped by hand."""
     for node in kind.body:
         if isinstance(node, ast.AsyncFunctionDef) and not (
-            node.name.startswith("_") or node.decorator_list
+            node.name.startswith("_") or node.name in WRAPPED_BY_HAND
         ):
             yield node
 

@@ -41,7 +41,7 @@ from mnemesh.client.wire.values import (
 
 VERSION: Final = 4
 WISH_VERSION: Final = 4
-"""The first protocol with `WatchFor` and `WatchingAfterGap`, that of release 0.7."""
+"""The first protocol with `WatchFor`, `WatchingAfterGap` and `ForAgent`, that of release 0.7."""
 TIMED_VERSION: Final = 3
 """The first protocol with `Timed`, `TimedWelcome` and `Late`, that of release 0.6."""
 FIRST_VERSION: Final = 1
@@ -276,11 +276,18 @@ class ForUsers(Message, tag=24, frozen=True):
     request: bytes  # an encoded message with an id, without the length of a frame
 
 
+class ForAgent(Message, tag=40, frozen=True):
+    """Another request, made for another agent of the node; the reply is that of the request."""
+
+    agent: RawId
+    request: bytes  # an encoded request or `ForUsers`, without the length of a frame
+
+
 class Timed(Message, tag=25, frozen=True):
     """A write with the node's time before its first attempt; the reply may be `Late`."""
 
     seen: Sequence  # from a `TimedWelcome` or a `Late`
-    request: bytes  # an encoded request or `ForUsers`, without the length of a frame
+    request: bytes  # an encoded request, `ForAgent` or `ForUsers`, without the length of a frame
 
 
 class Cancel(Message, tag=11, frozen=True):
@@ -313,7 +320,9 @@ NumberedRequest: TypeAlias = (
     | ListNamespaces
     | Invoke
 )
-Request: TypeAlias = Hello | Cancel | ForUsers | Timed | NumberedRequest
+Envelope: TypeAlias = Timed | ForAgent | ForUsers
+"""The messages that contain another. Each may occur once, from the outside in this order."""
+Request: TypeAlias = Hello | Cancel | Envelope | NumberedRequest
 
 
 # --- from the node ----------------------------------------------------------------------------
@@ -324,7 +333,7 @@ class Welcome(ReadableRepr, Message, tag=1, frozen=True):
 
     version: int  # of the protocol
     node: RawId
-    agent: str  # name of the agent that the connection acts for
+    agent: str  # name of the agent that the connection acts for; empty if it has none
     model: str  # embedding model of the node
     dimension: int  # numbers in a vector of the model
     now_ms: int  # the node's wall clock

@@ -9,11 +9,13 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 import msgspec
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from msgspec import UNSET
 from pydantic import Field
 
 from gossip.views import member_version
 from mnemesh.versions import is_older
 from node.access.authority import AUTHENTICATED
+from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.agents.directory import MAX_NAME
 from node.agents.identity_files import identity_folder, read_identity
@@ -28,7 +30,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation, project_label
-from node.api.results import JsonObject, Result, encode
+from node.api.results import JsonObject, Omittable, Result, encode
 from node.api.route import MAX_IMPORT, NDJSON, Reply, Route
 from node.memory import agent_moves as moving
 from node.memory import agent_removal as removal
@@ -44,6 +46,7 @@ from node.version import MOVES_SESSIONS
 from storage.errors import Conflict
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.model import AgentProfile, ReadPolicy, id_text, version_text
+from storage.rows.local import issued_tokens
 
 GROUPED: Final[Mapping[str, Any]] = {
     "anyOf": [
@@ -94,6 +97,13 @@ class RemovalInput(AgentName):
 
 
 @dataclass(slots=True, kw_only=True)
+class RetireInput(Input):
+    """An agent by name or id; without one, that of the credential."""
+
+    agent_id: Name | None = None
+
+
+@dataclass(slots=True, kw_only=True)
 class MoveInput(AgentName):
     """The agent `name`, and the hex id of the node that it moves to."""
 
@@ -129,6 +139,7 @@ class AgentInfo(Result):
     read_policy: str
     policy_group: str | None
     project: str | None
+    project_id: Omittable[str | None] = UNSET  # nodes before 0.7 do not send it
 
 
 class AgentList(Result):
@@ -143,6 +154,14 @@ class AgentRemoved(Result):
     removed: str
     id: str
     archived: int
+    forgotten: int
+
+
+class AgentRetired(Result):
+    """The retired agent, and how many of its memories were forgotten as not shared."""
+
+    retired: str
+    id: str
     forgotten: int
 
 
@@ -168,6 +187,7 @@ def agent_info(call: Call, agent: AgentProfile) -> AgentInfo:
         read_policy=agent.read_policy.value,
         policy_group=agent.policy_group,
         project=project_label(call.services, agent.project_id),
+        project_id=None if agent.project_id is None else id_text(agent.project_id),
     )
 
 
@@ -199,10 +219,10 @@ async def get_agent(call: Call, given: AgentName) -> AgentInfo:
 
 
 @operation(
-    Permission.ADMIN, Route("POST", "/api/agents", (200, 201)), rate="admin", idempotent=True
+    Permission.ADMIN, Route("POST", "/api/agents", (200, 201)), rate="agents", idempotent=True
 )
 async def put_agent(call: Call, given: AgentInput) -> Reply[AgentInfo]:
-    """Create an agent, or change the one with that name."""
+    """Create an agent, or change the one with that name; a retired one starts again."""
     known = call.services.agents.named(given.name) is not None
     project_id = None if given.project is None else b""
     if given.project:
@@ -217,10 +237,10 @@ async def put_agent(call: Call, given: AgentInput) -> Reply[AgentInfo]:
     return Reply(agent_info(call, agent), status=200 if known else 201)
 
 
-@operation(Permission.ADMIN, Route("DELETE", "/api/agents/{name}"), rate="admin")
+@operation(Permission.ADMIN, Route("DELETE", "/api/agents/{name}"), rate="agents")
 async def remove_agent(call: Call, given: RemovalInput) -> AgentRemoved:
     """Remove an agent: its memories are archived, or with `purge` forgotten."""
-    agent = call.agent(given.name)
+    agent = call.services.agents.retired(given.name) or call.agent(given.name)
     if agent is call.services.agents.own:
         raise Conflict("the node's own agent cannot be removed")
     if given.purge:
@@ -230,6 +250,37 @@ async def remove_agent(call: Call, given: RemovalInput) -> AgentRemoved:
         call.services.writing, agent, purge=given.purge, actor=actor
     )
     return AgentRemoved(agent.name, id_text(agent.id), counts.archived, counts.forgotten)
+
+
+@operation(
+    (Permission.ADMIN, Permission.FORGET),
+    Route("POST", "/api/agents/retire"),
+    rate="agents",
+    reach="exact",
+    idempotent=True,
+)
+async def retire_agent(call: Call, given: RetireInput) -> AgentRetired:
+    """End an agent: keep the memories that it has shared, and forget its others.
+
+    Its tokens are revoked. A token without the permission `admin` can retire only its own agent.
+    """
+    services = call.services
+    if call.credential.is_admin:
+        agent = services.agents.retired(given.agent_id or "") or call.agent(given.agent_id)
+    elif call.credential.bound is not None and call.credential.bound.agent_id is not None:
+        agent = call.agent(given.agent_id)
+    else:
+        raise AccessDenied("retiring an agent requires the permission 'admin', or its own token")
+    own = services.agents.own
+    if own is not None and own.id == agent.id:
+        raise Conflict("the node's own agent cannot retire")
+    try:
+        forgotten = await removal.retire_agent(services.writing, agent, actor=call.credential.actor)
+    finally:
+        with trio.CancelScope(shield=True):
+            now = services.local.wall()
+            call.authority.revoke(await services.db.read(issued_tokens.revoked, now))
+    return AgentRetired(agent.name, id_text(agent.id), forgotten)
 
 
 @operation(

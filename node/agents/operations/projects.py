@@ -23,9 +23,17 @@ from storage.rows.memory import memories
 
 @dataclass(slots=True, kw_only=True)
 class ProjectInput(Input):
-    """A project to create."""
+    """A project to create; with `exist_ok`, one of that name is returned instead of an error."""
 
     name: Annotated[NewName, Field(max_length=MAX_NAME)]
+    exist_ok: bool = False
+
+
+@dataclass(slots=True, kw_only=True)
+class ProjectName(Input):
+    """A project by name or id."""
+
+    name: str
 
 
 _PORT_NUMBER: Final = (
@@ -195,10 +203,24 @@ def _accessible(call: Call) -> list[ProjectAccess]:
     ]
 
 
+@operation(
+    (Permission.RECALL, Permission.ERASE),
+    Route("GET", "/api/projects/{name}"),
+    reach="within",
+    same_for_all_users=True,
+)
+async def get_project(call: Call, given: ProjectName) -> ProjectInfo:
+    """One project by name or id, as in the list of projects."""
+    bound = call.credential.bound
+    own = None if bound is None else call.services.agents.get(bound.id)
+    project_id = call.project(given.name, own)
+    return _project_info(next(each for each in _accessible(call) if each.project_id == project_id))
+
+
 @operation(Permission.ADMIN, Route("POST", "/api/projects", (201,)), rate="admin")
 async def create_project(call: Call, given: ProjectInput) -> ProjectInfo:
     """Create a project with this node as its first member."""
-    return _project_info(await call.services.projects.create(given.name))
+    return _project_info(await call.services.projects.create(given.name, exist_ok=given.exist_ok))
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/projects/join"), rate="admin")

@@ -20,7 +20,7 @@ from node.api.results import Result, Time
 from node.api.route import Route
 from node.config.edit import with_keys
 from storage.durable_files import write_file
-from storage.errors import Conflict, StartRefused
+from storage.errors import Conflict, StartRefused, Unavailable
 from storage.identity.records import MAX_MEMBERS
 from storage.model import id_text, iso_time
 
@@ -47,9 +47,15 @@ class TicketId(Input):
 
 @dataclass(slots=True, kw_only=True)
 class RedeemInput(Input):
-    """A ticket as `issue_ticket` returned it."""
+    """A ticket as `issue_ticket` returned it.
+
+    With `wait`, the answer comes once the node has the project's memories, or has fetched them for
+    30 seconds. A node that restarts to join its first mesh answers `unavailable` until it is back.
+    """
 
     ticket: Annotated[str, Field(min_length=1, max_length=MAX_TICKET)]
+    same_model: bool = False  # refuse to join an inviter with another embedding model
+    wait: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -139,24 +145,29 @@ async def revoke_ticket(call: Call, given: TicketId) -> Revoked:
     return Revoked(given.id)
 
 
-@operation(Permission.ADMIN, Route("POST", "/api/projects/redeem"), rate="admin")
+@operation(Permission.ADMIN, Route("POST", "/api/projects/redeem"), rate="admin", idempotent=True)
 async def redeem_ticket(call: Call, given: RedeemInput) -> Redeemed:
-    """Join a project with a ticket."""
+    """Join a project with a ticket; a member can repeat the call, even after the ticket expires."""
+    tickets = call.services.tickets
     ticket = parse_ticket(given.ticket)
-    offer, project_id, is_pending = await call.services.tickets.redeem(ticket)
+    used, is_pending = await tickets.redeem(ticket, same_model=given.same_model)
     if is_pending:
         call.services.lifecycle.restart_due.set()
+    if given.wait:
+        if is_pending:
+            raise Unavailable("the node restarts to join the mesh; repeat the request")
+        await tickets.await_memories(used)
     return Redeemed(
-        offer.project,
-        id_text(project_id),
-        offer.inviter,
-        ticket.node.hex(),
-        offer.model,
-        is_pending,
+        project=used.offer.project,
+        project_id=id_text(used.project),
+        inviter=used.offer.inviter,
+        inviter_id=ticket.node.hex(),
+        model=used.offer.model,
+        restarting=is_pending,
     )
 
 
-@operation(Permission.ADMIN, Route("POST", "/api/node/gossip"), rate="admin")
+@operation(Permission.ADMIN, Route("POST", "/api/node/gossip"), rate="admin", idempotent=True)
 async def configure_gossip(call: Call, given: GossipInput) -> GossipIdentity:
     """Name this node or make it listen for peers, at once and in agent.yaml."""
     services = call.services
@@ -198,7 +209,7 @@ async def configure_gossip(call: Call, given: GossipInput) -> GossipIdentity:
 async def _listen(call: Call, address: str) -> None:
     listen = call.services.mesh.links.listen
     if listen is None:
-        raise Conflict("gossip has not started yet")
+        raise Unavailable("gossip has not started yet")
     try:
         await listen(address)
     except StartRefused as error:

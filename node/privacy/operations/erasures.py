@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, TypeAlias
 
@@ -53,6 +53,7 @@ from node.privacy.operations.results import (
     erasure_view,
     signed_document,
 )
+from node.privacy.operations.waiting import await_erasures
 from node.validation import expected
 from storage.errors import Conflict, NotFound, ScopeErased
 from storage.model import (
@@ -121,6 +122,15 @@ class EraseInput(RequestInput):
     scope: ScopeInput
     assert_absent: bool = False  # for an unknown scope, sign that nothing was found
     approve: IdText | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class EraseAgentInput(RequestInput):
+    """The agent to erase, by name or id; `approve` is as for `erase`."""
+
+    name: Annotated[str, Field(min_length=1, max_length=256)]
+    approve: IdText | None = None
+    wait: bool = True  # false: answer 202 if there is no certificate after 5 seconds
 
 
 @dataclass(slots=True, kw_only=True)
@@ -286,6 +296,38 @@ async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
     requester = requests.requester_of(context.node, call.credential.actor)
     if row is None or row.requester != requester.hex():
         raise ScopeErased()  # only compliance officers may see another request's details
+    return found
+
+
+@operation(
+    (Permission.ERASE, Permission.FORGET),
+    Route("POST", "/api/erasures/agent", (200, 202)),
+    view=begun_erasure,
+    rate="erase",
+    reach="exact",
+    idempotent=True,
+)
+async def erase_agent(call: Call, given: EraseAgentInput) -> ErasureStatus:
+    """Erase an agent of this node with all its memories, on all nodes.
+
+    Waits as `erase_user` does. Without the permission `erase`, a token can
+    erase only its own agent, and can state nothing about the request.
+    """
+    scope = ScopeInput(kind=ScopeKind.AGENT, id=given.name)
+    bound = call.credential.bound
+    if Permission.ERASE in call.credential.permissions:
+        stated = {each.name: getattr(given, each.name) for each in fields(RequestInput)}
+        begun = await erase.handler(call, EraseInput(scope=scope, approve=given.approve, **stated))
+    elif bound is None or bound.agent_id is None:
+        raise AccessDenied("erasing an agent requires the permission 'erase', or its own token")
+    elif given != EraseAgentInput(name=given.name, wait=given.wait):
+        raise AccessDenied("options other than `wait` require the permission 'erase'")
+    else:
+        call.spend("forceDelete")
+        begun = await erase_self.handler(call, EraseSelfInput(scope=scope))
+    if begun.erasure_id is None:  # a dry run
+        return begun
+    (found,) = await await_erasures(call.services, [begun.erasure_id], wait=given.wait)
     return found
 
 
@@ -575,7 +617,7 @@ async def _find_former(tx: Tx, name: Handle) -> Scope | str | None:
 
 def _named(call: Call, kind: str, name: str) -> Scope | None:
     if kind == ScopeKind.AGENT:
-        agent = call.services.agents.find(name)
+        agent = call.services.agents.find(name) or call.services.agents.retired(name)
         return None if agent is None else Scope(ScopeKind.AGENT, agent.id)
     project = call.services.access.current.find(name) if kind == ScopeKind.PROJECT else None
     return None if project is None else Scope(ScopeKind.PROJECT, project.project_id)
@@ -583,9 +625,8 @@ def _named(call: Call, kind: str, name: str) -> Scope | None:
 
 def _name(call: Call, scope: Scope) -> str | None:
     """The present name of a scope on this node."""
-    known = call.services.access.current.projects.get(scope.id) or call.services.agents.get(
-        scope.id
-    )
+    services = call.services
+    known = services.access.current.projects.get(scope.id) or services.agents.known(scope.id)
     return None if known is None else known.name
 
 

@@ -24,7 +24,7 @@ def node_names(services: Services) -> dict[str, str]:
 
 def owner_names(services: Services) -> dict[str, str]:
     """This node's agents and projects, as in "agent support", by their handles in hex."""
-    owners = {Scope(ScopeKind.AGENT, each.id): each.name for each in services.agents.all()}
+    owners = {Scope(ScopeKind.AGENT, each.id): each.name for each in services.agents.authors()}
     for project in services.access.current.projects.values():
         owners[Scope(ScopeKind.PROJECT, project.project_id)] = project.name
     return {

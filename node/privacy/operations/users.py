@@ -8,13 +8,13 @@ from __future__ import annotations
 import secrets
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, replace
-from typing import Annotated, Final
+from typing import Annotated
 
 import trio
 from msgspec import structs
 
-from erasure import backup_keys, legal_holds, requests, user_records, users
-from erasure.erasure_context import HoldInForce, State, reached
+from erasure import backup_keys, legal_holds, user_records, users
+from erasure.erasure_context import HoldInForce
 from erasure.logged_scopes import log_restriction
 from erasure.offline.glossary import TIERS
 from erasure.requests import ErasureStatus
@@ -45,6 +45,7 @@ from node.privacy.operations.holdings import (
 )
 from node.privacy.operations.holds import HoldInfo, Label, hold_facts, hold_info
 from node.privacy.operations.results import begun_erasure
+from node.privacy.operations.waiting import await_erasures
 from node.privacy.viewers import find_viewers
 from node.workers.settings import retention_periods
 from storage.errors import Conflict, InvalidInput, ScopeErased
@@ -56,17 +57,6 @@ from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
 from storage.table_registry import TableTier
 from storage.user_scope import UserScope
-
-WAIT_S: Final = 5.0
-"""Without `wait`, how long `erase_user` waits for the certificate before it answers 202."""
-CERTIFICATE_WAIT_S: Final = 300.0
-"""With `wait`, how long it waits before it fails."""
-
-
-class ErasureUnfinished(Conflict):
-    """An erasure has begun, but has no certificate yet."""
-
-    code = "erasure_unfinished"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -160,7 +150,7 @@ async def _user(call: Call, given: UserInput | EraseUserInput) -> UserScope:
 
 
 async def _is_restricted(call: Call, user: UserScope) -> bool:
-    agent = call.services.agents.get(user.owner.id)
+    agent = call.services.agents.known(user.owner.id)
     project_id = None if agent is None else agent.project_id
     return await call.services.db.read(user_scopes.is_restricted, user, project_id)
 
@@ -179,8 +169,9 @@ async def _memory_ids(tx: Tx, user: UserScope) -> list[MemoryId]:
 async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     """Erase everything that an agent or project stores for a user, on all nodes.
 
-    Returns with the certificate, also for a user without data. It fails if there is none after 5
-    minutes, and the erasure then goes on.
+    Returns with the certificate, also for a user without data, once the peers within reach have
+    confirmed or have had 20 seconds for that. It fails if there is no certificate after 5 minutes,
+    and the erasure then goes on.
     """
     covered = await _users_of_agents(call, given) if given.all_agents else []
     if covered:
@@ -191,17 +182,8 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     found = begun[0]
     ids = [each.erasure_id for each in begun if each.erasure_id is not None]
     if ids:
-        deadline = trio.current_time() + (CERTIFICATE_WAIT_S if given.wait else WAIT_S)
-        begun = []
-        for erasure_id in reversed(ids):
-            seconds = max(deadline - trio.current_time(), 0)
-            found = await requests.await_certificate(call.services.erasure, erasure_id, seconds)
-            begun.append(found)
-            if given.wait and not reached(found.state, State.CERTIFIED):
-                raise ErasureUnfinished(
-                    f"the erasure has no certificate yet, and goes on; see `mnemesh erasure "
-                    f"status {erasure_id}`"
-                )
+        begun = await await_erasures(call.services, ids, wait=given.wait)
+        found = begun[0]
     elif len(begun) > 1:  # a dry run
         tiers = {
             name: sum(one.plan["tiers"][name] for one in begun) for name in found.plan["tiers"]

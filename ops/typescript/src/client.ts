@@ -3,6 +3,7 @@ import { environment, workspaceNode } from "#local";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
+import { Project, unlessAbsent } from "./project.js";
 import { type CallOptions, type Fields, present, request, type Route } from "./request.js";
 import { type Target, Transport } from "./transport.js";
 
@@ -33,6 +34,7 @@ export class Mnemesh {
   readonly api: types.Api;
   readonly #options: ClientOptions;
   #transport: Transport;
+  #agent: string | undefined;
   #user: { user_id: string; include_general: boolean } | undefined;
 
   constructor(options: ClientOptions = {}) {
@@ -41,6 +43,7 @@ export class Mnemesh {
     for (const name in others) throw new InvalidArgument(`unknown option: ${name}`);
     if (!(connectTimeoutMs >= 0)) throw new InvalidArgument("connectTimeoutMs: expected 0 or more");
     this.#options = { ...options };
+    this.#agent = agent;
     this.#transport = new Transport(locator(options), connectTimeoutMs, fetch);
     const methods = Object.entries(ROUTES).map(([name, route]) => [
       name,
@@ -60,10 +63,35 @@ export class Mnemesh {
       throw new InvalidArgument("userId: expected a text that is not empty");
     }
     this.#checkUser({ user_id: userId });
-    const bound = new Mnemesh(this.#options);
-    bound.#transport = this.#transport;
+    const bound = this.#copy();
     bound.#user = { user_id: userId, include_general: include_general && (this.#user?.include_general ?? true) };
     return bound;
+  }
+
+  /** The project with this name, which is created if the node has none. Its agents share their memories. */
+  async project(name: string, { signal }: CallOptions = {}): Promise<Project> {
+    const known = await unlessAbsent(this.api.getProject({ name }, { signal }));
+    return this.#projectOf(known ?? (await this.api.createProject({ name, exist_ok: true }, { signal })));
+  }
+
+  /**
+   * Joins the project of a ticket from `invite`, and waits up to 30 seconds for its memories. A node that has
+   * joined can repeat the call, even if the ticket has expired. The options are this node's name and addresses.
+   */
+  async join(ticket: string, { signal, ...gossip }: Options<types.ConfigureGossipFields> = {}): Promise<Project> {
+    if (Object.keys(present(gossip)).length > 0) await this.api.configureGossip(gossip, { signal });
+    const joined = await this.api.redeemTicket({ ticket, same_model: true, wait: true }, { signal });
+    return this.#projectOf(await this.api.getProject({ name: joined.project_id }, { signal }));
+  }
+
+  /** Ends this client's agent: keeps what it has shared, forgets its other memories, and revokes its tokens. */
+  async retire({ signal }: CallOptions = {}) {
+    return this.api.retireAgent({}, { signal });
+  }
+
+  /** Erases an agent of this node with all its memories, on every node, and returns the certificate. */
+  async eraseAgent(name: string, { signal, ...fields }: Options<types.EraseAgentFields, "name"> = {}) {
+    return this.api.eraseAgent({ ...fields, name }, { signal });
   }
 
   /** Stores a memory. If an equal one exists, that one is returned with `deduped: true`. */
@@ -144,13 +172,30 @@ export class Mnemesh {
     return this.api.eraseUser({ ...fields, user_id: userId }, { signal });
   }
 
+  /** A client with the same connections, agent and user. */
+  #copy(): Mnemesh {
+    const copy = new Mnemesh(this.#options);
+    copy.#transport = this.#transport;
+    copy.#agent = this.#agent;
+    copy.#user = this.#user;
+    return copy;
+  }
+
+  #projectOf(info: types.ProjectInfo): Project {
+    return new Project(this.api, info, (agentId) => {
+      const client = this.#copy();
+      client.#agent = agentId;
+      return client;
+    });
+  }
+
   /** The fields of a call, with this client's agent and user. */
   #completed(name: string, route: Route, given: object): Fields {
     if (typeof given !== "object" || given === null) {
       throw new InvalidArgument(`${name} takes its fields as one object`);
     }
     const fields = present(given);
-    const { agent } = this.#options;
+    const agent = this.#agent;
     const isWider = fields.all_agents || (route.agentOrProject && fields.project);
     if (agent !== undefined && route.context.includes("agent_id") && !isWider) fields.agent_id ??= agent;
     if (agent !== undefined && Array.isArray(fields.lines)) {

@@ -1080,6 +1080,7 @@ CREATE TABLE public.agents (
     delivered bigint DEFAULT 0 NOT NULL,
     purged_number bigint DEFAULT 0 NOT NULL,
     purged_at timestamp with time zone,
+    retired boolean DEFAULT false NOT NULL,
     CONSTRAINT agents_check CHECK (((read_policy <> 'group'::text) OR (policy_group IS NOT NULL))),
     CONSTRAINT agents_read_policy_check CHECK ((read_policy = ANY (ARRAY['isolated'::text, 'shared'::text, 'group'::text])))
 );

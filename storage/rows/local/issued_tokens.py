@@ -72,6 +72,12 @@ async def revoke(tx: Tx, token_id: str, now: datetime) -> bool:
     return True
 
 
+async def revoke_of_scope(tx: Tx, scope_id: int, now: datetime) -> None:
+    """Revoke the valid tokens of one agent or project."""
+    for row in await tx.fetch(SQL.valid_of_scope, scope_id=scope_id, now=now):
+        await revoke(tx, row["token_id"], now)
+
+
 async def revoked(tx: Tx, now: datetime) -> set[str]:
     """Ids of revoked tokens that have not expired."""
     return {row["token_id"] for row in await tx.fetch(SQL.revoked, now=now)}

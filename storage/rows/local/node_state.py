@@ -53,6 +53,8 @@ LAST_RUN = "last_run:"
 """The prefix of the keys with the time at which a piece of periodic work was last completed."""
 TICKETS = "ticket:"
 """The prefix of the keys of issued tickets."""
+USED_TICKETS = "used_ticket:"
+"""The prefix of the keys of the tickets with which this node has joined."""
 GAP = 1_000_000_000
 """Upper bound on the number of deletions on a node between a backup and its restore."""
 NUMBERS_PER_MS = 1_000

@@ -197,6 +197,11 @@ async def ids_of_agent(
     return [row["id"] for row in rows]
 
 
+async def unshared_of_agent(tx: Tx, agent_id: AgentId) -> list[MemoryId]:
+    """Ids of the agent's memories that its colleagues cannot read, in a safe order to remove."""
+    return [row["id"] for row in await tx.fetch(SQL.unshared_of_agent, agent_id=agent_id)]
+
+
 async def map_ids(
     tx: Tx, agent_id: AgentId | None, viewer: Viewer, now: datetime, model: str, limit: int
 ) -> tuple[int, list[MemoryId]]:

@@ -339,6 +339,12 @@ async def delete_of_agent(tx: Tx, agent_id: AgentId) -> None:
     await tx.execute(SQL.delete_of_agent, agent_id=agent_id)
 
 
+async def delete_empty_of_agent(tx: Tx, removal: Removal, agent_id: AgentId) -> None:
+    """Delete the sessions of an agent that have no memory left, even if they have not ended."""
+    if rows := await tx.fetch(SQL.empty_of_agent, agent_id=agent_id):
+        await delete(tx, removal, [row["id"] for row in rows])
+
+
 async def drop_empty(tx: Tx, removal: Removal, limit: int) -> int:
     """Delete sessions that have ended and have no memory left; returns their number."""
     rows = await tx.fetch(SQL.lock_empty, before=removal.now, limit=limit)

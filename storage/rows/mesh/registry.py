@@ -35,13 +35,18 @@ async def put_agent(tx: Tx, agent: AgentProfile) -> None:
     )
 
 
+async def retire_agent(tx: Tx, agent_id: AgentId) -> None:
+    """Mark an agent of this node as retired, until `put_agent`."""
+    await tx.execute(SQL.retire_agent, agent_id=agent_id)
+
+
 async def remove_agent(tx: Tx, agent_id: AgentId) -> None:
     """Delete an agent of this node; its memories stay."""
     await tx.execute(SQL.delete_agent, agent_id=agent_id)
 
 
 async def agents(tx: Tx) -> list[AgentProfile]:
-    """All agents of this node, by name."""
+    """All agents of this node by name, retired ones included."""
     return [
         AgentProfile(
             id=row["agent_id"],
@@ -50,6 +55,7 @@ async def agents(tx: Tx) -> list[AgentProfile]:
             read_policy=ReadPolicy(row["read_policy"]),
             policy_group=row["policy_group"],
             project_id=row["project_id"],
+            retired=row["retired"],
         )
         for row in await tx.fetch(SQL.agents)
     ]

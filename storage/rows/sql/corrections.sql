@@ -9,8 +9,8 @@ WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT
 
 -- name: verdicts
 -- For each of these memories, the present mark and the oldest successor in force. A colleague's counts
--- only while it is shared, and on the memory's home only if the author can read it. Of two memories
--- that name each other, the newer version wins; for one agent the newer memory, since marks change versions.
+-- only while it is shared, and on the memory's home only if the author can read it or has retired. Of two
+-- memories that name each other, the newer version wins; for one agent the newer memory, since marks change versions.
 SELECT o.id, o.agent_id, EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0) AS is_live, n.expires_at,
        o.superseded_by, o.superseded_at, o.replaced,
        n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at) END AS since,
@@ -33,7 +33,7 @@ FROM memories o LEFT JOIN LATERAL (
               ELSE {corrects_colleagues} AND c.project_id IS NOT DISTINCT FROM o.project_id
                    AND o.visibility = 'global' AND NOT EXISTS (
                   SELECT FROM agents a LEFT JOIN agents b ON b.agent_id = c.agent_id
-                  WHERE a.agent_id = o.agent_id AND NOT coalesce(a.project_id IS NOT DISTINCT FROM o.project_id AND (
+                  WHERE a.agent_id = o.agent_id AND NOT a.retired AND NOT coalesce(a.project_id IS NOT DISTINCT FROM o.project_id AND (
                       a.read_policy = 'shared' OR (a.read_policy = 'group' AND a.policy_group = b.policy_group)), false))
               END
         OFFSET 0

@@ -8,6 +8,10 @@ VALUES (:token_id, :role, :scope_id, :label, :created_at, :expires_at, :user_id)
 UPDATE issued_tokens SET revoked_at = coalesce(revoked_at, :now) WHERE token_id = :token_id
 RETURNING token_id;
 
+-- name: valid_of_scope
+-- The tokens of one agent or project that are valid.
+SELECT token_id FROM issued_tokens WHERE scope_id = :scope_id AND revoked_at IS NULL AND expires_at > :now;
+
 -- name: put_lost
 -- Record a token whose row a failover has lost, as revoked.
 INSERT INTO issued_tokens (token_id, role, label, created_at, expires_at, revoked_at)

@@ -95,6 +95,21 @@ WHERE agent_id = :agent_id AND kind = 'cell' AND id::bytea > :after::bytea AND r
   AND (NOT :readable::boolean OR (visibility <> 'archived' AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id)))
 ORDER BY id LIMIT :limit;
 
+-- name: unshared_of_agent
+-- The memories of an agent that are not global or are deleted, and its global ones that those have
+-- replaced. The replaced ones come first, so that removing the rows in this order brings nothing back.
+WITH RECURSIVE own AS MATERIALIZED (
+    SELECT id, visibility, deleted_at, CASE WHEN replaced THEN superseded_by END AS successor FROM memories m
+    WHERE agent_id = :agent_id AND kind = 'cell' AND restricted_at IS NULL
+      AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
+), unshared AS (
+    SELECT id, 0 AS depth FROM own WHERE visibility <> 'global' OR deleted_at IS NOT NULL
+    UNION ALL
+    SELECT o.id, u.depth + 1 FROM unshared u JOIN own o ON o.successor = u.id
+    WHERE o.visibility = 'global' AND o.deleted_at IS NULL
+)
+SELECT id FROM unshared ORDER BY depth DESC, id;
+
 -- name: map_ids
 -- The newest visible memories with a vector, of one agent or of all, and their total number.
 SELECT m.id, count(*) OVER () AS total FROM live_rows m

@@ -1,20 +1,24 @@
 -- A card is the signed record of an agent's public key and its home, the node that hosts it.
 
 -- name: upsert_agent
--- Insert or update an agent of this node.
+-- Insert or update an agent of this node; a retired one is active again.
 INSERT INTO agents (agent_id, name, description, read_policy, policy_group, project_id)
 VALUES (:agent_id, :name, :description, :read_policy, :policy_group, :project_id)
 ON CONFLICT (agent_id) DO UPDATE SET name = excluded.name, description = excluded.description,
     read_policy = excluded.read_policy, policy_group = excluded.policy_group,
-    project_id = excluded.project_id;
+    project_id = excluded.project_id, retired = false;
+
+-- name: retire_agent
+-- Mark an agent of this node as retired.
+UPDATE agents SET retired = true, description = '' WHERE agent_id = :agent_id;
 
 -- name: delete_agent
 -- Delete an agent of this node.
 DELETE FROM agents WHERE agent_id = :agent_id;
 
 -- name: agents
--- All agents of this node.
-SELECT agent_id, name, description, read_policy, policy_group, project_id FROM agents ORDER BY name;
+-- All agents of this node, retired ones included.
+SELECT agent_id, name, description, read_policy, policy_group, project_id, retired FROM agents ORDER BY name;
 
 -- name: agent_name
 -- The name of an agent of this node.

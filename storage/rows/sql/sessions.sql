@@ -206,6 +206,14 @@ DELETE FROM sessions s WHERE id = ANY (:ids::bytea[]) AND NOT session_is_held(s.
 -- Delete the sessions of an agent.
 DELETE FROM sessions WHERE agent_id = :agent_id;
 
+-- name: empty_of_agent
+-- The sessions of an agent of which no memory is left, except under a legal hold.
+SELECT id FROM sessions s
+WHERE agent_id = :agent_id AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key)
+  AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id = s.agent_id
+                  AND user_key(m.user_id) = user_key(s.user_id))
+ORDER BY id FOR UPDATE;
+
 -- name: lock_empty
 -- Ended sessions of which no memory is left, except under a legal hold.
 SELECT id, next_position FROM sessions s

@@ -29,6 +29,7 @@ LOGGED = {
     "agents.read_policy": "agent",
     "agents.policy_group": "agent",
     "agents.project_id": "agent",
+    "agents.retired": "agent_retired",
     "erasure_documents": "document",
     "erasure_holds": "hold released",
     "fences": "fence",

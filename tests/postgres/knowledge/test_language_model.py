@@ -197,7 +197,7 @@ async def test_a_user_who_is_being_erased_is_not_sent(
     await turn_on(edge, chat, private=True)
     model = edge.services.workers.model_worker.model
     ids = [raw(await store(edge, WORKS, user_id=user)) for user in ("u1", "u2")]
-    monkeypatch.setattr("node.privacy.operations.users.WAIT_S", 0.0)
+    monkeypatch.setattr("node.privacy.operations.waiting.WAIT_S", 0.0)
     await post(edge, "erasures/user", user_id="u1", wait=False)  # nothing drives it yet
     assert [each.user_id for each in await model.read(ids)] == ["u2"]
 

@@ -201,7 +201,7 @@ async def test_a_link_belongs_to_an_aspect_also_after_merges(edge: Edge) -> None
 async def test_an_erasure_removes_hints_and_comparisons(
     edge: Edge, scope: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.privacy.operations.users.WAIT_S", 0.0)
+    monkeypatch.setattr("node.privacy.operations.waiting.WAIT_S", 0.0)
     facts = {"entities": [{"name": "Harbour"}], "apply": True}
     memory = await store(edge, "Harbour is near", hints=["Where?"], facts=facts, user_id="u1")
     await session(edge, memory, [True], user_id="u1")

@@ -90,7 +90,7 @@ async def test_the_command_reports_a_slow_erasure_at_its_own_timeout(
 
     monkeypatch.setattr(driver, "_attempt", never)
     for name in ("WAIT_S", "CERTIFICATE_WAIT_S"):
-        monkeypatch.setattr(f"node.privacy.operations.users.{name}", 0.0)
+        monkeypatch.setattr(f"node.privacy.operations.waiting.{name}", 0.0)
     shown = await run(served, "erase", "user", ANN, "--yes", "--timeout", "0", "--json")
     assert shown.exit_code == PENDING, shown.output
     assert json.loads(shown.stdout)["erasure_id"].startswith("er_")

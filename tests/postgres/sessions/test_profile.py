@@ -130,7 +130,7 @@ async def test_erasures_at_once_each_end_with_a_certificate_and_no_profile(edge:
 
 
 async def test_an_erasure_without_a_certificate_in_time_fails(edge: Edge, monkeypatch) -> None:
-    monkeypatch.setattr("node.privacy.operations.users.CERTIFICATE_WAIT_S", 0.0)
+    monkeypatch.setattr("node.privacy.operations.waiting.CERTIFICATE_WAIT_S", 0.0)
     await say(edge, "2026-01-05", ALLERGY)
     answer = await edge.post("/api/erasures/user", {"user_id": "ann"})  # nothing drives it
     assert answer.json()["code"] == "erasure_unfinished"

@@ -467,7 +467,7 @@ class Call(msgspec.Struct, frozen=True):
 
         Raises AccessDenied, and NotFound that names the field.
         """
-        agent = self.services.agents.find(name)
+        agent = self.services.agents.find(name) or self.services.agents.retired(name)
         if agent is not None:
             authorize(self.credential, self.operation, AccessTarget(agent.id, agent.project_id))
             return agent.id

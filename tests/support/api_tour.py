@@ -87,6 +87,8 @@ async def _agents(ask: Tour, folder: Path) -> str:
     for route in ("GET /api/projects", "GET /api/agents", "GET /api/identity"):
         await ask(route)
     await ask("GET /api/agents/{name}", name="ann")
+    await ask("GET /api/projects/{name}", name="red")
+    await ask("POST /api/agents/retire", agent_id="dan")
     await ask("DELETE /api/agents/{name}", name="dan")
     return peer
 
@@ -309,6 +311,7 @@ async def _erasures(ask: Tour) -> None:
     hold = await ask("POST /api/holds", memories=[kept["id"]], ground="gdpr-17-3-e")
     scope = {"kind": "agent", "id": agent["id"]}
     await ask("POST /api/erasures", scope=scope, dry_run=True)
+    await ask("POST /api/erasures/agent", name="eve", dry_run=True)
     await ask("POST /api/erasures/self", refused=True, scope=scope)
     erasure = (await ask("POST /api/erasures", scope=scope))["erasure_id"]
     await driver.drive(ask.edge.services.erasure, erasure)

@@ -224,6 +224,11 @@ class RollbackHistory:
     async def remove(self, n: int) -> None:
         await self.call(f"DELETE /api/agents/{self._agent(n)}")
 
+    async def retire(self, n: int) -> None:
+        name = pick((*AGENTS, LONER), n)
+        self.touched |= {key for key, owner in self.notes.items() if owner["agent_id"] == name}
+        await self.call("POST /api/agents/retire", agent_id=name)
+
     async def move(self, n: int) -> None:
         await self.call(f"POST /api/agents/{self._agent(n)}/move", to=self.peer)
 
@@ -324,7 +329,11 @@ class RollbackHistory:
         tickets = (await self.call("GET /api/tickets"))["tickets"]
         found |= {("ticket", each["id"]) for each in tickets if each["state"] == "open"}
         found |= {("member", each) for each in world.access.current.nodes()}
-        for table in ("agent_id FROM agents", "id FROM sessions"):
+        for table in (
+            "agent_id FROM agents",
+            "agent_id FROM agents WHERE NOT retired",
+            "id FROM sessions",
+        ):
             found |= {(table, row[0]) for row in await world.rows(f"SELECT {table}")}
         return found
 

@@ -36,7 +36,7 @@ PAGES: Final = [ROOT / "README.md"] + [
     ROOT / "docs" / f"{name}.md"
     for name in (
         "tutorial", "python", "recall", "users", "sessions", "http", "mcp", "a2a", "importing",
-        "security", "web", "knowledge", "mesh", "watching", "backup",
+        "security", "web", "knowledge", "mesh", "watching", "backup", "agents",
     )
 ]  # fmt: skip
 BLOCK_S: Final = 90.0

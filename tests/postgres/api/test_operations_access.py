@@ -153,9 +153,11 @@ connect               yes   yes     yes      yes      yes   yes     yes    401  
 list_agents           yes   yes     yes      yes      yes   yes     yes    401     401     401
 get_agent             yes   403     yes      yes      yes   yes     403    401     401     401
 put_agent             yes   403     403      403      403   403     403    401     401     401
+retire_agent          yes   403     yes      403      yes   yes     403    401     401     401
 remove_agent          yes   403     403      403      403   403     403    401     401     401
 move_agent            yes   403     403      403      403   403     403    401     401     401
 adopt_agent           yes   403     403      403      403   403     403    401     401     401
+get_project           yes   yes     yes      yes      yes   yes     yes    401     401     401
 list_projects         yes   yes     yes      yes      yes   yes     yes    401     401     401
 create_project        yes   403     403      403      403   403     403    401     401     401
 join_project          yes   403     403      403      403   403     403    401     401     401
@@ -173,6 +175,7 @@ explain_delivery      yes   403     403      403      403   403     403    401  
 share_project         yes   403     403      403      403   403     403    401     401     401
 set_address           yes   403     403      403      403   403     403    401     401     401
 erase                 yes   yes     403      403      403   403     yes    401     401     401
+erase_agent           yes   yes     yes      403      yes   yes     yes    401     401     401
 erase_self            yes   403     yes      403      yes   yes     403    401     401     401
 erase_user            yes   yes     yes      403      yes   yes     yes    401     401     401
 find_users            yes   yes     403      403      403   403     yes    401     401     401
@@ -324,7 +327,7 @@ def test_the_policy_covers_every_operation_and_every_operation_has_an_entry() ->
 
 
 def test_every_message_has_an_operation_or_is_of_the_connection() -> None:
-    envelopes = {messages.Invoke, messages.ForUsers, messages.Timed}
+    envelopes = {messages.Invoke, *get_args(messages.Envelope)}
     assert set(MESSAGES) | OF_THE_CONNECTION | envelopes == set(get_args(messages.Request))
     assert set(EXAMPLES) == set(MESSAGES)
 
@@ -474,4 +477,10 @@ def test_a_need_that_is_no_permission_is_denied() -> None:
 def test_reads_of_memories_count_against_a_rate_limit() -> None:
     reads = [route.operation for route in ALL_ROUTES if route.operation.admits_recall]
     unlimited = {each.name for each in reads if each.rate is None}
-    assert {"list_agents", "get_agent", "agent_identity", "list_projects"} == unlimited
+    assert unlimited == {
+        "list_agents",
+        "get_agent",
+        "agent_identity",
+        "list_projects",
+        "get_project",
+    }

@@ -266,7 +266,8 @@ TELLING_NOTHING: Final = {
     "GET /api/retention", "POST /api/repair/retention-sweep", "POST /api/audit/graph",
     "GET /api/agents", "POST /api/agents", "GET /api/agents/{name}", "DELETE /api/agents/{name}",
     "GET /api/agents/{name}/report", "GET /api/memory/{id}/copies", "GET /api/erasures/{id}/page",
-    "GET /api/projects",
+    "GET /api/projects", "GET /api/projects/{name}",
+    "POST /api/agents/retire", "POST /api/erasures/agent",
     "GET /api/erasures/{id}/review", "GET /api/erasures/{id}/evidence", "POST /api/users/find",
     "POST /api/projects", "POST /api/projects/join", "POST /api/projects/{name}/admit",
     "POST /api/projects/{name}/revoke", "POST /api/projects/{name}/address",
@@ -336,7 +337,7 @@ def test_every_route_and_message_is_judged() -> None:
     there = {f"{route.method} {route.path}" for route in ALL_ROUTES} | {"POST /mcp"}
     there |= {message.__name__ for message in get_args(messages.Request)}
     there.remove("Invoke")  # it answers as the route of its operation does
-    there -= {"ForUsers", "Timed"}  # they answer as the message in them does
+    there -= {"ForAgent", "ForUsers", "Timed"}  # they answer as the message in them does
     judged = {path.covers for path in PATHS.values()}
     judged |= TELLING_NOTHING | TELLING_THE_WRITER | TELLING_ITS_AGENT | TELLING_ITEMS
     judged |= TELLING_ALL | TELLING_A_GRAPH

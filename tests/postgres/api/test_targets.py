@@ -155,6 +155,7 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
         "proposals": [{"operation": "x", "payload": {"x": 1}}],
     },
     "erase": {"dry_run": True},
+    "erase_agent": {"dry_run": True},
     "erase_selection": {"dry_run": True},
     "erase_user": {"user_id": "x", "dry_run": True},
     **{name: {"user_id": "x"} for name in ("report_user", "export_user", "export_user_records")},
@@ -165,6 +166,7 @@ WITHOUT_TARGET: Final = {
     "find_users",  # see `test_officer_requests.py`
     *("search_subject", "report_subject"),  # see `test_data_subjects.py`
     "erase_self",  # see `test_http_erasures.py`
+    "retire_agent",  # see `test_retirement.py`
 }
 OF_AN_ERASURE: Final = {
     *("get_erasure", "erasure_certificate", "erasure_log", "erasure_page"),
@@ -237,6 +239,8 @@ def ways(route: ServedRoute) -> dict[str, str]:
         if "user_id" in fields and "project" in fields:
             return {"agent_id": REPORTED, "project": OF_USERS}
         return {"scope": ERASED} if "scope" in fields else {"name": REPORTED}
+    if name == "get_project":
+        return {"name": PROJECTS}
     if name == "watch":
         fields.remove("about")  # there, it names subjects
     found = dict.fromkeys(fields & {"agent_id", "session_key", "name", "about", "agent"}, AGENTS)

@@ -43,12 +43,13 @@ pytestmark = pytest.mark.postgres
 WITHOUT_USERS: Final = {
     "list_agents": "names agents only",
     "list_projects": "names projects only",
+    "retire_agent": "ends an agent for all of its users",
     "list_users": "is only for those who see all users",
 }
 """Operations within an agent or project that cannot be called for a user."""
 SHOW_NOTHING: Final = frozenset(
     {
-        *("get_agent", "agent_identity"),  # the same for all users
+        *("get_agent", "agent_identity", "get_project"),  # the same for all users
         *("totals", "graph_totals", "refresh_items"),  # numbers
         "entity_health",  # empty until contexts were compared with prompts
         "map_memories",  # computed by a subprocess; tested in `test_users.py`
@@ -57,7 +58,7 @@ SHOW_NOTHING: Final = frozenset(
 """Reads whose result has no text or id of the user who calls them."""
 ENDLESS: Final = frozenset({"watch", "map"})
 """Operations and commands that wait for something; tested in `test_users.py`."""
-ERASING: Final = frozenset({"erase_self", "erase_user"})
+ERASING: Final = frozenset({"erase_agent", "erase_self", "erase_user", "retire_agent"})
 """They would end the test's agent or token, so only their refusal is tested."""
 PRIVILEGED: Final = {Permission.ADMIN, Permission.ERASE, Permission.AUDIT}
 

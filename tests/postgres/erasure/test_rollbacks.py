@@ -108,6 +108,7 @@ PROTECT = [
     "revoke_ticket",
     "revoke_node",
     "isolate",
+    "retire",
     "remove",
     "move",
     "end_talk",
@@ -122,7 +123,7 @@ EVERY_KIND = f"""{BEFORE} talk token token ticket hold:17 remember_alone save co
     share request:1 edit:1 import_for_nobody import_for_user
     token delete:0 delete:9 recover:9 forget:1 seclude:10 restrict:3 end_talk revoke
     revoke_ticket hold:4 release:0 hold_user:1 erase_listed:12 erase_user:0 erase_user:3
-    restrict_user:0 restrict_user:4 isolate:0 remove:1 move:2 revoke_node save go_back"""
+    restrict_user:0 restrict_user:4 isolate:0 remove:1 move:2 retire:3 revoke_node save go_back"""
 
 
 def test_all_protective_state_is_in_the_log() -> None:

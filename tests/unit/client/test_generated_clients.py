@@ -28,7 +28,9 @@ def test_the_blocking_client_has_every_method_with_its_signature() -> None:
             blocking = getattr(mnemesh.BlockingClient, name)
             found = inspect.signature(blocking)
             named = [each for each in found.parameters.values() if each.name != "unknown"]
-            assert found.replace(parameters=named) == inspect.signature(method)
+            result = found.return_annotation.replace("BlockingProject", "Project[Client]")
+            expected = inspect.signature(method)
+            assert found.replace(parameters=named, return_annotation=result) == expected
 
 
 PROGRAM = """

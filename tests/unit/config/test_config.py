@@ -444,6 +444,7 @@ def test_limits_of_changes() -> None:
     assert {name: limit["max"] for name, limit in limits.items()} == {
         "forget": 30,
         "modify": 60,
+        "agents": 6_000,
         "batchForget": 5,
         "forceDelete": 3,
         "erase": 120,

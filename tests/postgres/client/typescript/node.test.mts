@@ -90,3 +90,20 @@ test("a value that would be changed on its way is refused", async () => {
   await assert.rejects(new Mnemesh({ token: "wrong" }).recall("a"), { status: 401 });
   await assert.rejects(new Mnemesh({ workspace: "missing" }).recall("a"), /no workspace at .*mnemesh init/);
 });
+
+test("a team shares, retires and erases", async () => {
+  await (await memory.project("Launch")).agent("ann");
+  const launch = await memory.project("launch");
+  const [ann, worker] = [await launch.agent("ann"), await launch.agent("worker", { description: "cells" })];
+  await worker.remember("Lumo has closed its plant");
+  await worker.forUser("uma").remember("Uma distrusts Lumo");
+  assert.equal((await worker.retire()).forgotten, 1);
+  await assert.rejects(worker.remember("Too late"), { message: "the agent worker has retired" });
+  const texts = async () => (await ann.recall("Lumo plant")).results.map((hit) => hit.content);
+  assert.deepEqual(await texts(), ["Lumo has closed its plant"]);
+  assert.equal((await memory.eraseAgent("worker")).state, "closed");
+  assert.deepEqual(await texts(), []);
+  await assert.rejects((await memory.project("other")).agent("ann"), { code: "conflict" });
+  await assert.rejects(launch.invite(), { code: "not_listening" });
+  await assert.rejects(memory.join("no ticket"), { name: "Refused", message: /ticket/ });
+});

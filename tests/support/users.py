@@ -243,7 +243,7 @@ async def seed(edge: Edge) -> Seeded:
         "payload": [by_id["payload"]],
         **{name: [[by_id], [derived]] for name in ("operations", "proposals")},
         "value": ["5 euros"],
-        "name": ["default", "red"],
+        "name": ["default"],
     }
     # The source id of a turn starts with a hash of its session's key, which is no user's.
     seen = re.sub(r'"source_id":"[^"]*"', "", " ".join([*texts, made["id"]]))

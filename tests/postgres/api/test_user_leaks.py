@@ -49,7 +49,7 @@ WITHOUT_USERS: Final = {
 """Operations within an agent or project that cannot be called for a user."""
 SHOW_NOTHING: Final = frozenset(
     {
-        *("get_agent", "agent_identity", "get_project"),  # the same for all users
+        *("get_agent", "agent_identity"),  # the same for all users
         *("totals", "graph_totals", "refresh_items"),  # numbers
         "entity_health",  # empty until contexts were compared with prompts
         "map_memories",  # computed by a subprocess; tested in `test_users.py`

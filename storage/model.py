@@ -38,6 +38,13 @@ ID_BYTES = 16
 ID_FORM: Final = "[0-9a-fA-F]{32}|[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
 """Regular expression of an id as text: a UUID with or without dashes."""
 _ID: Final = re.compile(ID_FORM)
+ITEM: Final = "store-item"
+"""The source type of items. The index `memories_items` and the queries of items name it, too."""
+UNINDEXED: Final = "unindexed "
+"""The searched text of a shared item that has none, since only a memory with a vector travels.
+
+No search may return such an item. The searched text of another item never ends in a space.
+"""
 
 
 class MemoryKind(StrEnum):
@@ -279,12 +286,13 @@ class Resident(msgspec.Struct, frozen=True, gc=False, array_like=True):
         """The record of a memory on this node; repeated short texts are interned."""
         created_ms = to_ms(memory.created_at)
         updated_ms = to_ms(memory.updated_at)
+        is_hidden = memory.storage_form == UNINDEXED
         return cls(
             id=memory.id,
             kind=memory.kind,
             agent_id=memory.agent_id,
             project_id=memory.project_id,
-            visibility=memory.visibility,
+            visibility=Visibility.ARCHIVED if is_hidden else memory.visibility,
             content=memory.content,
             created_ms=created_ms,
             type=sys.intern(memory.type),

@@ -5,18 +5,16 @@
 
 Values are stored as key-value items of the agent in the node's database. The node embeds the texts
 itself, so a search needs no embedding function. With `visibility="global"` other agents can recall
-them too, including agents on other nodes.
+them too, including agents on other nodes. With `shared=True` the agents of a project use one store.
 """
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
 
-import anyio
 from langgraph.store.base import (
     BaseStore,
     GetOp,
@@ -32,78 +30,74 @@ from langgraph.store.base import (
 )
 
 from mnemesh.adapters.joined_calls import JoinedCalls
-from mnemesh.client import AsyncClient, BlockingClient, Client, ItemRecord, item_draft
+from mnemesh.adapters.store_clients import RunAll, clients_for
+from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, item_draft
 from mnemesh.client.address import Addresses
+from mnemesh.client.wire.values import DEFAULT_ITEM_VISIBILITY, Default
 
 Place: TypeAlias = tuple[tuple[str, ...], str]  # namespace and key
 Kinds: TypeAlias = frozenset[type[Op]]
-RunAll: TypeAlias = Callable[[Sequence[Callable[[], Any]]], Awaitable[None]]
 MINUTE: Final = 60.0  # seconds; LangGraph gives TTLs in minutes
 
 
 class MnemeshStore(BaseStore):
     """A `BaseStore` for the items of an agent.
 
-    Takes the arguments of `mnemesh.open_client`, and connects at the first call. `fields` are
-    the paths to index for search, as in `index` of `put`; None: all strings of the values. `ttl` is
-    LangGraph's TTL configuration; expired items are never returned. Threads and event loops can
-    share a store. With `user_id` it has only the items of that end user.
+    Takes a blocking or async client, which it never closes, or the arguments of
+    `mnemesh.open_client`; it then connects at the first call. `fields` are the paths to index for
+    search, as in `index` of `put`; None: all strings of the values. `ttl` is LangGraph's TTL
+    configuration; expired items are never returned. Threads and event loops can share a store.
+    With `user_id` it has only the items of that end user.
+
+    With `shared`, it also has the items of the colleagues that the agent's read policy admits. The
+    last put or delete of a key counts, whoever made it, and a TTL runs from that put.
     """
 
     supports_ttl = True
 
     def __init__(
         self,
-        address: Addresses | None = None,
+        address: Addresses | BlockingClient | Client | None = None,
         *,
         fields: Sequence[str] | None = None,
         ttl: TTLConfig | None = None,
-        visibility: str = "private",
+        visibility: str = DEFAULT_ITEM_VISIBILITY,
         user_id: str | None = None,
+        shared: bool = False,
         **connection: Any,
     ) -> None:
+        if shared and visibility != "global" and not isinstance(visibility, Default):
+            raise InvalidArgument("the items of a shared store are global; leave out visibility")
         self.ttl_config = ttl
         self._fields = fields
         self._visibility = visibility
         self._user_id = user_id
-        self._open_blocking = partial(BlockingClient, address, **connection)
-        self._open_async = partial(AsyncClient, address, **connection)
-        self._blocking: BlockingClient | None = None
-        self._opening = threading.Lock()
-        self._async: AsyncClient | None = None
+        self._shared = shared
+        self._clients = clients_for(address, connection)
         self._joined: dict[Kinds, JoinedCalls[Op, Result]] = {}
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         """The result of each operation; reads see the state before the writes of the batch."""
-        given = [*ops]
-        with self._opening:
-            if self._blocking is None:
-                self._blocking = self._open_blocking()
-            blocking = self._blocking
-        return blocking._call(lambda client: self._run(client, _in_turn, given))
+        return self._clients.run(partial(self._run, [*ops]))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
         """`batch` for asyncio. Concurrent calls with the same operation types share requests."""
         given = [*ops]
         kinds = frozenset(map(type, given))
         if kinds not in self._joined:
-            with self._opening:
-                self._async = self._async or self._open_async()
-            self._joined[kinds] = JoinedCalls(partial(self._run, self._async, _together))
+            self._joined[kinds] = JoinedCalls(self._arun)
         return [*await self._joined[kinds].submit(given)]
+
+    async def _arun(self, ops: Sequence[Op]) -> list[Result]:
+        return await self._clients.arun(partial(self._run, ops))
 
     def close(self) -> None:
         """Close the connection of the blocking calls. Idempotent; the next call opens another."""
-        with self._opening:
-            client = self._blocking
-            self._blocking = None
-        if client is not None:
-            client.close()
+        self._clients.close()
 
     async def aclose(self) -> None:
         """Close the connection of this event loop. Idempotent, as `close`."""
-        if self._async is not None:
-            await self._async._connections.disconnect()
+        await self._clients.aclose()
 
     def __enter__(self) -> Self:
         return self
@@ -127,10 +121,11 @@ class MnemeshStore(BaseStore):
     ) -> None:
         await self.aclose()
 
-    async def _run(self, client: Client, run_all: RunAll, ops: Sequence[Op]) -> list[Result]:
+    async def _run(self, ops: Sequence[Op], client: Client, run_all: RunAll) -> list[Result]:
         """Run all reads, and then all writes."""
         if self._user_id is not None:
             client = client.for_user(self._user_id)
+        shared = self._shared
         for op in ops:
             validate_op_namespace(op)
         results: list[Result] = [None] * len(ops)
@@ -139,15 +134,15 @@ class MnemeshStore(BaseStore):
         for refresh in (True, False):
             chosen = {at: op for at, op in gets.items() if bool(op.refresh_ttl) is refresh}
             if chosen:
-                reads.append(partial(_get, client, chosen, refresh, results))
+                reads.append(partial(_get, client, chosen, refresh, results, shared=shared))
         asked = {at: op for at, op in enumerate(ops) if isinstance(op, SearchOp | ListNamespacesOp)}
         first = {repr(op): at for at, op in reversed(asked.items())}  # deduplicates reads
         for at in first.values():
             op = asked[at]
             if isinstance(op, SearchOp):
-                reads.append(partial(_search, client, at, op, results))
+                reads.append(partial(_search, client, at, op, results, shared=shared))
             else:
-                reads.append(partial(_list_namespaces, client, at, op, results))
+                reads.append(partial(_list_namespaces, client, at, op, results, shared=shared))
         await run_all(reads)
         for at, op in asked.items():
             results[at] = results[first[repr(op)]]
@@ -155,10 +150,12 @@ class MnemeshStore(BaseStore):
         puts = {_place(op): op for op in ops if isinstance(op, PutOp)}
         writes: list[Callable[[], Any]] = []
         if gone := [place for place, op in puts.items() if op.value is None]:
-            writes.append(partial(client.delete_items, gone))
+            writes.append(partial(client.delete_items, gone, shared=shared))
         drafts = [self._draft(op, op.value) for op in puts.values() if op.value is not None]
         if drafts:
-            writes.append(partial(client.put_items, drafts, visibility=self._visibility))
+            writes.append(
+                partial(client.put_items, drafts, visibility=self._visibility, shared=shared)
+            )
         await run_all(writes)
         return results
 
@@ -168,39 +165,22 @@ class MnemeshStore(BaseStore):
         return item_draft(op.namespace, op.key, value, index=index, ttl_s=ttl_s)
 
 
-async def _in_turn(calls: Sequence[Callable[[], Any]]) -> None:
-    """Run calls one after another, which needs no event loop."""
-    for call in calls:
-        await call()
-
-
-async def _together(calls: Sequence[Callable[[], Any]]) -> None:
-    """Run calls concurrently; the first error is raised unwrapped."""
-    if len(calls) == 1:
-        await calls[0]()
-        return
-    try:
-        async with anyio.create_task_group() as tasks:
-            for call in calls:
-                tasks.start_soon(call)
-    except BaseExceptionGroup as group:
-        raise group.exceptions[0] from None
-
-
 async def _get(
-    client: Client, ops: Mapping[int, GetOp], refresh: bool, results: list[Result]
+    client: Client, ops: Mapping[int, GetOp], refresh: bool, results: list[Result], *, shared: bool
 ) -> None:
     places = [_place(op) for op in ops.values()]
     found = {
         (item.namespace, item.key): item
-        for item in await client.get_items(places, refresh_ttl=refresh)
+        for item in await client.get_items(places, refresh_ttl=refresh, shared=shared)
     }
     for at, place in zip(ops, places, strict=True):
         if place in found:
             results[at] = Item(**_fields(found[place]))
 
 
-async def _search(client: Client, at: int, op: SearchOp, results: list[Result]) -> None:
+async def _search(
+    client: Client, at: int, op: SearchOp, results: list[Result], *, shared: bool
+) -> None:
     found = await client.search_items(
         op.namespace_prefix,
         query=op.query or "",
@@ -208,12 +188,13 @@ async def _search(client: Client, at: int, op: SearchOp, results: list[Result]) 
         limit=op.limit,
         offset=op.offset,
         refresh_ttl=bool(op.refresh_ttl),
+        shared=shared,
     )
     results[at] = [SearchItem(**_fields(item), score=item.score) for item in found]
 
 
 async def _list_namespaces(
-    client: Client, at: int, op: ListNamespacesOp, results: list[Result]
+    client: Client, at: int, op: ListNamespacesOp, results: list[Result], *, shared: bool
 ) -> None:
     paths: dict[str, Sequence[str]] = {}
     for condition in op.match_conditions or ():
@@ -221,7 +202,7 @@ async def _list_namespaces(
             raise ValueError("match_conditions: at most one prefix and one suffix are supported")
         paths[condition.match_type] = condition.path
     found = await client.list_namespaces(
-        **paths, max_depth=op.max_depth, limit=op.limit, offset=op.offset
+        **paths, max_depth=op.max_depth, limit=op.limit, offset=op.offset, shared=shared
     )
     results[at] = [*found]
 

@@ -5,6 +5,9 @@
     await client.search_items(("users",), query="who likes it dark?", filter={"theme": "dark"})
 
 A namespace is one label or a sequence of labels; a label must not contain a dot.
+
+With `shared=True` a call concerns the keys of the agent's project. The newest value of a key
+counts, whichever agent put it, among those that the read policy allows.
 """
 
 from __future__ import annotations
@@ -23,7 +26,13 @@ from mnemesh.client.arguments import (
 from mnemesh.client.connection import Route, UserConnection
 from mnemesh.client.drafts import ItemLike, KeyLike, Labels, as_item_draft, as_item_key, item_draft
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.values import ItemDraft, ItemKey, ItemRecord
+from mnemesh.client.wire.values import (
+    DEFAULT_ITEM_VISIBILITY,
+    Default,
+    ItemDraft,
+    ItemKey,
+    ItemRecord,
+)
 
 MAX_FOUND: Final = 1_000
 """Maximum items or namespaces per reply."""
@@ -44,47 +53,61 @@ class ItemCalls:
         *,
         index: Iterable[str] | None = None,
         ttl_s: Lifetime | None = None,
-        visibility: str = "private",
+        visibility: str = DEFAULT_ITEM_VISIBILITY,
+        shared: bool = False,
     ) -> None:
         """Store a JSON object under a key, replacing any existing item.
 
         `index`: the fields that searches and recalls look at, such as `title` or `parts[*].text`;
         None: all strings, []: none. `ttl_s`: seconds after the last write or read until it expires.
         `visibility`: `global` lets other agents recall it as a memory, also on other nodes.
+        `shared`: the item is global and replaces colleagues' values; no read restarts its TTL.
         """
-        await self.put_items(
-            [item_draft(namespace, key, value, index=index, ttl_s=ttl_s)], visibility=visibility
-        )
+        draft = item_draft(namespace, key, value, index=index, ttl_s=ttl_s)
+        await self.put_items([draft], visibility=visibility, shared=shared)
 
-    async def put_items(self, items: Iterable[ItemLike], *, visibility: str = "private") -> None:
+    async def put_items(
+        self,
+        items: Iterable[ItemLike],
+        *,
+        visibility: str = DEFAULT_ITEM_VISIBILITY,
+        shared: bool = False,
+    ) -> None:
         """`put_item` for several items, each a dict such as `{"namespace", "key", "value"}`.
 
         An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
         once. After an error some may be stored.
         """
+        kind = messages.PutSharedItems if shared else messages.PutItems
+        if isinstance(visibility, Default):
+            visibility = "global" if shared else "private"
         for part in _parts(convert_each(items, "items", as_item_draft)):
             await self._connection.request(
-                partial(messages.PutItems, items=part, visibility=visibility),
+                partial(kind, items=part, visibility=visibility),
                 messages.ItemsDone,
             )
 
     async def get_item(
-        self, namespace: Labels, key: str, *, refresh_ttl: bool = True
+        self, namespace: Labels, key: str, *, refresh_ttl: bool = True, shared: bool = False
     ) -> ItemRecord | None:
-        """The item under a key, or None. `refresh_ttl` restarts its TTL."""
-        found = await self.get_items([(namespace, key)], refresh_ttl=refresh_ttl)
+        """The item under a key, or None. `refresh_ttl` restarts its TTL.
+
+        `shared`: the newest value, whichever agent of the project put it.
+        """
+        found = await self.get_items([(namespace, key)], refresh_ttl=refresh_ttl, shared=shared)
         return found[0] if found else None
 
     async def get_items(
-        self, keys: Iterable[KeyLike], *, refresh_ttl: bool = True
+        self, keys: Iterable[KeyLike], *, refresh_ttl: bool = True, shared: bool = False
     ) -> Sequence[ItemRecord]:
         """`get_item` for several, in the order of their keys; missing ones are left out."""
         found: list[ItemRecord] = []
+        kind = messages.GetSharedItems if shared else messages.GetItems
         wanted = _unique_keys(keys)
         while wanted:
             part = tuple(wanted[: messages.MAX_BATCH])
             reply = await self._connection.request(
-                partial(messages.GetItems, keys=part, refresh_ttl=refresh_ttl),
+                partial(kind, keys=part, refresh_ttl=refresh_ttl),
                 messages.Items,
             )
             found += reply.items
@@ -95,17 +118,19 @@ class ItemCalls:
             wanted = wanted[done:]
         return found
 
-    async def delete_items(self, keys: Iterable[KeyLike]) -> int:
+    async def delete_items(self, keys: Iterable[KeyLike], *, shared: bool = False) -> int:
         """Delete items by namespace and key; returns how many existed.
 
-        They are deleted as memories are, see `delete`.
+        They are deleted as memories are, see `delete`. `shared` deletes the keys for colleagues
+        too, whoever put them, and cannot be undone with `recover`.
         """
+        kind = messages.DeleteSharedItems if shared else messages.DeleteItems
         wanted = _unique_keys(keys)
         count = 0
         for first in range(0, len(wanted), messages.MAX_BATCH):
             part = tuple(wanted[first : first + messages.MAX_BATCH])
             reply = await self._connection.request(
-                partial(messages.DeleteItems, keys=part),
+                partial(kind, keys=part),
                 messages.ItemsDone,
             )
             count += reply.count
@@ -120,6 +145,7 @@ class ItemCalls:
         limit: int | None = 10,
         offset: int = 0,
         refresh_ttl: bool = True,
+        shared: bool = False,
     ) -> Sequence[ItemRecord]:
         """The items in a namespace and below: the nearest to `query` first, else the newest.
 
@@ -127,17 +153,19 @@ class ItemCalls:
         {"$gte": 2024}}`, with `$eq $ne $gt $gte $lt $lte`; a nested object matches if it has the
         given fields. All matching items are ranked.
         `limit`: None returns all.
+        `shared`: search the newest value of each key, whichever agent of the project put it.
         """
         if limit is not None:
             check_number(limit, "limit")
         check_number(offset, "offset")
+        kind = messages.SearchSharedItems if shared else messages.SearchItems
         conditions = json_text(filter, "filter")
         found: list[ItemRecord] = []
         while limit is None or len(found) < limit or not found:
             asked = MAX_FOUND if limit is None else min(limit - len(found), MAX_FOUND)
             reply = await self._connection.request(
                 partial(
-                    messages.SearchItems,
+                    kind,
                     namespace=as_tuple(namespace, "namespace"),
                     query=query,
                     filter=conditions,
@@ -160,19 +188,22 @@ class ItemCalls:
         max_depth: int | None = None,
         limit: int = 100,
         offset: int = 0,
+        shared: bool = False,
     ) -> Sequence[tuple[str, ...]]:
         """Non-empty namespaces with this prefix and suffix, sorted; `*` matches any label.
 
         `max_depth` truncates them to that many labels and removes duplicates.
+        `shared` includes the items of colleagues.
         """
         check_number(limit, "limit")
         check_number(offset, "offset")
+        kind = messages.ListSharedNamespaces if shared else messages.ListNamespaces
         found: list[tuple[str, ...]] = []
         while len(found) < limit or not found:
             asked = min(limit - len(found), MAX_FOUND)
             reply = await self._connection.request(
                 partial(
-                    messages.ListNamespaces,
+                    kind,
                     prefix=as_tuple(prefix, "prefix"),
                     suffix=as_tuple(suffix, "suffix"),
                     max_depth=max_depth,

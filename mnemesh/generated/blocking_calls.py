@@ -37,6 +37,7 @@ from mnemesh.client.results import (
     StoredConversation,
 )
 from mnemesh.client.wire.values import (
+    DEFAULT_ITEM_VISIBILITY,
     DEFAULT_VISIBILITY,
     HistoryEntry,
     ItemRecord,
@@ -442,7 +443,8 @@ class BlockingCalls(ABC):
         *,
         index: Iterable[str] | None = None,
         ttl_s: Lifetime | None = None,
-        visibility: str = "private",
+        visibility: str = DEFAULT_ITEM_VISIBILITY,
+        shared: bool = False,
         **unknown: Never,
     ) -> None:
         """Store a JSON object under a key, replacing any existing item.
@@ -450,43 +452,79 @@ class BlockingCalls(ABC):
         `index`: the fields that searches and recalls look at, such as `title` or `parts[*].text`;
         None: all strings, []: none. `ttl_s`: seconds after the last write or read until it expires.
         `visibility`: `global` lets other agents recall it as a memory, also on other nodes.
+        `shared`: the item is global and replaces colleagues' values; no read restarts its TTL.
         """
         return self._call(
             lambda client: client.put_item(
-                namespace, key, value, index=index, ttl_s=ttl_s, visibility=visibility, **unknown
+                namespace,
+                key,
+                value,
+                index=index,
+                ttl_s=ttl_s,
+                visibility=visibility,
+                shared=shared,
+                **unknown,
             )
         )
 
     def put_items(
-        self, items: Iterable[ItemLike], *, visibility: str = "private", **unknown: Never
+        self,
+        items: Iterable[ItemLike],
+        *,
+        visibility: str = DEFAULT_ITEM_VISIBILITY,
+        shared: bool = False,
+        **unknown: Never,
     ) -> None:
         """`put_item` for several items, each a dict such as `{"namespace", "key", "value"}`.
 
         An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
         once. After an error some may be stored.
         """
-        return self._call(lambda client: client.put_items(items, visibility=visibility, **unknown))
+        return self._call(
+            lambda client: client.put_items(items, visibility=visibility, shared=shared, **unknown)
+        )
 
     def get_item(
-        self, namespace: Labels, key: str, *, refresh_ttl: bool = True, **unknown: Never
+        self,
+        namespace: Labels,
+        key: str,
+        *,
+        refresh_ttl: bool = True,
+        shared: bool = False,
+        **unknown: Never,
     ) -> ItemRecord | None:
-        """The item under a key, or None. `refresh_ttl` restarts its TTL."""
+        """The item under a key, or None. `refresh_ttl` restarts its TTL.
+
+        `shared`: the newest value, whichever agent of the project put it.
+        """
         return self._call(
-            lambda client: client.get_item(namespace, key, refresh_ttl=refresh_ttl, **unknown)
+            lambda client: client.get_item(
+                namespace, key, refresh_ttl=refresh_ttl, shared=shared, **unknown
+            )
         )
 
     def get_items(
-        self, keys: Iterable[KeyLike], *, refresh_ttl: bool = True, **unknown: Never
+        self,
+        keys: Iterable[KeyLike],
+        *,
+        refresh_ttl: bool = True,
+        shared: bool = False,
+        **unknown: Never,
     ) -> Sequence[ItemRecord]:
         """`get_item` for several, in the order of their keys; missing ones are left out."""
-        return self._call(lambda client: client.get_items(keys, refresh_ttl=refresh_ttl, **unknown))
+        return self._call(
+            lambda client: client.get_items(keys, refresh_ttl=refresh_ttl, shared=shared, **unknown)
+        )
 
-    def delete_items(self, keys: Iterable[KeyLike]) -> int:
+    def delete_items(
+        self, keys: Iterable[KeyLike], *, shared: bool = False, **unknown: Never
+    ) -> int:
         """Delete items by namespace and key; returns how many existed.
 
-        They are deleted as memories are, see `delete`.
+        They are deleted as memories are, see `delete`. `shared` deletes the keys for colleagues
+        too, whoever put them, and cannot be undone with `recover`.
         """
-        return self._call(lambda client: client.delete_items(keys))
+        return self._call(lambda client: client.delete_items(keys, shared=shared, **unknown))
 
     def search_items(
         self,
@@ -497,6 +535,7 @@ class BlockingCalls(ABC):
         limit: int | None = 10,
         offset: int = 0,
         refresh_ttl: bool = True,
+        shared: bool = False,
         **unknown: Never,
     ) -> Sequence[ItemRecord]:
         """The items in a namespace and below: the nearest to `query` first, else the newest.
@@ -505,6 +544,7 @@ class BlockingCalls(ABC):
         {"$gte": 2024}}`, with `$eq $ne $gt $gte $lt $lte`; a nested object matches if it has the
         given fields. All matching items are ranked.
         `limit`: None returns all.
+        `shared`: search the newest value of each key, whichever agent of the project put it.
         """
         return self._call(
             lambda client: client.search_items(
@@ -514,6 +554,7 @@ class BlockingCalls(ABC):
                 limit=limit,
                 offset=offset,
                 refresh_ttl=refresh_ttl,
+                shared=shared,
                 **unknown,
             )
         )
@@ -526,11 +567,13 @@ class BlockingCalls(ABC):
         max_depth: int | None = None,
         limit: int = 100,
         offset: int = 0,
+        shared: bool = False,
         **unknown: Never,
     ) -> Sequence[tuple[str, ...]]:
         """Non-empty namespaces with this prefix and suffix, sorted; `*` matches any label.
 
         `max_depth` truncates them to that many labels and removes duplicates.
+        `shared` includes the items of colleagues.
         """
         return self._call(
             lambda client: client.list_namespaces(
@@ -539,6 +582,7 @@ class BlockingCalls(ABC):
                 max_depth=max_depth,
                 limit=limit,
                 offset=offset,
+                shared=shared,
                 **unknown,
             )
         )

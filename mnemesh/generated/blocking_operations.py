@@ -961,19 +961,20 @@ class BlockingApi:
         self,
         keys: Sequence[types.KeyInput],
         *,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
     ) -> types.Count:
         """Delete items by key; returns how many existed.
 
-        Items by namespace and key.
+        Items by namespace and key; with `shared`, those of colleagues too.
 
         HTTP: `POST /api/items/delete`. Access: forget.
         """
         return self._invoke(
             "delete_items",
             mnemesh.types.Count,
-            {"keys": keys, "agent_id": agent_id, "user_id": user_id},
+            {"keys": keys, "shared": shared, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -1804,6 +1805,7 @@ class BlockingApi:
         self,
         keys: Sequence[types.KeyInput],
         *,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         refresh_ttl: bool | None = None,
@@ -1818,7 +1820,13 @@ class BlockingApi:
         return self._invoke(
             "get_items",
             mnemesh.types.ItemList,
-            {"keys": keys, "agent_id": agent_id, "user_id": user_id, "refresh_ttl": refresh_ttl},
+            {
+                "keys": keys,
+                "shared": shared,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "refresh_ttl": refresh_ttl,
+            },
             is_read=False,
         )
 
@@ -2622,10 +2630,11 @@ class BlockingApi:
         max_depth: int | None = None,
         limit: int | None = None,
         offset: int | None = None,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
     ) -> types.NamespaceList:
-        """The namespaces with items of the agent.
+        """The namespaces with items of the agent, or with `shared` also of its colleagues.
 
         Namespaces by their first and last labels, where `*` is any; cut to `max_depth` labels.
 
@@ -2641,6 +2650,7 @@ class BlockingApi:
                 "max_depth": max_depth,
                 "limit": limit,
                 "offset": offset,
+                "shared": shared,
                 "agent_id": agent_id,
                 "user_id": user_id,
             },
@@ -3202,6 +3212,7 @@ class BlockingApi:
         items: Sequence[types.ItemInput | ItemDraft],
         *,
         visibility: Literal["global", "private", "archived"] | None = None,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
     ) -> types.Count:
@@ -3209,13 +3220,21 @@ class BlockingApi:
 
         Items to put. With the visibility `global` other agents recall them, too.
 
-        Defaults: `visibility='private'`.
+        `shared` items are global, and replace what colleagues have put under their keys. Others are
+        private by default.
+
         HTTP: `POST /api/items/put`. Access: remember.
         """
         return self._invoke(
             "put_items",
             mnemesh.types.Count,
-            {"items": items, "visibility": visibility, "agent_id": agent_id, "user_id": user_id},
+            {
+                "items": items,
+                "visibility": visibility,
+                "shared": shared,
+                "agent_id": agent_id,
+                "user_id": user_id,
+            },
             is_read=False,
         )
 
@@ -3887,6 +3906,7 @@ class BlockingApi:
         limit: int | None = None,
         offset: int | None = None,
         refresh_ttl: bool | None = None,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
     ) -> types.ItemList:
@@ -3907,6 +3927,7 @@ class BlockingApi:
                 "limit": limit,
                 "offset": offset,
                 "refresh_ttl": refresh_ttl,
+                "shared": shared,
                 "agent_id": agent_id,
                 "user_id": user_id,
             },

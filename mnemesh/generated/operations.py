@@ -965,19 +965,20 @@ class Api:
         self,
         keys: Sequence[types.KeyInput],
         *,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
     ) -> types.Count:
         """Delete items by key; returns how many existed.
 
-        Items by namespace and key.
+        Items by namespace and key; with `shared`, those of colleagues too.
 
         HTTP: `POST /api/items/delete`. Access: forget.
         """
         return await self._invoke(
             "delete_items",
             mnemesh.types.Count,
-            {"keys": keys, "agent_id": agent_id, "user_id": user_id},
+            {"keys": keys, "shared": shared, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -1820,6 +1821,7 @@ class Api:
         self,
         keys: Sequence[types.KeyInput],
         *,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         refresh_ttl: bool | None = None,
@@ -1834,7 +1836,13 @@ class Api:
         return await self._invoke(
             "get_items",
             mnemesh.types.ItemList,
-            {"keys": keys, "agent_id": agent_id, "user_id": user_id, "refresh_ttl": refresh_ttl},
+            {
+                "keys": keys,
+                "shared": shared,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "refresh_ttl": refresh_ttl,
+            },
             is_read=False,
         )
 
@@ -2642,10 +2650,11 @@ class Api:
         max_depth: int | None = None,
         limit: int | None = None,
         offset: int | None = None,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
     ) -> types.NamespaceList:
-        """The namespaces with items of the agent.
+        """The namespaces with items of the agent, or with `shared` also of its colleagues.
 
         Namespaces by their first and last labels, where `*` is any; cut to `max_depth` labels.
 
@@ -2661,6 +2670,7 @@ class Api:
                 "max_depth": max_depth,
                 "limit": limit,
                 "offset": offset,
+                "shared": shared,
                 "agent_id": agent_id,
                 "user_id": user_id,
             },
@@ -3222,6 +3232,7 @@ class Api:
         items: Sequence[types.ItemInput | ItemDraft],
         *,
         visibility: Literal["global", "private", "archived"] | None = None,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
     ) -> types.Count:
@@ -3229,13 +3240,21 @@ class Api:
 
         Items to put. With the visibility `global` other agents recall them, too.
 
-        Defaults: `visibility='private'`.
+        `shared` items are global, and replace what colleagues have put under their keys. Others are
+        private by default.
+
         HTTP: `POST /api/items/put`. Access: remember.
         """
         return await self._invoke(
             "put_items",
             mnemesh.types.Count,
-            {"items": items, "visibility": visibility, "agent_id": agent_id, "user_id": user_id},
+            {
+                "items": items,
+                "visibility": visibility,
+                "shared": shared,
+                "agent_id": agent_id,
+                "user_id": user_id,
+            },
             is_read=False,
         )
 
@@ -3909,6 +3928,7 @@ class Api:
         limit: int | None = None,
         offset: int | None = None,
         refresh_ttl: bool | None = None,
+        shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
     ) -> types.ItemList:
@@ -3929,6 +3949,7 @@ class Api:
                 "limit": limit,
                 "offset": offset,
                 "refresh_ttl": refresh_ttl,
+                "shared": shared,
                 "agent_id": agent_id,
                 "user_id": user_id,
             },

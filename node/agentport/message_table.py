@@ -275,11 +275,22 @@ def _put_items(services: Services, request: messages.PutItems) -> PutItemsInput:
             for each in request.items
         ],
         visibility=_visibility(request.visibility),
+        shared=isinstance(request, messages.PutSharedItems),
     )
 
 
 def _keys(given: Sequence[values.ItemKey]) -> list[KeyInput]:
     return [KeyInput(namespace=[*each.namespace], key=each.key) for each in given]
+
+
+def _get_items(services: Services, request: messages.GetItems) -> GetItemsInput:
+    shared = isinstance(request, messages.GetSharedItems)
+    return GetItemsInput(keys=_keys(request.keys), refresh_ttl=request.refresh_ttl, shared=shared)
+
+
+def _delete_items(services: Services, request: messages.DeleteItems) -> DeleteItemsInput:
+    shared = isinstance(request, messages.DeleteSharedItems)
+    return DeleteItemsInput(keys=_keys(request.keys), shared=shared)
 
 
 def _search_items(services: Services, request: messages.SearchItems) -> SearchItemsInput:
@@ -290,6 +301,7 @@ def _search_items(services: Services, request: messages.SearchItems) -> SearchIt
         limit=request.limit,
         offset=request.offset,
         refresh_ttl=request.refresh_ttl,
+        shared=isinstance(request, messages.SearchSharedItems),
     )
 
 
@@ -300,6 +312,7 @@ def _namespaces(services: Services, request: messages.ListNamespaces) -> Namespa
         max_depth=request.max_depth,
         limit=request.limit,
         offset=request.offset,
+        shared=isinstance(request, messages.ListSharedNamespaces),
     )
 
 
@@ -329,16 +342,15 @@ MESSAGES: Final[Mapping[type[messages.Message], MessageRow[Any, Any, Any]]] = {
         reads.history, lambda _, m: HistoryInput(id=m.memory, limit=MAX_EVENTS), views.events
     ),
     messages.PutItems: MessageRow(items.put_items, _put_items, views.items_done),
-    messages.GetItems: MessageRow(
-        items.get_items,
-        lambda _, m: GetItemsInput(keys=_keys(m.keys), refresh_ttl=m.refresh_ttl),
-        views.items,
-    ),
-    messages.DeleteItems: MessageRow(
-        items.delete_items, lambda _, m: DeleteItemsInput(keys=_keys(m.keys)), views.items_done
-    ),
+    messages.GetItems: MessageRow(items.get_items, _get_items, views.items),
+    messages.DeleteItems: MessageRow(items.delete_items, _delete_items, views.items_done),
     messages.SearchItems: MessageRow(items.search_items, _search_items, views.items),
     messages.ListNamespaces: MessageRow(items.list_namespaces, _namespaces, views.namespaces),
+    messages.PutSharedItems: MessageRow(items.put_items, _put_items, views.items_done),
+    messages.GetSharedItems: MessageRow(items.get_items, _get_items, views.items),
+    messages.DeleteSharedItems: MessageRow(items.delete_items, _delete_items, views.items_done),
+    messages.SearchSharedItems: MessageRow(items.search_items, _search_items, views.items),
+    messages.ListSharedNamespaces: MessageRow(items.list_namespaces, _namespaces, views.namespaces),
     messages.Ping: MessageRow(health, lambda _, m: Nothing(), views.pong),
     messages.Watch: MessageRow(watch, lambda _, m: WatchInput(after=m.after), views.watching),
     messages.WatchFor: MessageRow(watch, _watch_for, views.watching),

@@ -44,6 +44,7 @@ from node.memory.writing.writer import CommittedBatch, RememberResult, publish
 from storage.content import NormalContent
 from storage.errors import Conflict, InvalidInput, NotFound, StateConflict
 from storage.filters import Filters, real
+from storage.items.sharing import given_stamp, is_deletion, stamp_of
 from storage.items.values import ITEM
 from storage.metadata import have_conflict, merged_metadata
 from storage.model import (
@@ -374,7 +375,7 @@ def changes_from(
     digest = draft.source_digest
     expires_at = given.expires_at if given.ttl is None else context.now() + given.ttl
     if given.source_type == ITEM:
-        return _replacement(old, draft, expires_at)
+        return _replacement(old, draft, expires_at, context.now())
     is_longer = old.expires_at is not None and (expires_at is None or expires_at > old.expires_at)
     tags = tuple(dict.fromkeys((*old.tags, *given.tags)))
     has_source = digest is not None
@@ -428,10 +429,15 @@ def _following_file(
     )
 
 
-def _replacement(old: Memory, draft: PreparedDraft, expires_at: datetime | None) -> Changes:
-    """The changes that make a stored item equal to a draft."""
+def _replacement(
+    old: Memory, draft: PreparedDraft, expires_at: datetime | None, now: datetime
+) -> Changes:
+    """The changes that make a stored item equal to a draft; none if a later put has won."""
     given = draft.draft
     text = draft.content
+    stamp = given_stamp(given.metadata)
+    if stamp is not None and stamp < stamp_of(old):
+        return Changes()
     is_same = (old.content, old.searched_text) == (text.given, text.storage)
     return Changes(
         content=None if is_same else text.given,
@@ -439,6 +445,7 @@ def _replacement(old: Memory, draft: PreparedDraft, expires_at: datetime | None)
         visibility=given.visibility if given.visibility is not old.visibility else None,
         expires_at=(expires_at or NEVER) if expires_at != old.expires_at else None,
         metadata=(given.metadata or "") if given.metadata != old.metadata else None,
+        created_at=now if is_deletion(old) else None,
     )
 
 

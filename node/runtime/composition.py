@@ -51,6 +51,7 @@ from node.memory.clusters import Clusters
 from node.memory.context import WriteContext
 from node.memory.delivery.local import LocalDelivery
 from node.memory.delivery.subscriptions import Subscriptions
+from node.memory.items import outdated
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.settings import Quotas, WriteSettings
@@ -469,6 +470,7 @@ class _Parts:
         """Callback: memories from a peer were committed."""
         await self.residency.receive(self.db, rows)
         await corrections.settle(self.writing)
+        await outdated.settle_copies(self.writing, (row.memory for row in rows))
         self.deliveries.notify_stored(rows)
 
     async def _embed(self, texts: Mapping[int, str]) -> Mapping[int, Vectors]:

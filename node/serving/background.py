@@ -13,6 +13,7 @@ from erasure.tombstone import finish_unpurged
 from node.access.cluster_keys import take_new_token_secret
 from node.admin import keyring_start
 from node.embed.embedder_health import PROBE_INTERVAL_S
+from node.memory.items import outdated
 from node.memory.superseding import corrections
 from node.monitoring.gauges import measure
 from node.process import heap_trim
@@ -93,6 +94,7 @@ def _jobs(services: Services) -> list[_Job]:
         _Job("context log", 1.0, services.sessions.store_contexts),
         # The turns that hooks have spooled must be stored before a session counts as idle.
         _Job("idle sessions", 60.0, services.sessions.end_idle, first_after_s=PEERS_S),
+        _Job("shared items", outdated.REVIEW_S, partial(outdated.review, services.writing)),
         _Job("gauges", 5.0, partial(measure, services)),
         _Job("agent interests", RECIPIENTS_S, services.writing.subscriptions.update),
         _Job("embedder probe", PROBE_INTERVAL_S, probe, idle_interval_s=RECHECK_S),

@@ -19,11 +19,11 @@ from typing import Any, Final
 from storage.content import MAX_BYTES, NormalContent, check_text, normalize
 from storage.errors import ContentTooLarge, InvalidInput
 from storage.items.paths import FIELD_PATH, select
+from storage.items.sharing import DELETED, STAMP, is_shared_item
 from storage.metadata import metadata_object, metadata_text
-from storage.model import Resident
+from storage.model import ITEM as ITEM
+from storage.model import UNINDEXED, Hlc, Resident, version_text
 
-ITEM: Final = "store-item"
-"""The source type of items. The index `memories_items` and the queries of items name it, too."""
 MAX_LABELS: Final = 32
 MAX_NAMESPACE: Final = 256
 """Characters of a namespace with its dots, and of a key."""
@@ -121,6 +121,19 @@ def item_options(fields: Iterable[str] | None, ttl_s: float | None) -> str | Non
     return metadata_text(options) or None
 
 
+def shared_options(fields: Iterable[str] | None, stamp: Hlc) -> str:
+    """The metadata of a shared item. It has no lifetime, so that no read restarts one."""
+    options: dict[str, Any] = {STAMP: version_text(stamp)}
+    if fields is not None:
+        options["index"] = _paths([*fields])
+    return metadata_text(options)
+
+
+def deletion_options(stamp: Hlc) -> str:
+    """The metadata of the item that marks a shared key as deleted."""
+    return metadata_text({STAMP: version_text(stamp), DELETED: True})
+
+
 def _paths(given: Any) -> list[str] | None:
     """Validate the paths in an item's metadata, which may come from an import or a peer."""
     if given is None:
@@ -138,7 +151,7 @@ def item_content(value: str, options: str | None, max_bytes: int = MAX_BYTES) ->
     """An item's JSON text, searchable text and hash, from the content and metadata of its memory.
 
     The result's `storage` has the first 64 Ki characters of the searchable text, and is empty
-    without any. Raises InvalidInput and ContentTooLarge.
+    without any, or UNINDEXED for a shared item. Raises InvalidInput and ContentTooLarge.
     """
     too_large = f"value exceeds {max_bytes} bytes"
     if len(value) > max_bytes:
@@ -148,7 +161,8 @@ def item_content(value: str, options: str | None, max_bytes: int = MAX_BYTES) ->
     if len(text.encode()) > max_bytes:
         raise ContentTooLarge(too_large)
     form = _searched_form(parsed, options, _Visits(len(text) + SPARE_VISITS))
-    return NormalContent(text, form, form, sha256(text.encode()).hexdigest())
+    stored = UNINDEXED if not form and is_shared_item(ITEM, options) else form
+    return NormalContent(text, stored, form, sha256(text.encode()).hexdigest())
 
 
 def searched_text(resident: Resident) -> str:

@@ -261,6 +261,28 @@ class ListNamespaces(Message, tag=22, frozen=True):
     offset: Annotated[int, Meta(ge=0, le=100_000)] = 0
 
 
+class PutSharedItems(PutItems, tag=32, frozen=True):
+    """`PutItems` under keys that the agents of a project share."""
+
+    visibility: Label = "global"
+
+
+class GetSharedItems(GetItems, tag=33, frozen=True):
+    """`GetItems` for the newest value of each key, whichever agent put it."""
+
+
+class DeleteSharedItems(DeleteItems, tag=34, frozen=True):
+    """`DeleteItems` for colleagues, too."""
+
+
+class SearchSharedItems(SearchItems, tag=35, frozen=True):
+    """`SearchItems` among the newest values of all keys, whichever agent put them."""
+
+
+class ListSharedNamespaces(ListNamespaces, tag=36, frozen=True):
+    """`ListNamespaces` with the items of colleagues."""
+
+
 class Invoke(Message, tag=23, frozen=True):
     """Call any operation of the HTTP API; the reply is a `Result`, after any `ResultPart`."""
 
@@ -318,6 +340,11 @@ NumberedRequest: TypeAlias = (
     | DeleteItems
     | SearchItems
     | ListNamespaces
+    | PutSharedItems
+    | GetSharedItems
+    | DeleteSharedItems
+    | SearchSharedItems
+    | ListSharedNamespaces
     | Invoke
 )
 Envelope: TypeAlias = Timed | ForAgent | ForUsers

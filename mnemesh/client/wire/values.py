@@ -31,7 +31,7 @@ class Part(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
 class Default(str):
     """The default of an argument where it differs from the same text given by the caller.
 
-    It is sent as None, which leaves the choice to the node.
+    A memory's is sent as None, which leaves the choice to the node.
     """
 
     __slots__ = ()
@@ -39,6 +39,8 @@ class Default(str):
 
 DEFAULT_VISIBILITY: Final = Default("global")
 """The default visibility: `global`, but `private` for a memory of an end user."""
+DEFAULT_ITEM_VISIBILITY: Final = Default("private")
+"""`private`, but `global` for a shared item."""
 
 
 class MemoryDraft(Part, frozen=True):

@@ -1,11 +1,13 @@
 """Put, read, search and delete items: JSON objects under a key; see `storage/items/values.py`.
 
 An item is a memory whose `source_id` is the key, so concurrent writers of a key produce one row.
+With `shared`, a call concerns the keys of the whole project; see `storage/items/sharing.py`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Sized
+from collections.abc import Iterable, Mapping, Sequence, Sized
+from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Final, TypeAlias
@@ -16,6 +18,7 @@ import trio
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
 from node.memory.forget import soft_delete
+from node.memory.items import outdated
 from node.memory.items.replacement import replace_items
 from node.memory.writing.drafts import Draft, prepare
 from node.memory.writing.late_writes import check_written
@@ -24,12 +27,21 @@ from node.search.context import SearchContext
 from node.search.query import embed_queries
 from storage.content import check_text
 from storage.errors import ContentTooLarge, InvalidInput, NotFound
+from storage.identity import clock
 from storage.identity.records import MAX_LABEL_BYTES
-from storage.items.values import ITEM, MAX_NAMESPACE, item_options, namespace_text
+from storage.items.sharing import is_deletion, stamp_of
+from storage.items.values import (
+    ITEM,
+    MAX_NAMESPACE,
+    deletion_options,
+    item_options,
+    namespace_text,
+    shared_options,
+)
 from storage.metadata import metadata_object
-from storage.model import AgentProfile, Hlc, Memory, MemoryId, Visibility
+from storage.model import EPOCH, AgentProfile, Hlc, Memory, MemoryId, Visibility
 from storage.rows.memory import items
-from storage.rows.memory.items import FoundItem
+from storage.rows.memory.items import FoundItem, Place, Reader
 from storage.text.terms import query_words
 
 MAX_KEYS: Final = 500
@@ -62,42 +74,83 @@ async def put(
     drafts: Sequence[NewItem],
     *,
     visibility: Visibility = Visibility.PRIVATE,
+    shared: bool = False,
     actor: str = "api",
     seen: Hlc | None = None,
 ) -> int:
     """Upsert items by key; returns the count after the commit.
 
-    For duplicate keys the last item wins. Raises InvalidInput with nothing stored, or the first
-    per-item error, in which case other items may be stored.
+    A shared item is global. For duplicate keys the last item wins. Raises InvalidInput with nothing
+    stored, or the first per-item error, in which case other items may be stored.
     """
     given = {_stored_key(draft.key): draft for draft in drafts}
     _check_count(given)
     if any(len(draft.value.encode()) > context.settings.max_bytes for draft in drafts):
         raise ContentTooLarge(f"value exceeds {context.settings.max_bytes} bytes")
-    # `scope_label` is a memory's label for filters; for an item it holds the namespace.
-    made = [
-        Draft(
+    stamp = context.node.clock.now() if shared else None
+    made = {
+        place: replace(
+            _blank_draft(agent, place, actor),
             content=draft.value,
-            agent_id=agent.id,
-            project_id=agent.project_id,
-            user_id=agent.user_id,
-            type="item",
-            visibility=visibility,
-            scope_label=namespace,
-            source_type=ITEM,
-            source_id=key,
-            metadata=item_options(draft.index, draft.ttl_s),
+            visibility=Visibility.GLOBAL if shared else visibility,
+            metadata=_options(draft, stamp),
             ttl=None if draft.ttl_s is None else timedelta(seconds=draft.ttl_s),
-            actor=actor,
             seen=seen,
         )
-        for (namespace, key), draft in given.items()
-    ]
-    found = await context.db.read_committed(items.by_keys, agent, list(given), context.now())
-    known = {_key_of(item): item.memory for item in found}
+        for place, draft in given.items()
+    }
+    if shared:
+        await _write_shared(context, agent, made)
+    else:
+        await _write(context, agent, made)
+    return len(made)
+
+
+def _blank_draft(agent: AgentProfile, place: Place, actor: str) -> Draft:
+    """A global item with an empty value."""
+    namespace, key = place
+    return Draft(
+        content="{}",
+        agent_id=agent.id,
+        project_id=agent.project_id,
+        user_id=agent.user_id,
+        type="item",
+        scope_label=namespace,  # a memory's label for filters
+        source_type=ITEM,
+        source_id=key,
+        actor=actor,
+    )
+
+
+def _options(item: NewItem, stamp: Hlc | None) -> str | None:
+    if stamp is None:
+        return item_options(item.index, item.ttl_s)
+    return shared_options(item.index, stamp)
+
+
+async def _write_shared(
+    context: WriteContext, agent: AgentProfile, made: Mapping[Place, Draft]
+) -> None:
+    await _write(context, agent, made)
+    # A colleague's earlier write may have deleted the agent's row just before it was replaced.
+    stored = await _own_rows(context, agent, made)
+    if lost := {place: draft for place, draft in made.items() if place not in stored}:
+        await _write(context, agent, lost)
+    await outdated.settle(context, made)
+
+
+async def _own_rows(
+    context: IndexContext, agent: AgentProfile, places: Iterable[Place]
+) -> dict[Place, Memory]:
+    found = await context.db.read_committed(items.by_keys, agent, [*places], context.now())
+    return {_key_of(item): item.memory for item in found}
+
+
+async def _write(context: WriteContext, agent: AgentProfile, made: Mapping[Place, Draft]) -> None:
+    known = await _own_rows(context, agent, made)
     new = list[Draft]()
     again = list[tuple[Memory, Draft]]()
-    for place, draft in zip(given, made, strict=True):
+    for place, draft in made.items():
         if place in known:
             again.append((known[place], draft))
         else:
@@ -109,22 +162,44 @@ async def put(
         prepared, refused = await prepare(context, [draft for _, draft in again])
         for error in refused.values():
             raise error
-        if seen is not None:
+        if any(draft.seen is not None for _, draft in again):
             await context.db.read_committed(check_written, context, list(prepared.values()))
         await replace_items(context, [(again[at][0], draft) for at, draft in prepared.items()])
-    return len(made)
 
 
 async def get(
-    context: IndexContext, agent: AgentProfile, keys: Sequence[Key], *, refresh: bool
+    context: IndexContext,
+    agent: AgentProfile,
+    keys: Sequence[Key],
+    *,
+    refresh: bool,
+    shared: bool = False,
 ) -> dict[Key, FoundItem]:
     """The existing items under these keys; `refresh` restarts their TTLs."""
     stored = {_stored_key(key): key for key in keys}
     _check_count(stored)
-    found = await context.db.read_committed(items.by_keys, agent, list(stored), context.now())
+    found = await _values(context, _reader(context, agent, shared), stored)
     if refresh:
-        await _refresh(context, found)
-    return {stored[_key_of(item)]: item for item in found}
+        await _refresh(context, agent, found)
+    return {stored[_key_of(item)]: _as_put(item) if shared else item for item in found}
+
+
+def _reader(context: IndexContext, agent: AgentProfile, shared: bool) -> Reader:
+    return context.agents.viewer(agent) if shared else agent
+
+
+async def _values(
+    context: IndexContext, reader: Reader, places: Iterable[Place]
+) -> list[FoundItem]:
+    found = await context.db.read_committed(items.by_keys, reader, [*places], context.now())
+    return [item for item in found if not is_deletion(item.memory)]
+
+
+def _as_put(item: FoundItem) -> FoundItem:
+    """An item with the time of its put; a copy's `updated_at` is that of its arrival."""
+    memory = item.memory
+    put_at = EPOCH + timedelta(milliseconds=clock.millis(stamp_of(memory)))
+    return FoundItem(replace(memory, updated_at=max(put_at, memory.created_at)), item.score)
 
 
 async def search(
@@ -137,6 +212,7 @@ async def search(
     limit: int,
     offset: int,
     refresh: bool,
+    shared: bool = False,
 ) -> list[FoundItem]:
     """Items under a namespace prefix, by meaning and words of `query`, else newest first.
 
@@ -147,7 +223,7 @@ async def search(
         ((vector),) = await embed_queries(context, [query])
     found = await context.db.read_committed(
         items.search,
-        agent,
+        _reader(context, agent, shared),
         namespace_text(prefix),
         context.now(),
         conditions=conditions,
@@ -158,8 +234,32 @@ async def search(
         offset=offset,
     )
     if refresh:
-        await _refresh(context, found)
-    return found
+        await _refresh(context, agent, found)
+    return [*map(_as_put, found)] if shared else found
+
+
+async def namespaces(
+    context: IndexContext,
+    agent: AgentProfile,
+    *,
+    prefix: Sequence[str],
+    suffix: Sequence[str],
+    depth: int | None,
+    limit: int,
+    offset: int,
+    shared: bool = False,
+) -> list[tuple[str, ...]]:
+    """Sorted namespaces with these leading and trailing labels, cut to `depth`."""
+    return await context.db.read_committed(
+        items.namespaces,
+        _reader(context, agent, shared),
+        context.now(),
+        prefix=prefix,
+        suffix=suffix,
+        depth=depth,
+        limit=limit,
+        offset=offset,
+    )
 
 
 async def delete(
@@ -168,7 +268,7 @@ async def delete(
     """Soft-delete the items under these keys; returns how many existed."""
     stored = [_stored_key(key) for key in keys]
     _check_count(stored)
-    found = await context.db.read_committed(items.by_keys, agent, stored, context.now())
+    found = await _values(context, agent, stored)
     if not found:
         return 0
     try:
@@ -177,6 +277,29 @@ async def delete(
         )
     except NotFound:  # one was purged meanwhile
         return await delete(context, agent, keys, actor=actor)
+
+
+async def delete_shared(
+    context: WriteContext, agent: AgentProfile, keys: Sequence[Key], *, actor: str = "api"
+) -> int:
+    """Delete keys for all agents that read this one; returns how many had a value."""
+    stored = {_stored_key(key): key for key in keys}
+    _check_count(stored)
+    viewer = context.agents.viewer(agent)
+    found = await _values(context, viewer, stored)
+    count = len(found)
+    private = [item for item in found if item.memory.visibility is Visibility.PRIVATE]
+    if private:  # no colleague may learn of a key that only had a private value
+        await delete(context, agent, [stored[_key_of(item)] for item in private], actor=actor)
+        found = await _values(context, viewer, stored)
+    if found:
+        options = deletion_options(context.node.clock.now())
+        deletions = {
+            place: replace(_blank_draft(agent, place, actor), metadata=options)
+            for place in map(_key_of, found)
+        }
+        await _write_shared(context, agent, deletions)
+    return count
 
 
 async def refresh_together(
@@ -196,13 +319,13 @@ async def refresh_together(
     return len(found)
 
 
-async def _refresh(context: IndexContext, found: Sequence[FoundItem]) -> None:
+async def _refresh(context: IndexContext, agent: AgentProfile, found: Sequence[FoundItem]) -> None:
     now = context.now()
     ends: dict[MemoryId, datetime] = {}
     for item in found:
         end = item.memory.expires_at
         ttl = _ttl(item.memory.metadata)
-        if end and ttl and end < now + ttl:
+        if item.memory.agent_id == agent.id and end and ttl and end < now + ttl:
             ends[item.memory.id] = now + ttl + ttl / TTL_SLACK_DIVISOR
     await _extend(context, ends)
 
@@ -221,7 +344,7 @@ async def _extend(context: IndexContext, ends: dict[MemoryId, datetime]) -> None
             await context.residency.refresh(context.db, list(ends))  # updates the in-memory index
 
 
-def _stored_key(key: Key) -> tuple[str, str]:
+def _stored_key(key: Key) -> Place:
     """Namespace and key as they are stored. Raises InvalidInput."""
     labels, name = key
     if not labels:
@@ -234,7 +357,7 @@ def _stored_key(key: Key) -> tuple[str, str]:
     return pair
 
 
-def _key_of(item: FoundItem) -> tuple[str, str]:
+def _key_of(item: FoundItem) -> Place:
     return item.memory.scope_label or "", item.memory.source_id or ""
 
 

@@ -42,7 +42,6 @@ from storage.items.values import (
     value_text,
 )
 from storage.model import Visibility, id_text, iso_time
-from storage.rows.memory import items
 from storage.rows.memory.items import FoundItem
 
 MAX_FOUND: Final = 1_000
@@ -102,21 +101,25 @@ class ItemInput(KeyInput):
 
 @dataclass(slots=True, kw_only=True)
 class PutItemsInput(Input):
-    """Items to put. With the visibility `global` other agents recall them, too."""
+    """Items to put. With the visibility `global` other agents recall them, too.
+
+    `shared` items are global, and replace what colleagues have put under their keys. Others are
+    private by default.
+    """
 
     items: Annotated[list[ItemInput], Field(min_length=1, max_length=MAX_KEYS)]
-    visibility: Annotated[VisibilityField, described(enum=["global", "private"])] = (
-        Visibility.PRIVATE
-    )
+    visibility: Annotated[VisibilityField, described(enum=["global", "private"])] | None = None
+    shared: bool = False
     agent_id: Name | None = None
     user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
 class DeleteItemsInput(Input):
-    """Items by namespace and key."""
+    """Items by namespace and key; with `shared`, those of colleagues too."""
 
     keys: Annotated[list[KeyInput], Field(min_length=1, max_length=MAX_KEYS)]
+    shared: bool = False
     agent_id: Name | None = None
     user_id: User = None
 
@@ -138,6 +141,7 @@ class SearchItemsInput(Input):
     limit: Annotated[int, clamped(10, 1, MAX_FOUND)] = 10
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     refresh_ttl: bool = True
+    shared: bool = False
     agent_id: Name | None = None
     user_id: User = None
 
@@ -151,6 +155,7 @@ class NamespacesInput(Input):
     max_depth: Annotated[int, Field(ge=1, le=MAX_LABELS), WHOLE] | None = None
     limit: Annotated[int, clamped(100, 1, MAX_FOUND)] = 100
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
+    shared: bool = False
     agent_id: Name | None = None
     user_id: User = None
 
@@ -208,6 +213,8 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
     """Store JSON objects under keys, replacing existing ones."""
     if given.visibility is Visibility.ARCHIVED:
         raise not_allowed("visibility", "global or private", given.visibility.value)
+    if given.shared and given.visibility is Visibility.PRIVATE:
+        raise InvalidInput("shared items are global, so their visibility cannot be private")
     agent = call.agent(given.agent_id)
     drafts = [
         NewItem(
@@ -222,7 +229,8 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
         call.services.writing,
         agent,
         drafts,
-        visibility=given.visibility,
+        visibility=given.visibility or Visibility.PRIVATE,
+        shared=given.shared,
         actor=call.credential.actor,
         seen=call.seen,
     )
@@ -264,6 +272,7 @@ async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
         call.agent(given.agent_id),
         keys,
         refresh=given.refresh_ttl and _may_write(call),
+        shared=given.shared,
     )
     return [found[key] for key in keys if key in found]
 
@@ -280,7 +289,8 @@ async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
 async def delete_items(call: Call, given: DeleteItemsInput) -> int:
     """Delete items by key; returns how many existed."""
     keys = list(dict.fromkeys(each.place for each in given.keys))
-    return await store.delete(
+    delete = store.delete_shared if given.shared else store.delete
+    return await delete(
         call.services.writing, call.agent(given.agent_id), keys, actor=call.credential.actor
     )
 
@@ -309,6 +319,7 @@ async def search_items(call: Call, given: SearchItemsInput) -> list[FoundItem]:
         limit=given.limit,
         offset=given.offset,
         refresh=given.refresh_ttl and _may_write(call),
+        shared=given.shared,
     )
 
 
@@ -347,17 +358,16 @@ def _namespace_list(
     place="reader",
 )
 async def list_namespaces(call: Call, given: NamespacesInput) -> list[tuple[str, ...]]:
-    """The namespaces with items of the agent."""
-    context = call.services.writing
-    return await context.db.read_committed(
-        items.namespaces,
+    """The namespaces with items of the agent, or with `shared` also of its colleagues."""
+    return await store.namespaces(
+        call.services.index,
         call.agent(given.agent_id),
-        context.now(),
         prefix=given.prefix,
         suffix=given.suffix,
         depth=given.max_depth,
         limit=given.limit,
         offset=given.offset,
+        shared=given.shared,
     )
 
 

@@ -501,6 +501,12 @@ CREATE FUNCTION public.item_matches(item jsonb, conditions jsonb) RETURNS boolea
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN (NOT (EXISTS (SELECT FROM jsonb_to_recordset(item_matches.conditions) c(path text[], comparison text, wanted jsonb), LATERAL (SELECT COALESCE((item_matches.item #> c.path), 'null'::jsonb) AS found, COALESCE(c.wanted, 'null'::jsonb) AS wanted) v, LATERAL (SELECT COALESCE(sign((public.json_number(v.found) - public.json_number(v.wanted))), (CASE WHEN ((jsonb_typeof(v.found) = 'string'::text) AND (jsonb_typeof(v.wanted) = 'string'::text)) THEN (((((v.found #>> '{}'::text[]) COLLATE "C") > (v.wanted #>> '{}'::text[])))::integer - ((((v.found #>> '{}'::text[]) COLLATE "C") < (v.wanted #>> '{}'::text[])))::integer) ELSE NULL::integer END)::numeric) AS sign) o WHERE (CASE c.comparison WHEN '$eq'::text THEN (v.found = v.wanted) WHEN '$ne'::text THEN (v.found <> v.wanted) WHEN '$gt'::text THEN (o.sign > (0)::numeric) WHEN '$gte'::text THEN (o.sign >= (0)::numeric) WHEN '$lt'::text THEN (o.sign < (0)::numeric) WHEN '$lte'::text THEN (o.sign <= (0)::numeric) WHEN 'object'::text THEN (jsonb_typeof(v.found) = 'object'::text) WHEN 'array'::text THEN CASE WHEN (jsonb_typeof(v.found) = 'array'::text) THEN (to_jsonb(jsonb_array_length(v.found)) = v.wanted) ELSE NULL::boolean END ELSE NULL::boolean END IS NOT TRUE))));
 
+CREATE FUNCTION public.item_stamp(metadata json, version bigint) RETURNS text
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT least((metadata ->> 'shared') COLLATE "C", lpad(to_hex(version), 16, '0'))
+$$;
+
 CREATE FUNCTION public.item_value(content text) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN CASE WHEN (strpos(content, '\u0000'::text) = 0) THEN content ELSE regexp_replace(content, '(?<!\\)((?:\\\\)*)\\u0000'::text, '\1 '::text, 'g'::text) END;
@@ -2603,6 +2609,9 @@ CREATE INDEX memories_deleted ON public.memories USING btree (deleted_at, id) WH
 CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE ((expires_at IS NOT NULL) AND (deleted_at IS NULL));
 
 CREATE INDEX memories_general ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC) WHERE public.is_general(user_id);
+
+CREATE INDEX memories_global_items ON public.memories USING btree (scope_label COLLATE "C", source_id, public.user_key(user_id)) WHERE ((source_type = 'store-item'::text) AND (visibility = 'global'::text) AND (deleted_at IS NULL));
+ALTER INDEX public.memories_global_items ALTER COLUMN 3 SET STATISTICS 0;
 
 CREATE INDEX memories_hidden ON public.memories USING btree (id) WHERE ((deleted_at IS NOT NULL) OR (superseded_by IS NOT NULL) OR (visibility <> 'global'::text));
 

@@ -2,6 +2,9 @@
 
 An item belongs to an agent in one project, and to one user or none; each has its own keys. Its
 namespace is a path of labels, stored as one text with dots between them.
+
+A read takes an `AgentProfile` for the agent's own items, or a `Viewer` for the current ones among
+all that the agent may read; see `storage/items/sharing.py`.
 """
 
 from __future__ import annotations
@@ -10,7 +13,8 @@ import json
 import re
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final
+from itertools import takewhile
+from typing import Any, Final, TypeAlias
 
 import msgspec
 import numpy as np
@@ -19,15 +23,16 @@ from numpy.typing import NDArray
 
 from storage.items.conditions import split
 from storage.items.values import MAX_LABELS, MAX_NAMESPACE, namespace_text
-from storage.model import AgentProfile, Hlc, Memory, MemoryId
+from storage.model import AgentId, AgentProfile, Hlc, Memory, MemoryId, NodeId, Viewer
 from storage.postgres.pool import Database, Record, Tx
-from storage.postgres.queries import load
+from storage.postgres.queries import Queries, load
 from storage.rows.deletion.scopes import ExpectedEpoch
-from storage.rows.memory.memories import from_row
+from storage.rows.memory.memories import from_row, viewer_arguments
 from storage.rows.memory.new_memories import NewMemory, are_short, statement_arguments
 from storage.text.terms import any_of
 
 SQL = load("items")
+SHARED_SQL = load("shared_items")
 ANY: Final = "*"
 """Wildcard for one label in a namespace pattern."""
 _LAST: Final = "\U0010ffff" * (MAX_NAMESPACE + 1)
@@ -38,6 +43,10 @@ CODE_SHARE, CODE_BOOST = 0.75, 3.0
 """The same for a query with a code, and the weight of a code among its words. Embeddings hardly
 tell ZX-4471 from ZX-4417, so a short item with the wrong code is often the nearest."""
 
+Place: TypeAlias = tuple[str, str]
+"""The namespace of an item as text, and its key."""
+Reader: TypeAlias = AgentProfile | Viewer
+
 
 class FoundItem(msgspec.Struct, frozen=True):
     """The memory of an item; `score` is its match with the query, at most 1, None without one."""
@@ -46,22 +55,16 @@ class FoundItem(msgspec.Struct, frozen=True):
     score: float | None = None
 
 
-async def by_keys(
-    tx: Tx, agent: AgentProfile, keys: Sequence[tuple[str, str]], now: datetime
-) -> list[FoundItem]:
-    """Items by namespace text and key, in no particular order."""
-    rows = await tx.fetch(
-        SQL.by_keys,
-        namespaces=[namespace for namespace, _ in keys],
-        keys=[key for _, key in keys],
-        **_owner(agent, now),
-    )
+async def by_keys(tx: Tx, reader: Reader, keys: Sequence[Place], now: datetime) -> list[FoundItem]:
+    """Items by place, in no particular order. An agent's own include its shared deletions."""
+    queries, whose = _source(reader, now)
+    rows = await tx.fetch(queries.by_keys, **_places(keys), **whose)
     return [FoundItem(from_row(row)) for row in rows]
 
 
 async def search(
     tx: Tx,
-    agent: AgentProfile,
+    reader: Reader,
     prefix: str,
     now: datetime,
     *,
@@ -78,22 +81,21 @@ async def search(
     `words` has the forms of each word of the query, the exact one first.
     """
     equal, others = split(conditions)
+    queries, whose = _source(reader, now)
     given = {
-        **_owner(agent, now),
-        "first": prefix,
-        "last": f"{prefix}/" if prefix else _LAST,  # "/" sorts directly after "."
-        "prefix": f"{prefix}." if prefix else "",
+        **whose,
+        **_range(prefix),
         "equal": equal,
         "conditions": others,
         "limit": limit,
         "offset": offset,
     }
     if vector is None:
-        rows = await tx.fetch(SQL.newest, **given)
+        rows = await tx.fetch(queries.newest, **given)
     else:
         codes = [_is_code(forms[0]) for forms in words]
         rows = await tx.fetch(
-            SQL.nearest,
+            queries.nearest,
             vector=vector,
             model=model,
             words=[any_of(forms) for forms in words],
@@ -114,7 +116,7 @@ async def lifetimes(
 
 async def namespaces(
     tx: Tx,
-    agent: AgentProfile,
+    reader: Reader,
     now: datetime,
     *,
     prefix: Sequence[str],
@@ -126,13 +128,16 @@ async def namespaces(
     """Sorted namespaces with these leading and trailing labels, cut to `depth`."""
     patterns = [f"^{_pattern(prefix)}(\\.|$)"] if prefix else []
     patterns += [f"(^|\\.){_pattern(suffix)}$"] if suffix else []
+    queries, whose = _source(reader, now)
+    if isinstance(reader, Viewer):  # it reads each item in the range, so the range is kept small
+        whose |= _range(namespace_text([*takewhile(lambda label: label != ANY, prefix)]))
     rows = await tx.fetch(
-        SQL.namespaces,
+        queries.namespaces,
         patterns=patterns,
         depth=depth or MAX_LABELS,
         limit=limit,
         offset=offset,
-        **_owner(agent, now),
+        **whose,
     )
     return [tuple(row["labels"]) for row in rows]
 
@@ -174,6 +179,55 @@ async def replace_autocommit(
         **arguments,
     )
     return {row["id"] for row in rows}
+
+
+class Replaced(msgspec.Struct, frozen=True):
+    """A shared item, and the agents that have put or deleted its key since."""
+
+    id: MemoryId
+    version: Hlc
+    agent_id: AgentId
+    later_writers: Sequence[AgentId]
+
+
+async def replaced(tx: Tx, node_id: NodeId, places: Collection[Place]) -> list[Replaced]:
+    """The shared items of a node that are not the newest in their place, of any project or user."""
+    rows = await tx.fetch(SHARED_SQL.replaced, node_id=node_id, **_places([*places]))
+    return [Replaced(*row) for row in rows]
+
+
+async def contested_places(tx: Tx) -> list[Place]:
+    """The places in which several agents have a global item."""
+    return [(row["namespace"], row["key"]) for row in await tx.fetch(SHARED_SQL.places)]
+
+
+async def expired_over_older(tx: Tx, node_id: NodeId, now: datetime, limit: int) -> list[Memory]:
+    """The expired shared values of a node that still hide an older item."""
+    rows = await tx.fetch(SHARED_SQL.expired_over_older, node_id=node_id, now=now, limit=limit)
+    return [from_row(row) for row in rows]
+
+
+def _source(reader: Reader, now: datetime) -> tuple[Queries, dict[str, Any]]:
+    """The queries for a reader, and their parameters that say whose items count."""
+    if isinstance(reader, Viewer):
+        return SHARED_SQL, viewer_arguments(reader, now, superseded=False)
+    return SQL, _owner(reader, now)
+
+
+def _places(places: Sequence[Place]) -> dict[str, Any]:
+    return {
+        "namespaces": [namespace for namespace, _ in places],
+        "keys": [key for _, key in places],
+    }
+
+
+def _range(prefix: str) -> dict[str, Any]:
+    """The parameters for a namespace and those below it."""
+    return {
+        "first": prefix,
+        "last": f"{prefix}/" if prefix else _LAST,  # "/" sorts directly after "."
+        "prefix": f"{prefix}." if prefix else "",
+    }
 
 
 def _is_code(word: str) -> bool:

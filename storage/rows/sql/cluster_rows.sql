@@ -133,7 +133,7 @@ SELECT m.content FROM (
     WHERE e.cluster_id = ANY (:ids::bigint[]) OFFSET 0
 ) e CROSS JOIN LATERAL (SELECT m.* FROM live_rows m WHERE m.id = e.memory_id OFFSET 0) m
 WHERE m.superseded_by IS NULL AND m.expires_at IS NULL AND m.visibility = 'global'
-  AND m.project_id = :project_id AND m.user_id IS NULL
+  AND m.project_id = :project_id AND m.user_id IS NULL AND {is_searched}
 ORDER BY e.distance, e.memory_id LIMIT 1;
 
 -- name: set_summary

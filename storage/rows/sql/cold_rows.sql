@@ -43,7 +43,7 @@ WITH asked AS MATERIALIZED (
                w.original, greatest(w.indexed_chars, octet_length(w.original)) AS size
         FROM memories w
         WHERE w.id = a.id AND w.kind <> 'agent' AND w.visibility <> 'archived'
-          AND EXISTS (SELECT FROM live_rows l WHERE l.id = a.id OFFSET 0)
+          AND EXISTS (SELECT FROM live_rows m WHERE m.id = a.id AND {is_searched} OFFSET 0)
         OFFSET 0
     ) m ON true
 )

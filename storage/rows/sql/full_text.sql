@@ -46,7 +46,7 @@ SELECT m.*, b.rank, b.score FROM (
     LIMIT :limit
 ) b CROSS JOIN LATERAL (
     SELECT m.* FROM live_rows m
-    WHERE m.id = b.id
+    WHERE m.id = b.id AND {is_searched}
       AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     OFFSET 0

@@ -17,7 +17,7 @@ SELECT m.id, m.hlc, e.vector FROM (
 ) m CROSS JOIN LATERAL (
     SELECT vector FROM embeddings WHERE memory_id = m.id AND model = :model OFFSET 0
 ) e
-WHERE m.superseded_by IS NULL AND NOT coalesce({readable_by_colleagues}, false)
+WHERE m.superseded_by IS NULL AND {is_searched} AND NOT coalesce({readable_by_colleagues}, false)
 ORDER BY m.created_at DESC, m.first_hlc DESC;
 
 -- name: sample_of_project

@@ -2,7 +2,7 @@
 -- is the key.
 
 -- name: by_keys
--- The items of an agent by namespace and key, with one index lookup each.
+-- The items of an agent by namespace and key, with one index lookup each. Shared deletions are included.
 SELECT m.* FROM unnest((SELECT :namespaces::text[]), (SELECT :keys::text[])) AS k (namespace, key)
 CROSS JOIN LATERAL (
     SELECT i.* FROM items i
@@ -21,8 +21,7 @@ WITH found AS MATERIALIZED (
       AND m.project_id IS NOT DISTINCT FROM :project_id
       AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
       AND (m.expires_at IS NULL OR m.expires_at > :now)
-      AND (:equal::jsonb IS NULL OR item_value(m.content)::jsonb @> :equal::jsonb)
-      AND (:conditions::jsonb IS NULL OR item_matches(item_value(m.content)::jsonb, :conditions::jsonb))
+      AND {is_value} AND {item_conditions}
     ORDER BY m.hlc DESC
     LIMIT :limit OFFSET :offset
 )
@@ -30,10 +29,7 @@ SELECT m.*, NULL::float8 AS score FROM found f JOIN memory_rows m ON m.id = f.id
 ORDER BY f.hlc DESC;
 
 -- name: nearest
--- As `newest`, by cosine to a vector and by words; items without a vector are left out. `words`
--- has one tsquery for each word of the query. An item's coverage is the share of these that it
--- contains, weighted by their inverse document frequency (as in BM25) among the candidates. The
--- cosine gives up as much weight as the best coverage earns, so without any match it is the score.
+-- As `newest`, by cosine to a vector and by words; items without a vector are left out.
 WITH candidates AS MATERIALIZED (
     SELECT m.id, dot_product(e.vector, :vector) AS cosine
     FROM items m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
@@ -41,32 +37,8 @@ WITH candidates AS MATERIALIZED (
       AND m.project_id IS NOT DISTINCT FROM :project_id
       AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
       AND (m.expires_at IS NULL OR m.expires_at > :now)
-      AND (:equal::jsonb IS NULL OR item_value(m.content)::jsonb @> :equal::jsonb)
-      AND (:conditions::jsonb IS NULL OR item_matches(item_value(m.content)::jsonb, :conditions::jsonb))
-), asked AS MATERIALIZED (
-    SELECT q.n, q.word::tsquery AS word, q.boost
-    FROM unnest(:words::text[], :boosts::float8[]) WITH ORDINALITY AS q (word, boost, n)
-), matches AS MATERIALIZED (
-    SELECT c.id, a.n FROM candidates c
-    CROSS JOIN LATERAL (SELECT w.words FROM memories w WHERE w.id = c.id OFFSET 0) w
-    JOIN asked a ON w.words @@ a.word
-), weights AS MATERIALIZED (
-    SELECT a.n, a.boost * ln(((SELECT count(*) FROM candidates) + 1) / (count(m.id) + 0.5::float8)) AS weight
-    FROM asked a LEFT JOIN matches m ON m.n = a.n GROUP BY a.n, a.boost
-), parts AS MATERIALIZED (
-    SELECT p.id, sum(p.cosine) AS cosine, sum(p.coverage) AS coverage FROM (
-        SELECT id, cosine, 0::float8 AS coverage FROM candidates
-        UNION ALL
-        SELECT m.id, 0, w.weight / (SELECT sum(weight) FROM weights) FROM matches m JOIN weights w ON w.n = m.n
-    ) p GROUP BY p.id
-), found AS MATERIALIZED (
-    SELECT id, cosine * (1 - :word_share::float8 * (SELECT max(coverage) FROM parts))
-               + :word_share::float8 * coverage AS score
-    FROM parts ORDER BY score DESC, id
-    LIMIT :limit OFFSET :offset
-)
-SELECT m.*, f.score FROM found f JOIN memory_rows m ON m.id = f.id
-ORDER BY f.score DESC, m.id;
+      AND {is_searched} AND {item_conditions}
+), {ranked_items};
 
 -- name: namespaces
 -- The distinct namespaces with items, cut to `depth` labels, in the order of their labels. A skip
@@ -89,7 +61,7 @@ FROM stored s CROSS JOIN LATERAL (
       AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
       AND m.scope_label COLLATE "C" = s.name AND m.visibility <> 'archived' AND m.superseded_by IS NULL
       AND m.project_id IS NOT DISTINCT FROM :project_id AND (m.expires_at IS NULL OR m.expires_at > :now)
-      AND (SELECT true FROM live_rows r WHERE r.id = m.id)
+      AND {is_value} AND (SELECT true FROM live_rows r WHERE r.id = m.id)
     LIMIT 1
 ) live
 WHERE s.name ~ ALL (:patterns::text[])

@@ -135,7 +135,7 @@ WITH near AS MATERIALIZED (
     SELECT m.id, -dot_product(e.vector, :vector) AS distance
     FROM embeddings e JOIN live_rows m ON m.id = e.memory_id AND m.agent_id = e.agent_id
     WHERE e.model = :model
-      AND m.kind <> 'agent'
+      AND m.kind <> 'agent' AND {is_searched}
       AND {filters}
       AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)

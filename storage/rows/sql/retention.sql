@@ -3,10 +3,11 @@
 -- with a copy.
 
 -- name: expired
--- Expired live rows that are not exempt, oldest first, locked.
+-- Expired live rows that are not exempt, oldest first, locked. A shared value stays while it hides
+-- an older one; see `node/memory/items/outdated.py`.
 WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions)
 SELECT m.* FROM memory_rows m
-WHERE m.expires_at < :before AND m.deleted_at IS NULL
+WHERE m.expires_at < :before AND m.deleted_at IS NULL AND {hides_older_item} IS NOT TRUE
   AND NOT EXISTS (SELECT FROM exempt k WHERE k.memory_id = m.id
                   OR k.ext_id = CASE k.kind WHEN 'agent' THEN m.agent_id ELSE m.project_id END)
 ORDER BY m.expires_at, m.id

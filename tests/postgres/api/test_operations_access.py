@@ -267,6 +267,11 @@ EXAMPLES: Final[dict[type[messages.Message], messages.Message]] = {
     messages.DeleteItems: messages.DeleteItems(1, (values.ItemKey(("a",), "k"),)),
     messages.SearchItems: messages.SearchItems(1),
     messages.ListNamespaces: messages.ListNamespaces(1),
+    messages.PutSharedItems: messages.PutSharedItems(1, (values.ItemDraft(("a",), "k", ""),)),
+    messages.GetSharedItems: messages.GetSharedItems(1, (values.ItemKey(("a",), "k"),)),
+    messages.DeleteSharedItems: messages.DeleteSharedItems(1, (values.ItemKey(("a",), "k"),)),
+    messages.SearchSharedItems: messages.SearchSharedItems(1),
+    messages.ListSharedNamespaces: messages.ListSharedNamespaces(1),
 }
 OF_TOOLS: Final = {
     "remember": "remember",

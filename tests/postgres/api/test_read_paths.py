@@ -309,9 +309,11 @@ TELLING_ITS_AGENT: Final = {
 `test_memory_map.py` and `test_telemetry.py`."""
 TELLING_ITEMS: Final = {
     "PutItems", "GetItems", "SearchItems", "DeleteItems", "ListNamespaces",
+    "PutSharedItems", "GetSharedItems", "SearchSharedItems", "DeleteSharedItems",
+    "ListSharedNamespaces",
     *(f"{route.method} {route.path}" for route in ALL_ROUTES if "/api/items" in route.path),
 }  # fmt: skip
-"""Those that answer with the caller's own items alone."""
+"""Those that answer with the caller's own items, or shared ones: see `test_shared_items.py`."""
 TELLING_A_GRAPH: Final = {
     f"{route.method} {route.path}"
     for route in ALL_ROUTES

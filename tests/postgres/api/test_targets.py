@@ -444,6 +444,8 @@ BY_MESSAGE: Final[dict[type[messages.Message], str]] = {
 WITHOUT_NAMES: Final = {
     *(messages.Ping, messages.Watch, messages.WatchFor, messages.PutItems, messages.GetItems),
     *(messages.DeleteItems, messages.SearchItems, messages.ListNamespaces),
+    *(messages.PutSharedItems, messages.GetSharedItems, messages.DeleteSharedItems),
+    *(messages.SearchSharedItems, messages.ListSharedNamespaces),
 }
 """Items are those of the connection's agent."""
 

@@ -28,7 +28,7 @@ from langgraph.store.base import (
 from langgraph.store.memory import InMemoryStore
 
 from mnemesh.adapters.langgraph import MnemeshStore
-from mnemesh.client import Refused
+from mnemesh.client import AsyncClient, BlockingClient, InvalidArgument, Refused, open_client
 from storage.items.values import item_content, item_options
 from storage.model import ReadPolicy
 from tests.support.port import Port, port
@@ -185,13 +185,13 @@ async def test_event_loops_share_a_store_and_other_agents_recall_what_is_global(
 
 
 def test_threads_that_share_a_store_open_one_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    def slowly(address: None) -> object:
+    def slowly() -> object:
         time.sleep(0.1)
         return DEFAULT
 
     connect = Mock(side_effect=slowly)
-    monkeypatch.setattr("mnemesh.adapters.langgraph.BlockingClient", connect)
-    with MnemeshStore() as store, ThreadPoolExecutor(2) as pool:
+    with MnemeshStore("unix:/nowhere") as store, ThreadPoolExecutor(2) as pool:
+        monkeypatch.setattr(store._clients, "_open_blocking", connect)
         list(pool.map(store.batch, [[], []], timeout=10))
     assert connect.call_count == 1
 
@@ -259,3 +259,39 @@ async def test_a_store_keeps_no_closed_event_loop(port: Port) -> None:
         await trio.to_thread.run_sync(asyncio.run, put())
     gc.collect()
     assert not loops
+
+
+def use_both_ways(store: BaseStore) -> list[object]:
+    store.put(ANN, "sync", {"n": 1})
+    asyncio.run(store.aput(ANN, "async", {"n": 2}))
+    store.close()
+    return [asyncio.run(store.aget(ANN, "sync")).value, store.get(ANN, "async").value]
+
+
+@pytest.mark.parametrize("kind", [BlockingClient, AsyncClient])
+async def test_a_store_makes_both_kinds_of_calls_with_a_given_client(port: Port, kind) -> None:
+    await port.edge.world.agent("ann")
+    client = kind(f"unix:{port.path}", agent="ann").for_user("ada")
+    found = await trio.to_thread.run_sync(use_both_ways, MnemeshStore(client))
+    assert found == [{"n": 1}, {"n": 2}]
+    async with port.client("ann") as ann:
+        assert len(await ann.for_user("ada").search_items()) == 2
+
+
+async def test_threads_of_an_async_graph_use_the_loop_of_its_client(port: Port) -> None:
+    async def work() -> None:
+        async with open_client(f"unix:{port.path}") as client:
+            store = MnemeshStore(client, shared=True)
+            await asyncio.to_thread(store.put, ANN, "a", {"n": 1})
+            assert (await store.aget(ANN, "a")).value == {"n": 1}
+            with pytest.raises(InvalidArgument, match="cannot block in an event loop"):
+                store.get(ANN, "a")
+
+    await trio.to_thread.run_sync(asyncio.run, work())
+
+
+def test_arguments_that_contradict_each_other_are_refused() -> None:
+    with pytest.raises(InvalidArgument, match="a client cannot be combined with agent"):
+        MnemeshStore(BlockingClient("unix:/nowhere"), agent="ann")
+    with pytest.raises(InvalidArgument, match="leave out visibility"):
+        MnemeshStore(shared=True, visibility="private")

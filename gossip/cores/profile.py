@@ -3,7 +3,7 @@
 A node wants a memory of a project if any of these holds:
 
 - the memory matches an interest of one of its agents, or one of its subscriptions;
-- the memory is a pinned rule or a correction;
+- the memory is a pinned rule, a correction or a shared item;
 - the node keeps everything.
 
 A receiver keeps only the newest profile of each peer. Every live member of a project is a candidate

@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 from storage.filters import Filters
 from storage.identity import clock
 from storage.identity.records import DiffBody, DiffMeta, or_none
+from storage.items.sharing import is_shared_item
 from storage.metadata import required_values, scalar_values
 from storage.model import AgentId, Hlc, Memory
 
@@ -32,7 +33,7 @@ class Traits:
     """The default is a general memory that only its subject recommends."""
 
     of_user: bool = False
-    is_binding: bool = False  # a pinned rule or a correction, which every member needs
+    is_binding: bool = False  # a pinned rule, a correction or a shared item: all members need it
     version: Hlc = 0
     agent_id: AgentId = b""
     fields: Memory | DiffMeta | None = None
@@ -42,14 +43,17 @@ class Traits:
         """The traits of a row. The SQL fragment `is_binding` has the same rule."""
         of_user = memory.user_id is not None
         is_binding = bool(memory.corrects) or (memory.pinned and not of_user)
+        is_binding = is_binding or is_shared_item(memory.source_type, memory.metadata)
         return cls(of_user, is_binding, memory.hlc, memory.agent_id, memory)
 
     @classmethod
     def of_diff(cls, record: DiffBody) -> Traits:
         """The traits of a signed version."""
-        of_user = or_none(record.meta.user_id) is not None
-        is_binding = bool(record.parents) or (record.meta.pinned and not of_user)
-        return cls(of_user, is_binding, clock.from_bytes(record.hlc), record.agent, record.meta)
+        meta = record.meta
+        of_user = or_none(meta.user_id) is not None
+        is_item = is_shared_item(or_none(meta.source_type), or_none(meta.metadata))
+        is_binding = bool(record.parents) or (meta.pinned and not of_user) or is_item
+        return cls(of_user, is_binding, clock.from_bytes(record.hlc), record.agent, meta)
 
     def meets(self, conditions: Conditions) -> bool:
         """Whether the memory has a label of each group."""

@@ -28,7 +28,7 @@ from storage.rows.memory import memories
 from storage.rows.mesh import deliveries, feeds
 from storage.rows.mesh.feeds import FeedId
 
-BINDING: Final = "pinned rules and corrections go to every member"
+BINDING: Final = "pinned rules, corrections and shared items go to every member"
 
 
 @dataclass(slots=True, kw_only=True)

@@ -23,7 +23,7 @@ class Candidate(NamedTuple):
     version: Hlc
     agent_id: AgentId
     origin_node: NodeId
-    is_binding: bool  # it is a pinned rule or a correction
+    is_binding: bool  # it is a pinned rule, a correction or a shared item
     diff_id: bytes | None  # None if this node has no signed form of the version
     q8: bytes | None  # the vector of the diff, if that is of this node's model
     vector: NDArray[np.float32] | None  # otherwise the stored vector

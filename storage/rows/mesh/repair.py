@@ -47,7 +47,7 @@ class NumberedDiff(NamedTuple):
     hlc: Hlc
     kind: str
     of_user: bool  # the memory belongs to an end user
-    is_binding: bool  # it is a pinned rule or a correction
+    is_binding: bool  # it is a pinned rule, a correction or a shared item
     is_listed: bool  # False: not for this peer, whatever it wants
     is_in_flight: bool  # a walk is bringing it to the peer
     vector: NDArray[np.float32] | None  # of the peer's model, if the peer must embed the text

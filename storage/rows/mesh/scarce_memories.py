@@ -27,7 +27,7 @@ class ScarceMemory(NamedTuple):
     memory_id: MemoryId
     agent_id: AgentId
     of_user: bool
-    is_binding: bool  # it is a pinned rule or a correction
+    is_binding: bool  # it is a pinned rule, a correction or a shared item
     vector: NDArray[np.float32]
     holders: frozenset[NodeId]
     diff_id: bytes | None  # of its current version; None once that has expired

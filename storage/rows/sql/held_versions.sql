@@ -23,7 +23,8 @@ SELECT m.id, m.hlc, m.agent_id, m.origin_node, {is_binding} AS is_binding, d.dif
        coalesce((SELECT h.state = 'stored' FROM holders h WHERE h.memory_id = m.id AND h.peer_id = :peer_id), false)
            AS was_confirmed
 FROM unnest(:ids::bytea[]) AS given (id)
-CROSS JOIN LATERAL (SELECT l.id, l.hlc, l.agent_id, l.origin_node, l.corrects, l.pinned, l.user_id FROM live_rows l
+CROSS JOIN LATERAL (SELECT l.id, l.hlc, l.agent_id, l.origin_node, l.corrects, l.pinned, l.user_id,
+                           l.source_type, l.metadata FROM live_rows l
                     WHERE l.id = given.id AND coalesce(memory_shared(l, :project_id, :now), false) OFFSET 0) m
 LEFT JOIN LATERAL (SELECT k.diff_id, k.model, k.q8, k.hlc, k.origin_node FROM diffs k
                    WHERE k.memory_id = m.id AND k.hlc IS NOT DISTINCT FROM m.hlc

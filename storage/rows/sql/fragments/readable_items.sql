@@ -11,5 +11,7 @@ UNION ALL
 SELECT m.id, m.scope_label COLLATE "C", m.source_id, m.expires_at, {is_value},
        item_stamp(m.metadata, m.hlc) COLLATE "C"
 FROM items m
-WHERE m.agent_id = :viewer AND m.visibility = 'private' AND user_key(m.user_id) = user_key(:user_id)
+-- A plain comparison would let the planner read all of the index `memories_hidden`.
+WHERE m.agent_id = :viewer AND nullif(m.visibility, 'global') IS NOT NULL
+  AND user_key(m.user_id) = user_key(:user_id)
   AND m.project_id IS NOT DISTINCT FROM :project AND (m.expires_at IS NULL OR m.expires_at > :now)

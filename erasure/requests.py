@@ -142,7 +142,7 @@ def parse_scope(kind: object, scope_id: object) -> Scope:
     except InvalidScope:
         raise
     except InvalidInput as error:
-        raise InvalidScope(f"{kind} not found: neither a name on this node nor an id") from error
+        raise InvalidScope(f"{kind} not found: neither a known name nor an id") from error
 
 
 def check_scope(scope: Scope) -> Scope:

@@ -47,7 +47,6 @@ _OTHERS: Final = {
 _PATTERNS: Final = {
     r"^[^\x00]*$": "must not contain U+0000",
     "^[0-9a-f]{16}$": "must be 16 lowercase hex digits",
-    "^[0-9a-f]{32}$": "must be 32 lowercase hex digits",
     "^[0-9a-f]{64}$": "must be 64 lowercase hex digits",
 }
 

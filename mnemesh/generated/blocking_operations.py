@@ -90,7 +90,7 @@ class BlockingApi:
     def add_key_holder(self, name: str, *, node_id: str) -> types.KeyHolders:
         """Give a connected member the project key, so that it can admit, revoke and erase too.
 
-        A member of the project `name`, by its hex id.
+        A member of the project `name`, by its name or id.
 
         HTTP: `POST /api/projects/{name}/holders`. Access: admin.
         """
@@ -2933,7 +2933,7 @@ class BlockingApi:
     def move_agent(self, name: str, *, to: str) -> Sequence[dict[str, Any]]:
         """Stop being the home of an agent; the answer has its key and memories for the new home.
 
-        The agent `name`, and the hex id of the node that it moves to.
+        The agent `name`, and the name or id of the node that it moves to.
 
         HTTP: `POST /api/agents/{name}/move`. Access: admin.
         """
@@ -3639,7 +3639,7 @@ class BlockingApi:
 
         `words` are names, each found where all its words are, in any form, in labels as they are
         written, and in logged questions. `near` are texts with a similar meaning, `entity` names in
-        the knowledge graph. `node_id` is a member to ask in place of this node.
+        the knowledge graph. `node_id` is the name or id of a member to ask in place of this node.
 
         HTTP: `POST /api/subjects/report`. Access: erase.
         """

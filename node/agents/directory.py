@@ -246,7 +246,30 @@ class AgentDirectory:
             return ScopeErased()
         if handle in self._moved or (agent_id is not None and self._is_elsewhere(agent_id)):
             return NotHome()
-        return NotFound(f"agent not found: {text[:MAX_NAME]}")
+        error = f"agent not found: {text[:MAX_NAME]}"
+        if others := sorted(map(self.author, self.elsewhere(text))):
+            error += f"; only its own node can act for {' or '.join(others)}"
+        return NotFound(error)
+
+    def is_unknown_name(self, text: str) -> bool:
+        """Whether a text is no UUID, nor the name of a present, retired, erased or moved agent."""
+        if self.named(text) or find_id(text) or self.retired(text):
+            return False
+        handle = self._node.scopes.name_handle(ScopeKind.AGENT, text)
+        return handle not in self._erased and handle not in self._moved
+
+    def elsewhere(self, name: str, within: ProjectId | None = None) -> set[AgentId]:
+        """The agents of other nodes that have this name, or that `author` calls so."""
+        key = name_key(name)
+        return {
+            card.agent_id
+            for project in self._access.current.projects.values()
+            if within in (None, project.project_id)
+            for card in project.cards.values()
+            if card.name and card.home_node != self._node.node_id
+            if key.startswith(name_key(card.name))  # spares most cards the lookup of their node
+            if key in (name_key(card.name), name_key(self.author(card.agent_id)))
+        }
 
     def viewer_named(self, text: str | None) -> AgentProfile:
         """`resolve` for a read. An agent that is not found gets a stand-in profile.

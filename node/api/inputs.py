@@ -36,7 +36,7 @@ from storage.content import UNPRINTABLE
 from storage.errors import InvalidInput
 from storage.identity.records import MAX_TAGS
 from storage.metadata import COMPARISONS, conditions_text, metadata_text
-from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, NodeId, Visibility, parse_id
+from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, Visibility, parse_id
 from storage.users import MAX_USER_BYTES, user_id_problem
 
 MAX_NAME: Final = 256  # characters
@@ -447,10 +447,8 @@ Replaced: TypeAlias = Annotated[
     tuple[Id, ...], BeforeValidator(_split), described(maxItems=MAX_REPLACED)
 ]
 """The ids of the memories that a new one replaces: a list, or comma-separated text."""
-NodeText: TypeAlias = Annotated[
-    NodeId, converted(Annotated[str, Field(pattern="^[0-9a-f]{32}$")], bytes.fromhex)
-]
-"""The id of a node: 32 hex digits."""
+NodeName: TypeAlias = Name
+"""A node by its name, its id, or the first 8 or more digits of that; see `Call.member`."""
 Version: TypeAlias = Annotated[
     Hlc, converted(Annotated[str, Field(pattern="^[0-9a-f]{16}$")], _read_version)
 ]

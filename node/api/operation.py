@@ -29,6 +29,7 @@ import msgspec
 import trio
 from prometheus_client import Histogram
 
+from gossip.drivers.members.roster_exchange import own_name
 from node.access.authority import (
     AUTHENTICATED,
     OPEN,
@@ -41,6 +42,7 @@ from node.access.authority import (
 )
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
+from node.agents.node_names import find_node
 from node.api.inputs import Input
 from node.api.route import Reply, Route
 from node.process.barrier import Barrier
@@ -58,7 +60,8 @@ from storage.errors import (
     Unavailable,
 )
 from storage.foreground import ANSWER_S, RECALL_S
-from storage.model import AgentId, AgentProfile, Hlc, ProjectId, find_id, id_text, name_key
+from storage.identity.access_list import ProjectAccess
+from storage.model import AgentId, AgentProfile, Hlc, NodeId, ProjectId, find_id, id_text, name_key
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import CALLER
 from storage.users import GENERAL, UserId, UserView, check_user_id
@@ -401,13 +404,22 @@ class Call(msgspec.Struct, frozen=True):
 
         Raises AccessDenied, InvalidInput when there is none, NotFound, ScopeErased.
         """
-        found = self.viewer(name)
+        found = self._viewer(name)
         if self.services.agents.get(found.id) is None:
             raise self.services.agents.missing(found.name)
         return found
 
     def viewer(self, name: str | None) -> AgentProfile:
-        """As `agent`, for reads: also takes an unknown UUID, which sees only its own memories."""
+        """As `agent`, for reads: also takes an unknown UUID, which sees only its own memories.
+
+        The name of another node's agent stands for its UUID, unless this node has known the name.
+        """
+        if name is not None and self.services.agents.is_unknown_name(name):
+            remote = self.remote_agent(name)
+            name = name if remote is None else id_text(remote)
+        return self._viewer(name)
+
+    def _viewer(self, name: str | None) -> AgentProfile:
         if name is None:
             if isinstance(self.connection_agent, MnemeshError):
                 raise self.connection_agent
@@ -462,20 +474,25 @@ class Call(msgspec.Struct, frozen=True):
         users = self.users
         return agent if agent.users == users else replace(agent, users=users)
 
-    def named_agent(self, name: str, field_name: str) -> AgentId:
-        """The id of any agent by its name or by its UUID, for filters. A local name comes first.
+    def named_agent(self, name: str, field_name: str, reader: AgentProfile) -> AgentId:
+        """The id of any agent by its name or by its UUID, for the filters of `reader`.
 
-        Raises AccessDenied, and NotFound that names the field.
+        An agent of this node comes first, unless only its namesake belongs to the reader's project.
+        Raises AccessDenied, InvalidInput for several, and NotFound that names the field.
         """
-        agent = self.services.agents.find(name) or self.services.agents.retired(name)
-        if agent is not None:
-            authorize(self.credential, self.operation, AccessTarget(agent.id, agent.project_id))
-            return agent.id
-        agent_id = find_id(name) or self._remote_agent(name, field_name)
+        agents = self.services.agents
+        local = agents.find(name) or agents.retired(name)
+        agent_id = find_id(name)
+        if agent_id is None and reader.project_id and not self._is_colleague(local, reader):
+            agent_id = self.remote_agent(name, reader.project_id)
+        if local is not None and agent_id in (None, local.id):
+            authorize(self.credential, self.operation, AccessTarget(local.id, local.project_id))
+            return local.id
+        agent_id = agent_id or self.remote_agent(name)
         if agent_id is None:
             authorize(self.credential, self.operation, AccessTarget())
-            missing = NotFound(f"{field_name} not found: neither a name on this node nor an id")
-            names = (each.name for each in self.services.agents.all())
+            missing = NotFound(f"{field_name} not found: neither a known name nor an id")
+            names = (each.name for each in agents.all())
             raise self._with_similar(missing, name, names)
         projects = self.services.access.current.projects.values()
         # `cards` has the signed public key of each agent of a project.
@@ -483,31 +500,69 @@ class Call(msgspec.Struct, frozen=True):
         authorize(self.credential, self.operation, AccessTarget(agent_id, joined))
         return agent_id
 
-    def _remote_agent(self, name: str, field_name: str) -> AgentId | None:
-        """The agent of another node with this name, in the credential's project if it has one."""
+    def _is_colleague(self, agent: AgentProfile | None, reader: AgentProfile) -> bool:
+        """Whether an agent is in the reader's project, or has been."""
+        if agent is None:
+            return False
+        cards = self.services.access.current.cards_of(agent.id)
+        return reader.project_id in (agent.project_id, *(card.project_id for card in cards))
+
+    def remote_agent(self, name: str, within: ProjectId | None = None) -> AgentId | None:
+        """The agent of another node that is called `ann` or `ann on laptop`; the caller authorizes.
+
+        It is looked for in the credential's project, else in `within`, else in all projects.
+        Raises AccessDenied, and InvalidInput with the candidates if there are several.
+        """
+        agents = self.services.agents
         bound = self.credential.bound
-        within = None if bound is None else bound.project_id
-        found = {
-            agent_id
-            for project in self.services.access.current.projects.values()
-            if within in (None, project.project_id)
-            for agent_id, card in project.cards.items()
-            if card.home_node != self.services.local.node_id
-            and name_key(card.name or "") == name_key(name)
-        }
+        if bound is not None and bound.project_id is not None:
+            within = bound.project_id
+        found = agents.elsewhere(name, within)
         if len(found) > 1:
             authorize(self.credential, self.operation, AccessTarget(None, within))
-            raise InvalidInput(
-                f"{field_name}: several nodes have an agent of this name; use its id"
-            )
+            listed = ", ".join(sorted(f"{agents.author(each)} ({id_text(each)})" for each in found))
+            raise InvalidInput(f"{name} matches several agents; use one of these: {listed}")
         return next(iter(found), None)
+
+    def member(self, name: str, project: ProjectAccess | None = None) -> NodeId:
+        """A node by name, id or start of an id; the caller checks what a whole id may stand for.
+
+        A name is looked for in `project`, else among the members that the credential may know of.
+        Raises as `find_node`.
+        """
+        services = self.services
+        own = services.local.node_id
+        if project is not None:
+            nodes = {*project.nodes, *project.kept}
+        elif self.credential.bound is None:
+            nodes = {own, *services.access.current.nodes()}
+        else:
+            bound_to = services.access.current.projects.get(self.credential.bound.id)
+            nodes = {own} if bound_to is None else {*bound_to.nodes}
+        names = {each: services.mesh.links.roster.name_of(each) for each in nodes}
+        return find_node(name, names | {own: own_name(services.mesh.replica)})
+
+    def find_project(self, name: str) -> ProjectAccess | None:
+        """The project with a name or id; the caller authorizes.
+
+        Of several with that name, a bound credential gets its own. Raises Conflict for any other.
+        """
+        access = self.services.access.current
+        bound = self.credential.bound
+        found = access.named(name)
+        if len(found) < 2 or bound is None:
+            return access.find(name)
+        agent = self.services.agents.get(bound.id)
+        own = bound.project_id if agent is None else agent.project_id
+        # If none is its own, any of them leads to the refusal, which reveals no id.
+        return next((each for each in found if each.project_id == own), found[0])
 
     def project(self, name: str, agent: AgentProfile | None = None) -> ProjectId:
         """The project with a name or id; `agent` is the one that acts in it.
 
-        Raises AccessDenied, NotFound.
+        Raises AccessDenied, NotFound, and Conflict for the name of several.
         """
-        found = self.services.access.current.find(name)
+        found = self.find_project(name)
         if found is None:
             authorize(self.credential, self.operation, AccessTarget())
             projects = self.services.access.current.projects.values()

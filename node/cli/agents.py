@@ -171,7 +171,8 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
       host1  mnemesh agent move ann --to host2 -o ann.move
       host2  mnemesh agent adopt ann.move
     """
-    home = member_id(node, to)
+    moving = node.send(Api.get_agent, name)  # refused once the move has begun
+    home = member_id(node, to, read_json(moving)["project"] if moving.is_success else None)
     count = 0
     with (
         new_file(output, force=force) as file,

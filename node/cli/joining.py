@@ -23,7 +23,7 @@ from node.cli.command_group import (
 )
 from node.cli.command_help import Command
 from node.cli.daemon import PORT, create_workspace, keep_invitation, start_detached
-from node.cli.members import labels
+from node.cli.members import labels, projects_called
 from node.cli.model_choice import create_for_project
 from node.cli.node_api import (
     Api,
@@ -107,8 +107,7 @@ def invite(
       mnemesh invite team --uses 5 --ttl 7d
     """
     if listen or advertise:
-        known = node.call(Api.list_projects)["projects"]
-        if not any(project.casefold() in (one["name"].casefold(), one["id"]) for one in known):
+        if not projects_called(node, project):
             raise Failure(f"project not found: {project}")
         node.call(Api.configure_gossip, listen=listen, advertise=advertise)
     response = node.send(Api.issue_ticket, project, ttl_seconds=ttl, uses=uses)

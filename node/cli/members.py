@@ -10,14 +10,16 @@ from typing import Any, Final
 
 import click
 
+from node.agents.node_names import ID_PREFIX, find_node
 from node.cli.calls import Answer, calls
 from node.cli.command_group import Failure, confirm, json_option
 from node.cli.command_help import Command
 from node.cli.node_api import Api, Method, Node, error_text, read_json, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
 from node.version import VERSION
+from storage.errors import MnemeshError
+from storage.model import find_id, name_key
 
-ID_PREFIX: Final = 8  # hex digits
 NODE_ID: Final = re.compile(r"\b[0-9a-f]{32}\b")
 
 outdated_option = click.option(
@@ -25,20 +27,29 @@ outdated_option = click.option(
 )
 
 
-def member_id(node: Node, text: str) -> str:
-    """The id of the member with this name, id or start of an id. Raises Failure."""
-    if NODE_ID.fullmatch(text):
-        return text
-    found = [
-        one["node_id"]
-        for one in (*node.call(Api.members)["members"], node.call(Api.node_identity))
-        if one["name"] == text or (len(text) >= ID_PREFIX and one["node_id"].startswith(text))
-    ]
-    if not found:
-        raise Failure(f"no member has the name or id {text}; see `mnemesh members`")
-    if len(found) > 1:
-        raise Failure(f"{text} matches several nodes; use one of their ids: {', '.join(found)}")
-    return str(found[0])
+def member_id(node: Node, text: str, project: str | None = None) -> str:
+    """The id of the member with this name, id or start of an id, in `project` if that is given.
+
+    Nodes before 0.7 take only ids. Raises Failure.
+    """
+    if (node_id := find_id(text)) is not None:
+        return node_id.hex()
+    known = [*node.call(Api.members)["members"], node.call(Api.node_identity)]
+    if project is not None and len(found := projects_called(node, project)) == 1:
+        inside = {one["node_id"] for one in found[0]["nodes"]}
+        known = [one for one in known if one["node_id"] in inside]
+    try:
+        return find_node(text, {bytes.fromhex(one["node_id"]): one["name"] for one in known}).hex()
+    except MnemeshError as error:
+        raise Failure(str(error)) from error
+
+
+def projects_called(node: Node, text: str) -> list[dict[str, Any]]:
+    """The projects with this id, else with this name."""
+    known = node.call(Api.list_projects)["projects"]
+    if (project_id := find_id(text)) is not None:
+        return [one for one in known if find_id(one["id"]) == project_id]
+    return [one for one in known if name_key(one["name"]) == name_key(text)]
 
 
 def call_despite_outdated(node: Node, method: Method[...], *, yes: bool, **fields: Any) -> Any:
@@ -165,7 +176,7 @@ def explain(node: Node, memory_id: str, member: str | None, as_json: bool) -> No
     """
     answer = node.call(Api.explain_delivery, memory_id)
     if member is not None and answer["project"] is not None:
-        wanted = member_id(node, member)
+        wanted = member_id(node, member, answer["project"])
         answer["members"] = [one for one in answer["members"] if one["node_id"] == wanted]
         if not answer["members"]:
             raise Failure(f"{member} is not another member of {answer['project']}")

@@ -206,9 +206,9 @@ def project_address(node: Node, name: str, node_id: str, address: str) -> None:
 
     \b
     Example:
-      mnemesh project address team 5f1c0a9be2d348765f1c0a9be2d34876 host2:3861
+      mnemesh project address team laptop host2:3861
     """
-    node_id = member_id(node, node_id)
+    node_id = member_id(node, node_id, name)
     node.call(Api.set_address, name, node_id=node_id, address=address)
     click.echo(safe(f"changed  {labels(node)(node_id)}  {address}"))
 
@@ -235,7 +235,7 @@ def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: 
     Example:
       mnemesh project revoke team laptop --keep-memories
     """
-    member = member_id(node, node_id)
+    member = member_id(node, node_id, name)
     if keep is None:
         keep = _ask_to_keep(node.call(Api.revoke_node, name, node_id=member, dry_run=True))
     answer = call_despite_outdated(
@@ -296,7 +296,8 @@ def holder_add(node: Node, name: str, node_id: str) -> None:
     Example:
       mnemesh project holder add team laptop
     """
-    holders = node.call(Api.add_key_holder, name, node_id=member_id(node, node_id))["holders"]
+    member = member_id(node, node_id, name)
+    holders = node.call(Api.add_key_holder, name, node_id=member)["holders"]
     print_pairs([("key holders", [*map(labels(node), holders)])])
 
 
@@ -312,7 +313,7 @@ def holder_remove(node: Node, name: str, node_id: str, yes: bool) -> None:
     Example:
       mnemesh project holder remove team laptop
     """
-    _rotate(node, name, {"without": member_id(node, node_id)}, yes=yes)
+    _rotate(node, name, {"without": member_id(node, node_id, name)}, yes=yes)
 
 
 @project.command("rotate-key")

@@ -18,6 +18,7 @@ from pydantic_core import PydanticCustomError
 from node.config.units import format_duration, parse_duration, parse_size
 from storage.content import check_name, check_text
 from storage.errors import InvalidInput
+from storage.model import find_id
 
 MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
@@ -169,7 +170,17 @@ def _dsn(value: str) -> str:
 
 Dsn: TypeAlias = Annotated[Text, AfterValidator(_dsn)]
 
-NodeIdText: TypeAlias = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
+
+def _node_id(value: str) -> str:
+    if (node_id := find_id(value)) is None:
+        raise ValueError(
+            "must be a node's id from `mnemesh members`; a name grants nothing, since any member "
+            "can give itself that name"
+        )
+    return node_id.hex()
+
+
+NodeIdText: TypeAlias = Annotated[str, AfterValidator(_node_id)]
 """The id of a node, as `mnemesh members` shows it."""
 
 Origin: TypeAlias = Annotated[str, Field(max_length=300), AfterValidator(_origin)]

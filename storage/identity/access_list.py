@@ -20,7 +20,7 @@ from storage.identity import records
 from storage.identity.keyring import KeyStore, certificate_key, fingerprint_of, node_id_of
 from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS, Digest32, Epoch, Id16, InvalidRecord
 from storage.identity.rotation import KeyChain, KeyHistory, open_chain
-from storage.model import AgentId, Handle, Hlc, NodeId, ProjectId, find_id, name_key
+from storage.model import AgentId, Handle, Hlc, NodeId, ProjectId, find_id, id_text, name_key
 
 
 class AclNode(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -174,11 +174,18 @@ class AccessList:
         project_id = find_id(text)
         if project_id is not None:
             return self.projects.get(project_id)
-        key = name_key(text)
-        found = [project for project in self.projects.values() if name_key(project.name) == key]
+        found = self.named(text)
         if len(found) > 1:
-            raise Conflict("several projects have this name; specify the id")
+            ids = ", ".join(sorted(id_text(project.project_id) for project in found))
+            raise Conflict(f"several projects have this name; specify the id: {ids}")
         return found[0] if found else None
+
+    def named(self, name: str) -> list[ProjectAccess]:
+        """The projects with this name; none for an id."""
+        if find_id(name) is not None:
+            return []
+        key = name_key(name)
+        return [project for project in self.projects.values() if name_key(project.name) == key]
 
     def home_of(self, agent_id: AgentId, project_id: ProjectId) -> NodeId | None:
         """The node that the agent's newest card in a project names; None without a card."""

@@ -25,6 +25,7 @@ from node.api.inputs import (
     Input,
     Name,
     NewName,
+    NodeName,
     Nothing,
     Version,
     described,
@@ -105,9 +106,9 @@ class RetireInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class MoveInput(AgentName):
-    """The agent `name`, and the hex id of the node that it moves to."""
+    """The agent `name`, and the name or id of the node that it moves to."""
 
-    to: Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
+    to: NodeName
 
 
 @dataclass(slots=True, kw_only=True)
@@ -125,7 +126,7 @@ class AdoptInput(Input):
     read_policy: Literal["isolated", "shared", "group"] = "isolated"
     policy_group: Name | None = None
     project: Annotated[str, Field(max_length=MAX_NAME)] | None = None
-    home: Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")] | None = None
+    home: NodeName | None = None
     after: Version | None = None  # hybrid logical clock time at which the old home let it go
     memories: Annotated[list[dict[str, Any]], Field(max_length=MAX_MOVED)] | None = None
 
@@ -292,7 +293,8 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
     if agent is call.services.agents.own:
         raise Conflict("the node's own agent cannot move")
     context = call.services.writing
-    leaving = await hand_over(context, agent, bytes.fromhex(given.to))
+    project = call.services.access.current.projects.get(agent.project_id or b"")
+    leaving = await hand_over(context, agent, call.member(given.to, project))
     parts: list[AsyncIterator[Sequence[msgspec.Struct]]] = [leaving_memories(context, agent.id)]
     version = member_version(call.services.mesh, leaving.home)
     if version is None or not is_older(version, MOVES_SESSIONS):  # else it would refuse the file
@@ -330,7 +332,7 @@ async def adopt_agent(call: Call, given: AdoptInput) -> AgentAdopted:
     services = call.services
     key = Ed25519PrivateKey.from_private_bytes(bytes.fromhex(given.key))
     agent_id = agent_id_of(public_bytes(key))
-    if given.home not in (None, services.local.node_id.hex()):
+    if given.home is not None and call.member(given.home) != services.local.node_id:
         raise Conflict(f"the agent is moving to node {given.home}")
     cards = services.access.current.cards_of(agent_id)  # signed records of its home
     newest = max(cards, key=lambda card: card.hlc, default=None)

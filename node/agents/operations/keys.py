@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Annotated
-
-from pydantic import Field
 
 from node.access.tokens import Permission
 from node.agents import key_changes
-from node.agents.operations.projects import MemberInput
-from node.api.inputs import Input
+from node.agents.operations.projects import MemberInput, member_of
+from node.api.inputs import Input, NodeName
 from node.api.operation import Call, operation
 from node.api.results import Result
 from node.api.route import Route
@@ -28,7 +25,7 @@ class RotateProjectInput(RotateInput):
     """The project `name`; the key holder `without` does not get the new key."""
 
     name: str
-    without: Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")] | None = None
+    without: NodeName | None = None
 
 
 class KeyHolders(Result):
@@ -50,7 +47,7 @@ async def add_key_holder(call: Call, given: MemberInput) -> KeyHolders:
     """Give a connected member the project key, so that it can admit, revoke and erase too."""
     mesh = call.services.mesh
     projects = call.services.projects
-    await key_changes.add_holder(mesh, projects, given.name, bytes.fromhex(given.node_id))
+    await key_changes.add_holder(mesh, projects, given.name, member_of(call, given))
     project = projects.resolve(given.name)
     holders = mesh.links.roster.key_holders(project)
     return KeyHolders(project.chain.current.hex(), [each.hex() for each in holders])
@@ -59,11 +56,14 @@ async def add_key_holder(call: Call, given: MemberInput) -> KeyHolders:
 @operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/rotate-key"), rate="admin")
 async def rotate_project_key(call: Call, given: RotateProjectInput) -> KeyHolders:
     """Replace a project's key; the other key holders must be connected."""
+    without = None
+    if given.without is not None:
+        without = call.member(given.without, call.services.projects.resolve(given.name))
     project, holders = await key_changes.rotate_project_key(
         call.services.mesh,
         call.services.projects,
         given.name,
-        bytes.fromhex(given.without) if given.without else None,
+        without,
         allow_outdated=given.allow_outdated,
     )
     return KeyHolders(project.chain.current.hex(), [each.hex() for each in holders])

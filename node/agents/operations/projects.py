@@ -12,12 +12,12 @@ from gossip.settings import ADDRESS_CHARS
 from node.access.tokens import Permission
 from node.agents.key_changes import check_outdated
 from node.agents.projects import MAX_NAME
-from node.api.inputs import Input, NewName, Nothing, described
+from node.api.inputs import Input, NewName, NodeName, Nothing, described
 from node.api.operation import Call, operation
 from node.api.results import JsonObject, Result
 from node.api.route import Route
 from storage.identity.access_list import ProjectAccess
-from storage.model import id_text
+from storage.model import NodeId, id_text
 from storage.rows.memory import memories
 
 
@@ -79,10 +79,10 @@ class AdmitInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class MemberInput(Input):
-    """A member of the project `name`, by its hex id."""
+    """A member of the project `name`, by its name or id."""
 
     name: str
-    node_id: Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
+    node_id: NodeName
 
 
 @dataclass(slots=True, kw_only=True)
@@ -167,6 +167,11 @@ class AddressSet(Result):
     address: str
 
 
+def member_of(call: Call, given: MemberInput) -> NodeId:
+    """The node that an input names. Raises NotFound, and InvalidInput for the name of several."""
+    return call.member(given.node_id, call.services.projects.resolve(given.name))
+
+
 def _project_info(project: ProjectAccess) -> ProjectInfo:
     nodes = sorted(project.nodes.values(), key=lambda node: node.node_id)
     return ProjectInfo(
@@ -241,10 +246,10 @@ async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
     """Exclude a node from a project."""
     projects = call.services.projects
     mesh = call.services.mesh
-    project, node_id = projects.revocable(given.name, given.node_id)
+    project, node_id = projects.revocable(given.name, member_of(call, given).hex())
     agents = [card.agent_id for card in project.cards.values() if card.home_node == node_id]
     result = NodeRevoked(
-        revoked=given.node_id,
+        revoked=node_id.hex(),
         name=mesh.links.roster.name_of(node_id),
         agents=len(agents),
         memories=await call.services.db.read(memories.count_of_agents, project.project_id, agents),
@@ -256,12 +261,13 @@ async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
         outdated = {*mesh.links.roster.without_record(project)} - {node_id}
         check_outdated(mesh, outdated, "delete their copies of its memories all the same")
     if not given.dry_run:
-        await projects.revoke(given.name, given.node_id, keep_memories=given.keep_memories)
+        await projects.revoke(given.name, node_id.hex(), keep_memories=given.keep_memories)
     return result
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/address"), rate="admin")
 async def set_address(call: Call, given: AddressInput) -> AddressSet:
     """Change where peers connect to a node."""
-    await call.services.projects.set_address(given.name, given.node_id, given.address)
+    node_id = member_of(call, given)
+    await call.services.projects.set_address(given.name, node_id.hex(), given.address)
     return AddressSet(given.address)

@@ -308,10 +308,12 @@ def erasure_opening(node: Node, erasure_id: str, memory_id: str, output: Path, f
 
 @erasure.command("reopen")
 @click.argument("kind", type=click.Choice(["agent", "project"]))
-@click.argument("scope", metavar="ID")
+@click.argument("scope", metavar="NAME_OR_ID")
 @with_node
 def erasure_reopen(node: Node, kind: str, scope: str) -> None:
     """Allow new memories for an erased agent or project; the old ones stay erased.
+
+    An agent needs its id, since the node no longer knows which id belonged to its name.
 
     \b
     Example:

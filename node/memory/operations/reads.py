@@ -293,7 +293,8 @@ async def list_(call: Call, given: ListInput) -> MemoryPage:
         raise InvalidInput("about is given twice")
     filters = resolve_filters(call, agent, given)
     if given.about is not None:
-        filters = replace(filters, agents=frozenset([call.named_agent(given.about, "about")]))
+        author = call.named_agent(given.about, "about", agent)
+        filters = replace(filters, agents=frozenset([author]))
     if given.repository is not None:
         filters = replace(filters, repository=given.repository, unassigned=True)
     rows, more = await reads.page(

@@ -22,6 +22,7 @@ from erasure.offline.schema import BASES
 from erasure.offline.signed_json import Envelope
 from erasure.progress import read_progress
 from erasure.requests import EraseRequest, ErasureStatus, InvalidScope, parse_scope
+from erasure.tombstone import NoSigningKey
 from gossip import service
 from node.access.authority import AccessTarget, authorize
 from node.access.refusals import AccessDenied
@@ -265,6 +266,12 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
             "nothing has been erased yet: within 24 hours a second credential must repeat the "
             f"request with --approve {approvals.add(request, call.credential, wall())}"
         ) from error
+    except NoSigningKey as error:
+        agents = call.services.agents
+        if agents.node_name(found_scope.id) is None:
+            raise
+        author = agents.author(found_scope.id)
+        raise NoSigningKey(f"only its own node can erase the agent {author}") from error
 
 
 @operation(
@@ -581,7 +588,8 @@ async def check_access(call: Call, erasure_id: str) -> ErasureRow:
 async def find_scope(call: Call, given: ScopeInput) -> Scope | str:
     """The scope of an input, or its erasure's id when only the hash of the name is left.
 
-    Raises InvalidScope, NotFound, AccessDenied.
+    An agent's name means one of this node, present or former, before one of another node.
+    Raises InvalidScope, NotFound, AccessDenied, and InvalidInput for the name of several.
     """
     scope = _named(call, given.kind, given.id)
     if scope is None and given.kind == ScopeKind.AGENT and find_id(given.id) is None:
@@ -595,10 +603,12 @@ async def find_scope(call: Call, given: ScopeInput) -> Scope | str:
                 raise
             return former
         scope = former
+        if scope is None and (agent_id := call.remote_agent(given.id)) is not None:
+            scope = Scope(ScopeKind.AGENT, agent_id)
     if scope is None:
         if given.kind in OWNERS and not any(find_id(given.id) or b""):
             authorize(call.credential, call.operation, AccessTarget())
-            raise NotFound(f"{given.kind} not found: neither a name on this node nor an id")
+            raise NotFound(f"{given.kind} not found: neither a known name nor an id")
         scope = parse_scope(given.kind, given.id)
     authorize(call.credential, call.operation, AccessTarget(scope.agent_id, scope.project_id))
     return scope
@@ -619,7 +629,7 @@ def _named(call: Call, kind: str, name: str) -> Scope | None:
     if kind == ScopeKind.AGENT:
         agent = call.services.agents.find(name) or call.services.agents.retired(name)
         return None if agent is None else Scope(ScopeKind.AGENT, agent.id)
-    project = call.services.access.current.find(name) if kind == ScopeKind.PROJECT else None
+    project = call.find_project(name) if kind == ScopeKind.PROJECT else None
     return None if project is None else Scope(ScopeKind.PROJECT, project.project_id)
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any, ClassVar, Final, Literal
+from typing import Annotated, Any, ClassVar, Final, Literal, TypeAlias
 
 from msgspec import UNSET, structs
 from pydantic import Field
@@ -30,7 +30,7 @@ from node.api.inputs import (
     MetadataFilter,
     Name,
     Names,
-    NodeText,
+    NodeName,
     NonBlank,
     User,
     clamped,
@@ -61,6 +61,9 @@ from storage.rows.privacy.data_subjects import SearchedPart
 MAX_NEAR: Final = 8  # texts
 MAX_PAGE: Final = 1_000  # memories
 
+Elsewhere: TypeAlias = Sequence[tuple[NodeId, Sequence[MemoryId]]]
+"""Memories by the node at which a search found them."""
+
 
 @dataclass(slots=True, kw_only=True)
 class SubjectInput(Input):
@@ -68,7 +71,7 @@ class SubjectInput(Input):
 
     `words` are names, each found where all its words are, in any form, in labels as they are
     written, and in logged questions. `near` are texts with a similar meaning, `entity` names in the
-    knowledge graph. `node_id` is a member to ask in place of this node.
+    knowledge graph. `node_id` is the name or id of a member to ask in place of this node.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = {
@@ -86,7 +89,7 @@ class SubjectInput(Input):
     ] = field(default_factory=list)
     entity: Names = ()
     metadata: MetadataFilter | None = None
-    node_id: NodeText | None = None
+    node_id: NodeName | None = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -105,7 +108,7 @@ class SubjectSearchInput(SubjectInput):
 class MemoriesElsewhere(Input):
     """Memories and logged questions that a search found at another node."""
 
-    node_id: NodeText
+    node_id: NodeName
     memories: Annotated[list[Id], Field(min_length=1, max_length=MAX_SELECTED)]
 
 
@@ -133,7 +136,7 @@ class EraseSelectionInput(RequestInput):
     elsewhere: Annotated[list[MemoriesElsewhere], Field(min_length=1, max_length=MAX_PAGE)] = field(
         default_factory=list
     )
-    not_searched: Annotated[list[NodeText], Field(max_length=MAX_PAGE)] = field(
+    not_searched: Annotated[list[NodeName], Field(max_length=MAX_PAGE)] = field(
         default_factory=list
     )
     filters: Annotated[OwnFilters, described(minProperties=1)] | None = None
@@ -265,20 +268,22 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
         raise InvalidInput("partial requires filters")
     elif given.agent_id is not None or given.user_id is not None:
         await _check_owner(call, given)
-    given = await _without_needless_homes(call, given)
-    elsewhere = [one for each in given.elsewhere for one in each.memories]
-    ids = tuple(sorted({*given.memories, *elsewhere}))
+    not_searched = tuple(map(call.member, given.not_searched))
+    elsewhere = await _without_needless_homes(call, given)
+    ids = tuple(sorted({*given.memories, *(one for _, theirs in elsewhere for one in theirs)}))
     if not 0 < len(ids) <= MAX_SELECTED:
         raise InvalidInput(f"memories and elsewhere must have 1 to {MAX_SELECTED} ids in total")
     scope = selection_of(ids)  # what the erasure covers, identified by a hash of the ids
     own = call.services.local.node_id
-    foreign = {one for each in given.elsewhere if each.node_id != own for one in each.memories}
+    foreign = {one for home, theirs in elsewhere if home != own for one in theirs}
     is_known = await call.services.db.read(_check_selected, call, scope, ids, foreign)
     request = replace(
         await read_request(call, given, scope),
         memories=ids if is_known else await call.services.db.read(_with_derived, call, ids),
-        consents=() if is_known else await _ask_homes(call, scope, ids, given),
-        not_searched=tuple(given.not_searched),
+        consents=()
+        if is_known
+        else await _ask_homes(call, scope, ids, elsewhere, dry_run=given.dry_run),
+        not_searched=not_searched,
         not_found=await call.services.db.read(_count_unknown, sorted({*ids} - foreign)),
     )
     return await start_erasure(call, request, given)
@@ -330,8 +335,8 @@ async def _matching(call: Call, given: EraseSelectionInput, wanted: OwnFilters) 
     return await call.services.db.read(select)
 
 
-async def _without_needless_homes(call: Call, given: EraseSelectionInput) -> EraseSelectionInput:
-    """The input, with one of `memories` in `elsewhere` only if a member has it and this node not.
+async def _without_needless_homes(call: Call, given: EraseSelectionInput) -> Elsewhere:
+    """`elsewhere` by node id, with one of `memories` only if a member has it and this node not.
 
     The home keeps a memory that, after the search, was restricted (blocked from use), forgotten
     (deleted, but not yet erased) or made private.
@@ -341,10 +346,11 @@ async def _without_needless_homes(call: Call, given: EraseSelectionInput) -> Era
     here = await call.services.db.read(data_subjects.homes, given.memories)
     elsewhere = []
     for each in given.elsewhere:
-        needless = here.keys() if each.node_id in members else listed
+        home = call.member(each.node_id)
+        needless = here.keys() if home in members else listed
         if theirs := [one for one in each.memories if one not in needless]:
-            elsewhere.append(replace(each, memories=theirs))
-    return replace(given, elsewhere=elsewhere)
+            elsewhere.append((home, theirs))
+    return elsewhere
 
 
 async def _with_derived(tx: Tx, call: Call, ids: Sequence[MemoryId]) -> tuple[MemoryId, ...]:
@@ -373,7 +379,7 @@ async def _count_unknown(tx: Tx, ids: Sequence[MemoryId]) -> int:
 
 
 async def _ask_homes(
-    call: Call, scope: Scope, ids: Sequence[MemoryId], given: EraseSelectionInput
+    call: Call, scope: Scope, ids: Sequence[MemoryId], elsewhere: Elsewhere, *, dry_run: bool
 ) -> tuple[Consent, ...]:
     """Collect the consent of the other home nodes of the selected memories.
 
@@ -385,20 +391,18 @@ async def _ask_homes(
     here = await call.services.db.read(data_subjects.homes, ids)
     here |= dict.fromkeys(await call.services.db.read(logged_recalls.owners, ids), own)
     homes: defaultdict[NodeId, set[MemoryId]] = defaultdict(set)
-    for each in given.elsewhere:
-        if each.node_id not in {own, *members}:
-            raise NotFound(f"node {each.node_id.hex()} not found")
-        for one in each.memories:
-            if here.get(one, each.node_id) != each.node_id:
-                raise InvalidInput(
-                    f"memory {id_text(one)} does not belong to node {each.node_id.hex()}"
-                )
-            homes[each.node_id].add(one)
+    for home, theirs in elsewhere:
+        if home not in {own, *members}:
+            raise NotFound(f"node {home.hex()} not found")
+        for one in theirs:
+            if here.get(one, home) != home:
+                raise InvalidInput(f"memory {id_text(one)} does not belong to node {home.hex()}")
+            homes[home].add(one)
     for one, home in here.items():
         homes[home].add(one)
     homes.pop(own, None)
     counted = await _consents(call, scope, homes, here.keys(), only_count=True)
-    if given.dry_run:
+    if dry_run:
         return counted
     present = {each.node_id: homes[each.node_id] for each in counted}
     return await _consents(call, scope, present, here.keys(), only_count=False)
@@ -490,11 +494,12 @@ def _officer(call: Call) -> Officer:
 
 def _remote_node(call: Call, given: SubjectInput) -> NodeId | None:
     """The other node to ask; None for this one. Raises NotFound."""
-    if given.node_id in (None, call.services.local.node_id):
+    node_id = None if given.node_id is None else call.member(given.node_id)
+    if node_id in (None, call.services.local.node_id):
         return None
-    if given.node_id not in {each.node_id for each in _other_members(call)}:
+    if node_id not in {each.node_id for each in _other_members(call)}:
         raise NotFound("node not found")
-    return given.node_id
+    return node_id
 
 
 def _other_members(call: Call) -> list[MemberView]:

@@ -294,7 +294,7 @@ def resolve_filters(call: Call, agent: AgentProfile, given: OwnFilters) -> Filte
         raise not_allowed("visibility", "global or private", given.visibility.value)
     agents, kinds = (given.agent, given.kind) if isinstance(given, HitFilters) else ((), ())
     return Filters(
-        agents=frozenset(call.named_agent(name, "agent") for name in agents),
+        agents=frozenset(call.named_agent(name, "agent", agent) for name in agents),
         projects=frozenset(call.project(name, agent) for name in given.project),
         kinds=frozenset(map(_kind, kinds)),
         types=frozenset(normal_label(name, "type") for name in given.type),

@@ -108,14 +108,6 @@ async def test_an_invitation_of_another_form_is_refused(edge: Edge) -> None:
     )
 
 
-async def test_a_node_id_in_another_form_is_refused(edge: Edge) -> None:
-    answer = await edge.post("/api/projects/team/revoke", {"node_id": "AB" * 16})
-    assert (answer.status_code, answer.json()["error"]) == (
-        400,
-        "node_id must be 32 lowercase hex digits",
-    )
-
-
 async def test_the_node_shows_its_certificate_and_no_key(edge: Edge) -> None:
     told = (await edge.get("/api/node")).json()
     der = ssl.PEM_cert_to_DER_cert(told["certificate_pem"])

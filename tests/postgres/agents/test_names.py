@@ -57,15 +57,21 @@ async def test_a_project_has_one_name_in_any_case(edge: Edge) -> None:
 
 async def test_a_name_that_another_node_gave_a_second_project_names_neither(edge: Edge) -> None:
     """The founder of a joined project chooses its name."""
-    first, _ = [await edge.world.project(name) for name in ("team", "Team")]
+    first, second = [await edge.world.project(name) for name in ("team", "Team")]
     answer = await edge.post("/api/agents", {"name": "default", "project": "team"})
     assert (answer.status_code, answer.json()["error"]) == (
         409,
-        "several projects have this name; specify the id",
+        "several projects have this name; specify the id: "
+        + ", ".join(sorted([id_text(first), id_text(second)])),
     )
     await edge.post("/api/agents", {"name": "default", "project": id_text(first)})
     row = await edge.post("/api/memory/remember", {"content": "x", "project": id_text(first)})
     assert (row.status_code, row.json()["project"]) == (200, "team")
+    edge.configure(auth={"mode": "team"})
+    for scope in ({"project": id_text(first)}, {"agent": "default"}):
+        body = {"content": f"{scope}", "project": "team", "agent_id": "default"}
+        row = await edge.post("/api/memory/remember", body, token=edge.token("agent", scope))
+        assert (row.status_code, row.json()["project"]) == (200, "team")
 
 
 async def test_an_id_means_the_id_even_if_an_agent_is_called_so(edge: Edge, port: Port) -> None:

@@ -560,7 +560,7 @@ async def test_an_unknown_scope_or_erasure_ends_with_6(served: Edge) -> None:
     assert (unknown.exit_code, unknown.stderr) == (6, "Error: scope not found\n")
     assert (await run(served, "erasure", "status", "er_1")).exit_code == 6
     unnamed = await run(served, "erase", "agent", "nope", "--yes")
-    text = "Error: agent not found: neither a name on this node nor an id\n"
+    text = "Error: agent not found: neither a known name nor an id\n"
     assert (unnamed.exit_code, unnamed.stderr) == (6, text)
 
 

@@ -55,14 +55,14 @@ async def run(
 
 async def search(node: MeshNode, at: MeshNode) -> SubjectMatches:
     """What an officer of one node finds about Ann at another."""
-    given = SubjectSearchInput(words=["ann example"], node_id=at.id)
+    given = SubjectSearchInput(words=["ann example"], node_id=at.id.hex())
     found = await run(node, search_subject, given)
     assert isinstance(found, SubjectMatches)
     return found
 
 
 async def erase(node: MeshNode, at: MeshNode, *memories: Memory, **fields: Any) -> ErasureStatus:
-    elsewhere = [MemoriesElsewhere(node_id=at.id, memories=[each.id for each in memories])]
+    elsewhere = [MemoriesElsewhere(node_id=at.id.hex(), memories=[each.id for each in memories])]
     given = EraseSelectionInput(elsewhere=elsewhere, **fields)
     done = await run(node, erase_selection, given)
     assert isinstance(done, ErasureStatus)
@@ -95,7 +95,7 @@ async def test_an_officer_finds_and_erases_what_all_nodes_have(town: Town) -> No
     found = await search(office, port)
     assert {row.id for row in found.memories} == {id_text(shared.id), id_text(private.id)}
     assert ({row.agent for row in found.memories}, found.other_projects) == ({"docker"}, 1)
-    report = await run(office, report_subject, SubjectInput(words=[ANN], node_id=port.id))
+    report = await run(office, report_subject, SubjectInput(words=[ANN], node_id=port.id.hex()))
     assert sum(each.count for each in report.memories) == 2
     with pytest.raises(NotAnswered, match="does not allow searches"):
         await search(office, ferry)
@@ -108,7 +108,7 @@ async def test_an_officer_finds_and_erases_what_all_nodes_have(town: Town) -> No
     assert planned.plan["elsewhere"] == {port.id.hex(): 2}
     for node in (office, port, ferry):
         await node.tasks.start(driver.run, node.mesh.replica.erasure)
-    begun = await erase(office, port, *both, not_searched=[ferry.id])
+    begun = await erase(office, port, *both, not_searched=[ferry.id.hex()])
     erasure_id = begun.erasure_id or ""
 
     async def is_closed() -> bool:
@@ -182,7 +182,7 @@ async def test_a_member_cannot_name_a_logged_question_of_the_officers_node(town:
     )
     await office.services.db.transact(logged_recalls.insert, [asked])
     ids = [row["question_id"] for row in await office.rows("SELECT question_id FROM recall_log")]
-    given = EraseSelectionInput(elsewhere=[MemoriesElsewhere(node_id=port.id, memories=ids)])
+    given = EraseSelectionInput(elsewhere=[MemoriesElsewhere(node_id=port.id.hex(), memories=ids)])
     with pytest.raises(InvalidInput, match="does not belong to node"):
         await run(office, erase_selection, given)
 
@@ -208,7 +208,7 @@ async def test_an_answer_that_cannot_be_shown_or_continued_is_none(town: Town) -
     while lies:
         operation = search_subject if isinstance(lies[-1], SubjectPage) else report_subject
         with pytest.raises(NotAnswered, match="its response is invalid"):
-            await run(office, operation, SubjectSearchInput(words=[ANN], node_id=port.id))
+            await run(office, operation, SubjectSearchInput(words=[ANN], node_id=port.id.hex()))
 
 
 async def test_an_officer_of_a_project_cannot_certify_a_list_that_reaches_further(
@@ -221,9 +221,9 @@ async def test_an_officer_of_a_project_cannot_certify_a_list_that_reaches_furthe
     inside = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
     outside = await port.remember(singer, f"{ANN} sings", visibility=Visibility.PRIVATE)
     officer = replace(TRUSTED_LOCAL, scope=Scope(ScopeKind.PROJECT, project))
-    theirs = MemoriesElsewhere(node_id=port.id, memories=[inside.id])
+    theirs = MemoriesElsewhere(node_id=port.id.hex(), memories=[inside.id])
     for node in (port, office):
-        more = MemoriesElsewhere(node_id=node.id, memories=[outside.id])
+        more = MemoriesElsewhere(node_id=node.id.hex(), memories=[outside.id])
         with pytest.raises(NotFound):
             await run(
                 office, erase_selection, EraseSelectionInput(elsewhere=[theirs, more]), officer
@@ -235,7 +235,7 @@ async def test_an_officer_of_a_project_cannot_certify_a_list_that_reaches_furthe
     documents = await bundle.collect(office.mesh.replica.erasure, begun.erasure_id or "")
     stated = predicate(documents["certificate"])["not_covered"]
     assert f"1 of the listed memories, which node {port.id.hex()} did not find" in stated
-    both = MemoriesElsewhere(node_id=port.id, memories=[inside.id, outside.id])
+    both = MemoriesElsewhere(node_id=port.id.hex(), memories=[inside.id, outside.id])
     with pytest.raises(NotFound):  # nor does the officer get the erasure of others
         await run(office, erase_selection, EraseSelectionInput(elsewhere=[both]), officer)
     await run(office, erase_selection, EraseSelectionInput(elsewhere=[theirs]), officer)
@@ -249,8 +249,8 @@ async def test_no_home_stays_agreed_to_an_erasure_that_another_refused(town: Tow
     docker = await port.agent("docker", SHIPS, project)
     private = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
     elsewhere = [
-        MemoriesElsewhere(node_id=port.id, memories=[private.id]),
-        MemoriesElsewhere(node_id=ferry.id, memories=[b"m" * 16]),
+        MemoriesElsewhere(node_id=port.id.hex(), memories=[private.id]),
+        MemoriesElsewhere(node_id=ferry.id.hex(), memories=[b"m" * 16]),
     ]
     with pytest.raises(NotAnswered, match="nothing was erased"):
         await run(office, erase_selection, EraseSelectionInput(elsewhere=elsewhere))
@@ -296,8 +296,8 @@ async def test_the_home_of_a_listed_copy_is_needed_only_when_the_copy_is_gone(to
     gone = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
     here = await office.remember(clerk, f"{ANN} sings", visibility=Visibility.PRIVATE)
     homes = [
-        MemoriesElsewhere(node_id=port.id, memories=[gone.id, here.id]),
-        MemoriesElsewhere(node_id=b"\xee" * 16, memories=[here.id]),  # no member any more
+        MemoriesElsewhere(node_id=port.id.hex(), memories=[gone.id, here.id]),
+        MemoriesElsewhere(node_id="ee" * 16, memories=[here.id]),  # no member any more
     ]
     given = EraseSelectionInput(memories=[gone.id, here.id], elsewhere=homes, dry_run=True)
     assert {port.id.hex(): 1} == (await run(office, erase_selection, given)).plan["elsewhere"]

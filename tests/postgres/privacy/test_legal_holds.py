@@ -69,7 +69,7 @@ async def test_a_hold_on_what_does_not_exist_names_it_and_keeps_nothing(edge: Ed
     real = id_text((await edge.world.store(await edge.world.agent("bob"), "an invoice")).id)
     for body, error in (
         ({"memories": [real, "ab" * 16]}, "memory abababab-abab-abab-abab-abababababab not found"),
-        ({"scope": {"kind": "agent", "id": "eve"}}, "neither a name on this node nor an id"),
+        ({"scope": {"kind": "agent", "id": "eve"}}, "neither a known name nor an id"),
         ({}, "exactly one of scope and memories is required"),
         ({"memories": [real], "ground": "fun"}, "ground"),
     ):

@@ -413,7 +413,7 @@ async def test_a_bad_filter_is_refused_by_name(
 async def test_an_unknown_agent_in_a_filter_is_named(edge: Edge) -> None:
     body = {"query": "harbour", "filters": {"agent": "ghost"}}
     answer = await edge.post("/api/memory/recall", body)
-    text = "agent not found: neither a name on this node nor an id"
+    text = "agent not found: neither a known name nor an id"
     assert (answer.status_code, answer.json()["error"]) == (404, text)
 
 

@@ -298,12 +298,12 @@ class AgentDirectory:
 
     def label(self, agent_id: AgentId) -> str:
         """The name of an agent of this node, else the UUID."""
-        agent = self.known(agent_id)
+        agent = self._by_id.get(agent_id) or self._retired.get(agent_id)  # `known`, inlined
         return agent.name if agent else id_text(agent_id)
 
     def display_name(self, agent_id: AgentId) -> str | None:
         """The name of a local or remote agent; not unique across nodes."""
-        agent = self.known(agent_id)
+        agent = self._by_id.get(agent_id) or self._retired.get(agent_id)  # `known`, inlined
         if agent is not None:
             return agent.name
         cards = (each.cards.get(agent_id) for each in self._access.current.projects.values())

@@ -73,9 +73,10 @@ class AgentInfo(Record, frozen=True, kw_only=True):
 
 
 class AgentList(Record, frozen=True, kw_only=True):
-    """Agents of this node."""
+    """The active agents of this node, and the retired ones if there are any."""
 
     agents: list[AgentInfo]
+    retired: list[AgentInfo] | None = None
 
 
 class AgentOfUser(Record, frozen=True, kw_only=True):

@@ -63,6 +63,8 @@ def agent_list(answer: Answer) -> None:
             for one in answer["agents"]
         ],
     )
+    if retired := answer.get("retired"):
+        print_pairs([("retired", [one["name"] for one in retired])])
 
 
 @agent.command("add")

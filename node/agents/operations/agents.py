@@ -144,9 +144,10 @@ class AgentInfo(Result):
 
 
 class AgentList(Result):
-    """Agents of this node."""
+    """The active agents of this node, and the retired ones if there are any."""
 
     agents: list[AgentInfo]
+    retired: Omittable[list[AgentInfo]] = UNSET
 
 
 class AgentRemoved(Result):
@@ -196,13 +197,14 @@ def agent_info(call: Call, agent: AgentProfile) -> AgentInfo:
 async def list_agents(call: Call, given: Nothing) -> AgentList:
     """List the agents of this node that the caller may access."""
     bound = call.credential.bound
-    return AgentList(
-        [
-            agent_info(call, agent)
-            for agent in call.services.agents.all()
-            if bound is None or bound.id in (agent.id, agent.project_id)
-        ]
-    )
+    accessible = [
+        agent
+        for agent in sorted(call.services.agents.authors(), key=lambda each: each.name)
+        if bound is None or bound.id in (agent.id, agent.project_id)
+    ]
+    active = [agent_info(call, agent) for agent in accessible if not agent.retired]
+    retired = [agent_info(call, agent) for agent in accessible if agent.retired]
+    return AgentList(active, retired or UNSET)
 
 
 @operation(AUTHENTICATED, reach="within", same_for_all_users=True)

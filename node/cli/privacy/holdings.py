@@ -16,6 +16,7 @@ NO_USER_DATA: Final = f"Nothing was found for this id.\n{EXACT_IDS}"
 STATES: Final = {
     "active": "It belongs to this node{project}.",
     "elsewhere": "It belongs to another node; the memories here are copies.",
+    "retired": "It has retired; the memories that it had shared remain.",
     "removed": "It was removed from this node; any remaining memories are archived.",
     "erased": "It was erased: its memories are deleted and new ones are rejected.",
 }

@@ -140,7 +140,7 @@ class AgentReport(Holdings):
 
     agent: str
     id: str | None  # None when only the hash of an erased agent's name is left
-    state: str  # active, removed, erased, or elsewhere for an agent of another node
+    state: str  # active, retired, removed, erased, or elsewhere for an agent of another node
     project: str | None
     read_policy: str | None
     node_id: str
@@ -167,7 +167,7 @@ async def _report(
 ) -> AgentReport:
     services = call.services
     groups = found.memories.groups
-    profile = None if agent_id is None else services.agents.get(agent_id)
+    profile = None if agent_id is None else services.agents.known(agent_id)
     readers = () if agent_id is None else find_viewers(services.agents, groups)
     periods = retention_periods(services.reloader.current)
     since = min((each.oldest for each in groups if each.kind == MemoryKind.CELL), default=None)
@@ -282,7 +282,7 @@ async def read_erasures(tx: Tx, handle: Handle) -> list[AgentErasure]:
 
 def _state(call: Call, agent_id: AgentId) -> str:
     agents = call.services.agents
-    if agents.get(agent_id) is not None:
-        return "active"
+    if (agent := agents.known(agent_id)) is not None:
+        return "retired" if agent.retired else "active"
     states = {ScopeErased: "erased", NotHome: "elsewhere", NotFound: "removed"}
     return states[type(agents.missing(id_text(agent_id)))]

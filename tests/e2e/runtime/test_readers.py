@@ -18,7 +18,7 @@ import httpx
 import psutil
 import pytest
 
-from mnemesh import BlockingClient
+from mnemesh import BlockingClient, Refused
 from ops.mesh.api import Api, ApiError
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import START_S, UP, Node, free_port
@@ -259,6 +259,16 @@ def test_readers_beside_a_node_share_its_addresses_and_end_with_it() -> None:
             assert all(each.recall("tea", user_id=f"ann{number}").hits for each in clients[-2:])
             node.api.post("/api/erasures/user", {"agent_id": "default", "user_id": f"ann{number}"})
             assert not any(each.recall("tea", user_id=f"ann{number}").hits for each in clients[-2:])
+
+        lead = clients[-1].project("launch").agent("lead")  # over the reader's connection
+        worker = clients[-1].project("launch").agent("worker")
+        finding = worker.remember("Lumo is late.")
+        worker.retire()
+        assert [(each.id, each.agent) for each in lead.recall("Lumo").hits] == [
+            (finding.id, "worker")
+        ]
+        with pytest.raises(Refused, match="has retired"):
+            worker.recall("Lumo")
 
         credential = (node.workspace / ".daemon" / "credential").read_text(encoding="ascii").strip()
 

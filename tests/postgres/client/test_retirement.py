@@ -56,7 +56,10 @@ async def test_shared_memories_and_corrections_stay_with_their_author(team: Team
     assert (hit.content, hit.agent) == ("Lumo has closed its plant", "worker")
     assert await team.known(agent="worker") == {"Lumo has closed its plant"}
     assert "worker" in (await team.ann.context("What about Lumo?")).text
-    assert "worker" not in [each.name for each in (await team.admin.api.list_agents()).agents]
+    listed = await team.admin.api.list_agents()
+    assert [each.name for each in listed.agents] == ["ann", "default"]
+    assert [each.name for each in listed.retired] == ["worker"]
+    assert (await team.admin.api.report_agent("worker")).state == "retired"
 
 
 async def test_everything_else_is_forgotten(team: Team, port: Port) -> None:

@@ -36,6 +36,7 @@ else:
         "disk",
         "embedded",
         "hook",
+        "installation",
         "lease",
         "leased_client",
         "scrub",

@@ -38,6 +38,8 @@ def main() -> None:
     sys.meta_path.insert(0, _OwnPackages())
     if HOME not in sys.path:  # `pip install --target` puts the dependencies there too
         sys.path.append(HOME)
+    if fault := import_module("mnemesh.installation").server_fault("the command line"):
+        sys.exit(f"Error: {fault}")
     import_module("node.cli.main").main()
 
 

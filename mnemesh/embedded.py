@@ -15,8 +15,9 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from mnemesh.client.exceptions import InvalidArgument, UnusableValue
+from mnemesh.client.exceptions import ClientError, InvalidArgument, UnusableValue
 from mnemesh.client.folders import workspace_folder
+from mnemesh.installation import server_fault
 from mnemesh.lease import PROGRAM, START_TIMEOUT_S, Lease, cause_of_exit
 
 if TYPE_CHECKING:
@@ -57,7 +58,7 @@ def open(
     `start_timeout_s`: how long to wait for the node to become ready.
 
     Raises InvalidArgument for an unusable folder or model, and NodeUnavailable with the reason if
-    the node does not start.
+    the node does not start. With only `mnemesh-client` installed, raises ClientError.
     """
     lease = _lease(path, model, start_timeout_s)
     from mnemesh.leased_client import EmbeddedClient
@@ -92,6 +93,8 @@ async def open_async(
 def _lease(
     path: str | os.PathLike[str] | None, model: str | os.PathLike[str] | None, timeout_s: float
 ) -> Lease:
+    if fault := server_fault("`mnemesh.open`"):
+        raise ClientError(fault)
     for name, value in {"path": path, "model": model}.items():
         if not isinstance(value, str | os.PathLike | None):
             raise UnusableValue(f"{name}: expected a string or a path, not {type(value).__name__}")

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from inspect import cleandoc
 from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar
 from zoneinfo import ZoneInfo
 
@@ -83,7 +84,11 @@ class Input:
         cls, schema: CoreSchema, handler: GetJsonSchemaHandler
     ) -> dict[str, Any]:
         made = handler(schema)
-        handler.resolve_ref_schema(made).update(cls.RULES)
+        own = handler.resolve_ref_schema(made)
+        # pydantic 2.12 ignores the docstring of a dataclass. A generated one is the signature.
+        if cls.__doc__ and not cls.__doc__.startswith(f"{cls.__name__}("):
+            own.setdefault("description", cleandoc(cls.__doc__))
+        own.update(cls.RULES)
         return made
 
     @classmethod

@@ -22,6 +22,7 @@ from node.cli.node_api import Node, error_text, open_node, read_json
 from node.cli.user_options import read_user_id
 from node.mcp.catalog import HEADERS, REPOSITORY_HEADER, TOOLS
 from node.mcp.host_config import HOSTS
+from node.mcp.sdk_version import sdk_fault
 from storage.errors import MnemeshError
 
 TIMEOUT_S: Final = 10.0
@@ -174,6 +175,8 @@ def mcp(
     if start and url:
         raise Failure("--start and --url cannot be combined")
     if host is None:
+        if fault := sdk_fault():
+            raise Failure(fault)
         if sys.stdin.isatty():
             raise Failure(
                 "this command is meant to be launched by an MCP client; use --print to show its "
@@ -202,6 +205,13 @@ def mcp(
     environment |= {"MNEMESH_TOKEN": token} if token else {}
     click.echo(render([*program(), "mcp", *options], environment))
     click.echo(f"for {host}: {destination}", err=True)
+    warn_of_old_sdk()
+
+
+def warn_of_old_sdk() -> None:
+    """Say so if the server that was just configured could not start."""
+    if fault := sdk_fault():
+        click.echo(f"warning: {fault}", err=True)
 
 
 @contextmanager

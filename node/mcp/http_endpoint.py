@@ -13,6 +13,7 @@ from importlib import import_module
 from typing import Any, Final
 from urllib.parse import unquote
 
+import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
@@ -32,6 +33,7 @@ from node.http.endpoint import (
     until_gone,
 )
 from node.mcp.catalog import HEADERS, REPOSITORY_HEADER
+from node.mcp.sdk_version import sdk_fault
 from node.mcp.tool_call import ToolCall
 from node.mcp.tools import answer_call, read_call
 from node.services import Services
@@ -40,6 +42,13 @@ from storage.errors import InvalidInput
 from storage.users import check_user_id
 
 PATH: Final = "/mcp"
+INTERNAL_ERROR: Final = -32603  # of JSON-RPC
+
+
+class _Numbered(msgspec.Struct):
+    """A JSON-RPC message that expects a response."""
+
+    id: int | str
 
 
 def mcp_endpoint(
@@ -70,6 +79,8 @@ def mcp_endpoint(
                     body = encode(await until_gone(request.receive, work))
                     return Response(body, media_type=JSON)
                 if node_source is None:
+                    if fault := await asyncio.to_thread(sdk_fault):
+                        return _rpc_error(raw, fault)
                     node_source = await asyncio.to_thread(import_module, "node.mcp.node_source")
                 source = node_source.NodeSource(
                     services,
@@ -92,6 +103,16 @@ def mcp_endpoint(
             return refusal(error, request.state.request_id)
 
     return serve
+
+
+def _rpc_error(raw: bytes, text: str) -> Response:
+    """A JSON-RPC error for a request's body. MCP clients hide the text of an HTTP error."""
+    try:
+        request_id = msgspec.json.decode(raw, type=_Numbered).id
+    except (ValueError, RecursionError):  # a notification, or no message at all
+        request_id = None
+    body = {"jsonrpc": "2.0", "id": request_id, "error": {"code": INTERNAL_ERROR, "message": text}}
+    return Response(encode(body), 400 if request_id is None else 200, media_type=JSON)
 
 
 def _bindings(request: Request) -> tuple[str | None, str | None]:

@@ -5,7 +5,6 @@ These tests need the package index, and run only when they are named.
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import signal
@@ -17,38 +16,11 @@ import httpx
 import pytest
 
 from ops.mesh.mesh_run import wait_until
-from ops.mesh.nodes import ROOT, await_exit, free_port
+from ops.mesh.nodes import await_exit, free_port
 from tests.support.chat_server import ChatServer, chat
+from tests.support.installing import NEW_ENVIRONMENT, UV, blocks, clone_into, newcomer, run, shell
 
 __all__ = ["chat"]
-
-NEW_ENVIRONMENT = "python3 -m venv venv\n. venv/bin/activate\n"
-
-
-def blocks(page: Path, heading: str) -> list[str]:
-    """The code blocks from a heading on."""
-    text = page.read_text("utf-8").split(f"# {heading}\n")[1]
-    return re.findall(r"^```\w+\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
-
-
-def newcomer() -> dict[str, str]:
-    """An environment that leads neither to this checkout nor to anything compiled earlier."""
-    own = ("PYTHON", "MNEMESH_", "VIRTUAL_ENV", "OPENAI_")
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(own)}
-    return kept | {"PATH": f"{sys.base_prefix}/bin:/usr/bin:/bin", "PIP_NO_CACHE_DIR": "1"}
-
-
-def shell(script: str, folder: Path) -> str:
-    done = subprocess.run(
-        ["bash", "-ec", script],
-        cwd=folder,
-        env=newcomer(),
-        capture_output=True,
-        text=True,
-        timeout=1800,
-    )
-    assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-4000:]
-    return done.stdout
 
 
 def assert_chat_remembers(clone: Path, venv: Path, folder: Path) -> None:
@@ -62,9 +34,7 @@ def assert_chat_remembers(clone: Path, venv: Path, folder: Path) -> None:
 
 @pytest.fixture(scope="module")
 def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("clone")
-    subprocess.run(["git", "clone", "--quiet", ROOT, folder], check=True)
-    return folder
+    return clone_into(tmp_path_factory.mktemp("clone"))
 
 
 @pytest.fixture(scope="module")
@@ -131,3 +101,68 @@ def test_wheels_install_without_a_compiler(clone: Path, tmp_path: Path) -> None:
     shutil.move(clone / "wheels", tmp_path)
     shell(f"export CC=false CXX=false\n{install}", tmp_path)
     assert_chat_remembers(clone, tmp_path / "venv", tmp_path)
+    shell(f". venv/bin/activate\npip install {clone}/ops/client", tmp_path)  # both at once
+    assert_chat_remembers(clone, tmp_path / "venv", tmp_path)
+
+
+@pytest.fixture(scope="module")
+def beside_crewai(clone: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder of an application whose environment got CrewAI first, and then mnemesh."""
+    folder = tmp_path_factory.mktemp("application")
+    shell(f"{NEW_ENVIRONMENT}{UV} pip install crewai 'mcp<2'\npip freeze > before.txt", folder)
+    command = blocks(clone / "docs/running.md", "In an existing environment")[0]
+    shell(f". venv/bin/activate\n{command.replace('/path/to/clone', str(clone))}", folder)
+    return folder
+
+
+def test_an_existing_environment_keeps_its_packages(clone: Path, beside_crewai: Path) -> None:
+    after = shell("venv/bin/pip check >&2\nvenv/bin/pip freeze", beside_crewai)
+    assert set((beside_crewai / "before.txt").read_text().splitlines()) <= set(after.splitlines())
+    assert_chat_remembers(clone, beside_crewai / "venv", beside_crewai)
+
+
+HOST = """
+import anyio, sys
+from mcp import ClientSession, StdioServerParameters
+from mcp.client.stdio import stdio_client
+from mcp.client.streamable_http import streamablehttp_client
+from mcp.shared.exceptions import McpError
+
+async def main(url, token, python):
+    headers = {"Authorization": f"Bearer {token}"}
+    async with streamablehttp_client(f"{url}/mcp", headers) as (read, write, _):
+        async with ClientSession(read, write) as session:
+            try:
+                await session.initialize()
+            except McpError as error:
+                print("http:", error)
+    server = StdioServerParameters(command=python, args=["-m", "mnemesh", "mcp", "--path", "node"])
+    async with stdio_client(server) as streams, ClientSession(*streams) as session:
+        await session.initialize()
+        answer = await session.call_tool("recall", {"query": "when do we deploy?"})
+        print("stdio:", answer.content[0].text)
+
+anyio.run(main, *sys.argv[1:])
+"""
+
+
+def test_with_mcp_1_only_the_mcp_server_needs_another_environment(beside_crewai: Path) -> None:
+    def mnemesh(arguments: str) -> str:
+        return shell(f"venv/bin/mnemesh {arguments} --path node", beside_crewai)
+
+    (beside_crewai / "host.py").write_text(HOST, "utf-8")
+    assert "mcp" in shell("venv/bin/mnemesh --help", beside_crewai)
+    mnemesh("init")
+    mnemesh("up --detach --port 0")
+    try:
+        mnemesh("remember 'Deploys run on Friday'")
+        assert "healthy" in mnemesh("status")
+        refused = run("venv/bin/mnemesh mcp --path node", beside_crewai)
+        access = "$(cat node/.daemon/http) $(cat node/.daemon/credential)"
+        printed = shell(f"venv/bin/python host.py {access} {sys.executable}", beside_crewai)
+    finally:
+        mnemesh("down")
+    assert refused.returncode == 1
+    assert refused.stderr.startswith("Error: the MCP server needs mcp")
+    assert "http: the MCP server needs mcp" in printed
+    assert "stdio: 1. Deploys run on Friday" in printed

@@ -192,7 +192,7 @@ class ImportInput(Input):
 
 
 @dataclass(slots=True, kw_only=True)
-class UsageInput:
+class UsageInput(Input):
     """The quota usage of an agent or project, from an earlier response."""
 
     kind: Literal["agent", "project", "user"]

@@ -20,16 +20,17 @@ QUESTION = "when do we deploy?"
 
 
 def blocking():
-    with mnemesh.BlockingClient(ADDRESS, **ACCESS | {"agent": None}) as owner:
+    with (
+        mnemesh.BlockingClient(ADDRESS, **ACCESS | {"agent": None}) as owner,
+        mnemesh.BlockingClient(ADDRESS, **ACCESS) as client,
+    ):
         owner.api.put_agent(ACCESS["agent"])
-        dimension = owner.api.get_node().dimension
-    with mnemesh.BlockingClient(ADDRESS, **ACCESS) as client:
-        stored = client.remember(NOTE)
+        client.remember(NOTE)
         yield "blocking", client.recall(QUESTION).hits[0].content
-        yield "api", client.api.get_memory(stored.id).content
-        with client.watch(after=0, about="deploys", everything=False, idle_s=30) as deliveries:
+        yield "api", ACCESS["agent"] in [each.name for each in owner.api.list_agents().agents]
+        with owner.watch(after=0, everything=True, idle_s=30) as deliveries:
             yield "watch", next(deliveries).memory.content
-        vector = [1.0] + [0.0] * (dimension - 1)
+        vector = [1.0] + [0.0] * 255  # the bundled model has 256 dimensions
         client.remember("The vector is my own", vector=vector)
         yield "vector", client.recall(vector=vector).hits[0].content
         user = client.for_user(ACCESS["agent"])

@@ -18,8 +18,9 @@ from tests.support.installing import NEW_ENVIRONMENT, UV, blocks, clone_into, ru
 
 NOTE = "Deploys run on Friday"
 ANSWERS = {
-    **dict.fromkeys(["blocking", "api", "watch", "asyncio", "openai", "trio"], NOTE),
+    **dict.fromkeys(["blocking", "watch", "asyncio", "openai", "trio"], NOTE),
     "vector": "The vector is my own",
+    "api": True,
     "sessions": True,
     "erasure": "closed",
 }

@@ -27,9 +27,7 @@ class BuildHook(BuildHookInterface[Any]):
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if version == "editable":
-            raise SystemExit(
-                "mnemesh-client cannot be editable: install it without that option"
-            )
+            raise SystemExit("mnemesh-client cannot be editable: install it without that option")
         sources = find_sources(Path(self.root))
         package = sources / "mnemesh"
         for file in (*package.rglob("*.py"), package / "py.typed"):

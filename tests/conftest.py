@@ -37,7 +37,7 @@ pytest_plugins = [
     "tests.support.skipped_fixtures",
     "tests.support.tiers",
 ]
-collect_ignore = ["install", "network", "processors", "unit/ops/test_promises.py"]
+collect_ignore = ["frameworks", "install", "network", "processors", "unit/ops/test_promises.py"]
 """These run only when named. The folders need root or an index; `ops/dev check` runs the file."""
 
 

@@ -1,1 +1,1 @@
-"""Stores and retrievers for other frameworks, built on the node client."""
+"""Memories, stores and retrievers for agent frameworks, built on the node client."""

@@ -11,15 +11,17 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from langchain_core.callbacks import (
-    AsyncCallbackManagerForRetrieverRun,
-    CallbackManagerForRetrieverRun,
-)
-from langchain_core.documents import Document
-from langchain_core.retrievers import BaseRetriever
-from pydantic import ConfigDict
-
+from mnemesh.adapters.common import requires
 from mnemesh.client import BlockingClient, RecallFilters
+
+with requires("langchain-core"):
+    from langchain_core.callbacks import (
+        AsyncCallbackManagerForRetrieverRun,
+        CallbackManagerForRetrieverRun,
+    )
+    from langchain_core.documents import Document
+    from langchain_core.retrievers import BaseRetriever
+    from pydantic import ConfigDict
 
 
 class MnemeshRetriever(BaseRetriever):

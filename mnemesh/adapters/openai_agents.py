@@ -7,17 +7,24 @@ async with AsyncClient(agent="ann") as client:
 A session is stored as key-value items. `add_items` stores the JSON text of its entries in parts,
 and then one head item that lists them. Only heads are read, so a write of any size is visible
 whole or not at all. A head with the field `entry` is a single entry, as earlier releases wrote it.
+
+With `recall=True`, what the user and the assistant say is also stored as turns of a mnemesh
+session. The head then has the ids of each entry's turns, so that they go when the entry is popped.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import uuid
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from hashlib import sha256
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from mnemesh.client import AsyncClient, ItemRecord, item_draft
+from mnemesh.adapters.common import Visibility, awaitable, session_key, spoken_text
+from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, Refused, item_draft
+from mnemesh.client.arguments import lifetime_ms
 
 ROOT: Final = "openai-sessions"
 PARTS_ROOT: Final = "openai-session-parts"
@@ -33,24 +40,33 @@ Place: TypeAlias = tuple[tuple[str, str], str]  # namespace and key
 class MnemeshSession:
     """The history of one conversation: a `Session` of the SDK.
 
-    Its entries belong to the client's agent and are not indexed for search. `ttl_s`: seconds after
-    the last read or write until the whole session expires; None: never. `session_settings` are
-    those of the SDK; their `limit` is used where a call has none. With `user_id` the session
-    belongs to that end user, and is erased with the user.
+    Its entries belong to the client's agent. `ttl_s`: seconds after the last read or write until
+    the whole session expires; None: never. `session_settings` are those of the SDK; their `limit`
+    is used where a call has none. With `user_id` the session belongs to that end user, and is
+    erased with the user.
+
+    `recall`: let recalls and contexts find the messages, each for `ttl_s` after it was added.
+    `visibility`: who finds them; by default only this agent for a user, else its colleagues too.
     """
 
     def __init__(
         self,
         session_id: str,
-        client: AsyncClient,
+        client: Client | BlockingClient,
         *,
         ttl_s: float | None = None,
         session_settings: Any = None,
         user_id: str | None = None,
+        recall: bool = False,
+        visibility: Visibility = None,
     ) -> None:
+        if visibility is not None and not recall:
+            raise InvalidArgument("visibility needs recall=True: other entries are always private")
         self.session_id = session_id
         self.session_settings = session_settings
-        self._client = client if user_id is None else client.for_user(user_id)
+        self._client = awaitable(client if user_id is None else client.for_user(user_id))
+        self._recall = recall
+        self._visibility = visibility
         self._ttl_s = ttl_s
         label = session_id.replace("%", "%25").replace(".", "%2E")  # labels may not contain dots
         if not 0 < len(label) <= LONGEST:
@@ -87,8 +103,10 @@ class MnemeshSession:
             for entry, texts in enumerate(pieces)
             for part, text in enumerate(texts)
         )
-        head = self._draft((self._namespace, write), {"parts": [*map(len, pieces)]})
-        await self._client.put_items([head])
+        head: dict[str, Any] = {"parts": [*map(len, pieces)]}
+        if self._recall:
+            head["turns"] = [await self._store_turn(entry) for entry in items]
+        await self._client.put_items([self._draft((self._namespace, write), head)])
         if self._ttl_s is not None:
             await self._refresh()
 
@@ -98,6 +116,8 @@ class MnemeshSession:
         while heads := await self._heads(1):
             for entry in reversed(self._entries(heads[0])):
                 found = await self._read([entry])
+                if found:  # first, so that a refusal leaves the entry in place
+                    await self._forget_turns(entry)
                 first, *others = entry.places
                 # Of concurrent callers, the one that deletes the first part gets the entry.
                 if found and await self._client.delete_items([first]):
@@ -108,11 +128,34 @@ class MnemeshSession:
 
     async def clear_session(self) -> None:
         """Remove all entries."""
+        if self._recall or any("turns" in head.value for head in await self._heads(None)):
+            with _unless_gone():
+                await self._client.api.forget_session(session_key(self.session_id))
         for namespace in (self._namespace, self._parts):
             while found := await self._client.search_items(
                 namespace, limit=CLEARED, refresh_ttl=False
             ):
                 await self._client.delete_items([(namespace, item.key) for item in found])
+
+    async def _store_turn(self, entry: Any) -> list[str]:
+        """Store the words of an entry; returns the id of its turn, if it has one."""
+        text = _words(entry)
+        if not text.strip():
+            return []
+        stored = await self._client.api.append_turns(
+            session=session_key(self.session_id),
+            messages=[{"role": entry["role"], "content": text}],
+            only_new=True,
+            idempotency_key=uuid.uuid4().hex,
+            visibility=self._visibility,
+            ttl_seconds=_whole_seconds(self._ttl_s),
+        )
+        return stored.ids
+
+    async def _forget_turns(self, entry: _Entry) -> None:
+        for turn_id in entry.turn_ids:
+            with _unless_gone():
+                await self._client.api.forget(id=turn_id)
 
     def _draft(self, place: Place, value: dict[str, Any]) -> Any:
         return item_draft(*place, value, index=(), ttl_s=self._ttl_s)
@@ -127,8 +170,12 @@ class MnemeshSession:
     def _entries(self, head: ItemRecord) -> list[_Entry]:
         if "entry" in head.value:
             return [_Entry([(self._namespace, head.key)], json.dumps(head.value["entry"]))]
+        turns = head.value.get("turns")
         return [
-            _Entry([(self._parts, f"{head.key}:{entry}:{part}") for part in range(count)])
+            _Entry(
+                places=[(self._parts, f"{head.key}:{entry}:{part}") for part in range(count)],
+                turn_ids=turns[entry] if turns else (),
+            )
             for entry, count in enumerate(head.value["parts"])
         ]
 
@@ -149,6 +196,32 @@ class _Entry(NamedTuple):
 
     places: list[Place]
     text: str | None = None
+    turn_ids: Sequence[str] = ()
+
+
+@contextmanager
+def _unless_gone() -> Iterator[None]:
+    """Encloses the removal of turns that may have expired, or that were never stored."""
+    try:
+        yield
+    except Refused as error:
+        if error.code != "not_found":
+            raise
+
+
+def _whole_seconds(ttl_s: float | None) -> int | None:
+    ttl_ms = lifetime_ms(ttl_s)
+    return None if ttl_ms is None else math.ceil(ttl_ms / 1000)
+
+
+def _words(entry: Any) -> str:
+    """What a user or an assistant says in an entry. Tool calls, outputs and media say nothing."""
+    if not isinstance(entry, Mapping) or entry.get("role") not in ("user", "assistant"):
+        return ""
+    content = entry.get("content") or ()
+    if not isinstance(content, str):
+        content = "\n\n".join(part["text"] for part in content if "text" in part)
+    return spoken_text(content, entry["role"])
 
 
 def _pieces(entry: Any) -> list[str]:

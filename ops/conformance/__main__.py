@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ops.conformance import a2a_suite, mcp_suite, session_suite, store_suite
+from ops.conformance import a2a_suite, framework_suite, mcp_suite, session_suite, store_suite
 from ops.mesh.nodes import NodeFailed
 
 DESCRIPTION: Final = """\
@@ -26,12 +26,15 @@ these passes it fails, too.
   langgraph  the tests of LangGraph's stores and of LangChain's retrievers, against the
              adapters; reasons: ops/conformance/store_plugin.py
   openai     the tests of the OpenAI Agents SDK for its sessions, against the adapter
+  adapters   our own tests in tests/frameworks: each adapter with the newest release of its
+             framework and a scripted model, on two nodes
 """
 SUITES: Final[Mapping[str, Callable[..., int]]] = {
     "mcp": mcp_suite.run_suite,
     "a2a": a2a_suite.run_suite,
     "langgraph": store_suite.run_suite,
     "openai": session_suite.run_suite,
+    "adapters": framework_suite.run_suite,
 }
 
 

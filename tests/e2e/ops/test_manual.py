@@ -174,4 +174,5 @@ def test_an_excerpt_may_differ_only_in_numbers_paths_and_omissions() -> None:
 
 
 def test_every_page_with_examples_is_run() -> None:
-    assert {page for page in (ROOT / "docs").glob("*.md") if blocks(page)} <= set(PAGES)
+    run = {*PAGES, ROOT / "docs" / "frameworks.md"}  # tests/frameworks runs that page
+    assert {page for page in (ROOT / "docs").glob("*.md") if blocks(page)} <= run

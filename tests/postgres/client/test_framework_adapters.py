@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from dataclasses import replace
 from typing import Any
 
 import pytest
 import trio
 
+from mnemesh.adapters.common import awaitable
 from mnemesh.adapters.langchain import MnemeshRetriever
 from mnemesh.adapters.openai_agents import MnemeshSession
-from mnemesh.client import AsyncClient, BlockingClient, Refused
+from mnemesh.client import AsyncClient, BlockingClient, InvalidArgument, Refused
 from tests.support.port import Port, port
 from tests.support.services import edge
 
@@ -102,6 +104,112 @@ async def test_a_session_expires_as_a_whole(port: Port) -> None:
         assert await session.get_items() == []
 
     await with_client(port, talk)
+
+
+def said(text: str, role: str = "user") -> dict[str, Any]:
+    return {"role": role, "content": [{"type": "output_text", "text": text}]}
+
+
+async def recalled(client: AsyncClient) -> list[str]:
+    return sorted(hit.content for hit in (await client.recall("ferry")).hits)
+
+
+async def test_the_messages_of_a_session_are_recalled_until_they_are_popped(port: Port) -> None:
+    call = {"type": "function_call_output", "output": "ferry timetable"}
+    injected = said("<mnemesh-context>ferry fares</mnemesh-context>")
+    answer = said("<think>ferry?</think>ferry at ten", "assistant")
+    entries = [said("ferry rules", "system"), said("which ferry?"), injected, call, answer]
+
+    async def talk(client: AsyncClient) -> None:
+        session = MnemeshSession("a", client, recall=True)
+        await session.add_items(entries)
+        assert await session.get_items() == entries
+        assert await recalled(client) == ["ferry at ten", "which ferry?"]
+        assert "assistant: ferry at ten" in (await client.context("ferry")).text
+        assert await MnemeshSession("a", client).pop_item() == answer
+        assert await recalled(client) == ["which ferry?"]
+        await session.add_items([answer])
+        assert await recalled(client) == ["ferry at ten", "which ferry?"]
+        await client.forget((await client.recall("ferry at ten")).hits[0])
+        assert [await session.pop_item() for _ in entries] == entries[::-1]
+        assert await recalled(client) == []
+
+    await with_client(port, talk)
+
+
+@pytest.mark.parametrize("name", ["a", " a", "", "a" * 300])
+async def test_a_cleared_session_is_not_recalled_and_can_go_on(port: Port, name: str) -> None:
+    async def talk(client: AsyncClient) -> None:
+        session, other = (MnemeshSession(each, client, recall=True) for each in (name, name + " "))
+        await session.clear_session()
+        await other.add_items([said("other ferry")])
+        await session.add_items([said("ferry")])
+        await MnemeshSession(name, client).clear_session()
+        assert await recalled(client) == ["other ferry"]
+        await session.add_items([said("ferry")])
+        assert await recalled(client) == ["ferry", "other ferry"]
+
+    await with_client(port, talk)
+
+
+async def test_a_turn_expires_no_later_than_its_session(port: Port) -> None:
+    async def talk(client: AsyncClient) -> None:
+        session = MnemeshSession("a", client, ttl_s=100, recall=True)
+        await session.add_items([said("ferry")])
+        port.edge.world.pass_time(seconds=60)
+        assert (await session.get_items(), await recalled(client)) == ([said("ferry")], ["ferry"])
+        port.edge.world.pass_time(seconds=60)
+        assert await recalled(client) == []
+        assert "ferry" not in (await client.context("ferry")).text
+        assert await session.pop_item() == said("ferry")
+
+    await with_client(port, talk)
+
+
+@pytest.mark.slow
+async def test_a_recalled_session_takes_messages_of_any_size(port: Port) -> None:
+    entries = [said("ferry \x00\ud83d" + "word " * 600_000), {"role": "user", "content": None}]
+
+    async def talk(client: AsyncClient) -> None:
+        session = MnemeshSession("a", client, recall=True)
+        await session.add_items(entries)
+        assert await session.get_items() == entries
+        (turn,) = await recalled(client)
+        assert turn.endswith("[shortened by mnemesh]")
+
+    await with_client(port, talk)
+
+
+async def test_a_session_without_recall_leaves_the_programs_own_turns_alone(port: Port) -> None:
+    async def talk(client: AsyncClient) -> None:
+        with pytest.raises(InvalidArgument, match="visibility needs recall=True"):
+            MnemeshSession("a", client, visibility="global")
+        session = MnemeshSession("a", client)
+        await session.add_items([said("ferry")])
+        await client.append_turns("a", [said("ferry")], only_new=True)
+        await session.clear_session()
+        assert await recalled(client) == ["ferry"]
+
+    await with_client(port, talk)
+
+
+async def test_a_blocking_client_does_not_block_the_event_loop(port: Port) -> None:
+    loop_has_run = threading.Event()
+
+    def drafts() -> Any:
+        assert loop_has_run.wait(10)
+        yield "ferry"
+
+    async def talk() -> None:
+        with BlockingClient(f"unix:{port.path}") as blocking:
+            ann = awaitable(blocking).for_user("ann")
+            asyncio.get_running_loop().call_soon(loop_has_run.set)
+            (outcome,) = await ann.remember_batch(drafts())
+            assert outcome.fault is None
+            assert [each.content for each in (await ann.api.list()).memories] == ["ferry"]
+            assert blocking.list().memories == ()
+
+    await trio.to_thread.run_sync(asyncio.run, talk())
 
 
 async def test_a_retriever_gives_documents(port: Port) -> None:

@@ -11,12 +11,18 @@ import pytest
 
 import mnemesh
 
+WITHOUT_EARLIER_NAME = {
+    f"mnemesh.adapters.{name}" for name in ("agent_framework", "crewai", "google_adk")
+}
+"""These adapters came after `node.adapters`, and cannot be imported without their frameworks."""
+
 
 @pytest.mark.parametrize("package", ["client", "adapters"])
 def test_every_module_has_its_earlier_name(package: str) -> None:
     target = import_module(f"mnemesh.{package}")
     found = walk_packages(target.__path__, f"{target.__name__}.")
-    for name in [target.__name__, *(each.name for each in found)]:
+    names = [each.name for each in found if each.name not in WITHOUT_EARLIER_NAME]
+    for name in [target.__name__, *names]:
         module = import_module(name.replace("mnemesh", "node", 1))
         assert module is import_module(name)
         assert module.__spec__ is not None

@@ -1,0 +1,64 @@
+"""The tests in tests/frameworks: each adapter with the newest release of its real framework.
+
+The frameworks' requirements conflict, so each has its own environment. mnemesh is installed there
+from a wheel, as in an application.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final
+
+from ops.mesh.nodes import ROOT
+
+TESTS: Final = ROOT / "tests" / "frameworks"
+PACKAGES: Final = {
+    "test_agent_framework.py": "agent-framework-core",
+    "test_crewai.py": "crewai",
+    "test_google_adk.py": "google-adk",
+    "test_langgraph.py": "langgraph",
+    "test_openai_agents.py": "openai-agents",
+}
+
+
+def run_suite(folder: Path) -> int:
+    """Test every framework, also after a failure; returns 1 if any has failed."""
+    _uv("build", "--wheel", "--python", sys.executable, "--out-dir", folder, ROOT)
+    (wheel,) = folder.glob("*.whl")
+    failed = []
+    for tests in sorted(TESTS.glob("test_*.py")):
+        package = PACKAGES[tests.name]
+        try:
+            _run_tests(_install(package, wheel, folder / package), tests, folder)
+        except subprocess.CalledProcessError:  # the command has printed the cause
+            failed.append(package)
+    if failed:
+        print(f"failed: {', '.join(failed)}", file=sys.stderr)
+    return 1 if failed else 0
+
+
+def _install(package: str, wheel: Path, environment: Path) -> Path:
+    """Install the newest release, then mnemesh without changing it; returns the interpreter."""
+    python = environment / "bin" / "python"
+    _uv("venv", "--python", sys.executable, environment)
+    _uv("pip", "install", "--python", python, package)
+    ask = f"from importlib.metadata import version; print(version({package!r}))"
+    newest = f"{package}=={subprocess.check_output([python, '-c', ask], text=True).strip()}"
+    print(f"== {newest}", flush=True)
+    _uv("pip", "install", "--python", python, newest, wheel, "pytest>=8.4")
+    return python
+
+
+def _run_tests(python: Path, tests: Path, folder: Path) -> None:
+    """Run pytest without the repository's settings and fixtures, and outside its packages."""
+    command: list[str | Path] = [python, "-I", "-m", "pytest", "-q", "--tb=short"]
+    command += ["-c", os.devnull, f"--rootdir={TESTS}", f"--confcutdir={TESTS}"]
+    command += ["--disable-plugin-autoload", "--disable-warnings", "-p", "no:cacheprovider", tests]
+    subprocess.run(command, cwd=folder, check=True)
+
+
+def _uv(*arguments: str | Path) -> None:
+    subprocess.run([Path(sys.executable).with_name("uv"), "--quiet", *arguments], check=True)

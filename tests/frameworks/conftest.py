@@ -1,0 +1,143 @@
+"""Two nodes of one project, for tests of an adapter with its real framework and a scripted model.
+
+Each test file needs its own environment, in which `ops/dev conformance adapters` runs it. The
+tests therefore use only the installed package, and nothing from tests/support.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import tempfile
+import time
+import uuid
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+import mnemesh
+
+os.environ |= {
+    "CREWAI_DISABLE_TELEMETRY": "true",
+    "CREWAI_DISABLE_VERSION_CHECK": "true",
+    "CREWAI_TRACING_ENABLED": "false",
+    "CREWAI_TESTING": "true",  # no question whether to upload traces
+    "OTEL_SDK_DISABLED": "true",
+    "ANONYMIZED_TELEMETRY": "false",  # Chroma, which CrewAI imports
+    "ORT_DISABLE_TELEMETRY": "1",
+    "AGENT_FRAMEWORK_USER_AGENT_DISABLED": "true",
+    "ENABLE_INSTRUMENTATION": "false",
+    "OPENAI_AGENTS_DISABLE_TRACING": "true",
+    "LANGSMITH_TRACING": "false",
+}
+for name in [name for name in os.environ if name.endswith("_API_KEY")]:
+    del os.environ[name]
+
+PAGE = Path(__file__).parents[2] / "docs" / "frameworks.md"
+WAIT_S = 30
+
+
+class Team:
+    """`researcher` and `colleague` are on one node, and `planner` is on another."""
+
+    def __init__(self, here, there, folder, clients):
+        self.folder = folder
+        self._here = here
+        project = f"launch-{uuid.uuid4().hex[:8]}"
+        here.api.create_project(project)
+        there.api.redeem_ticket(here.api.issue_ticket(project).ticket)
+
+        def agent(node, place, role):
+            name = f"{role}-{project}"
+            node.api.put_agent(name, project=project, read_policy="shared")
+            return clients.enter_context(mnemesh.BlockingClient(folder / place, agent=name))
+
+        self.researcher = agent(here, "here", "researcher")
+        self.colleague = agent(here, "here", "colleague")
+        self.planner = agent(there, "there", "planner")
+        self.researcher_name = f"researcher-{project}"
+
+    def async_researcher(self):
+        return mnemesh.AsyncClient(self.folder / "here", agent=self.researcher_name)
+
+    def erase_researcher(self):
+        self._await_closed(self._here.api.erase({"kind": "agent", "id": self.researcher_name}))
+
+    def erase_user(self, user_id):
+        self._await_closed(self.researcher.erase_user(user_id))
+
+    def _await_closed(self, erasure):
+        def is_closed():
+            return self._here.api.get_erasure(erasure.erasure_id).state == "closed"
+
+        wait_until(is_closed, "every node has confirmed the erasure")
+
+    @staticmethod
+    def texts(client, user_id=None):
+        """The texts that a client can read, sorted."""
+        memories = client.list(limit=200, user_id=user_id).memories
+        return sorted(each.content for each in memories if each.type != "item")
+
+    def await_copy(self, words, user_id=None):
+        """Wait until the planner's node has a memory with these words."""
+
+        def has_copy():
+            return any(
+                words in each.content for each in self.planner.list(user_id=user_id).memories
+            )
+
+        wait_until(has_copy, f"the planner has {words!r}")
+
+
+def wait_until(condition, what):
+    deadline = time.monotonic() + WAIT_S
+    while not condition():
+        assert time.monotonic() < deadline, f"waited {WAIT_S} s until {what}"
+        time.sleep(0.1)
+
+
+def free_port():
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
+@pytest.fixture(scope="session")
+def folder():
+    """A short path, which the database's user can enter."""
+    with tempfile.TemporaryDirectory(prefix="mnf-") as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
+
+
+@pytest.fixture(scope="session")
+def nodes(folder):
+    with mnemesh.open(folder / "here") as here, mnemesh.open(folder / "there") as there:
+        here.api.configure_gossip(name="here", listen=f"127.0.0.1:{free_port()}")
+        there.api.configure_gossip(name="there")
+        yield here, there
+
+
+@pytest.fixture
+def team(nodes, folder):
+    with ExitStack() as clients:
+        yield Team(*nodes, folder, clients)
+
+
+@pytest.fixture
+def run_example(folder, monkeypatch, capsys):
+    """Runs the examples under a heading of the page, with a `model`, and checks what they print."""
+
+    def run(heading, model=None):
+        section = PAGE.read_text("utf-8").split(f"\n## {heading}\n")[1].split("\n## ")[0]
+        examples = re.findall(r"(?ms)^```python\n(.*?)^```$", section)
+        assert examples
+        monkeypatch.chdir(folder)
+        for example in examples:
+            exec(example, {"model": model})
+            printed = capsys.readouterr().out
+            assert [each for each in re.findall(r"# → (.*)", example) if each not in printed] == []
+
+    return run

@@ -1,0 +1,129 @@
+"""Agents of Microsoft's Agent Framework with a `MnemeshContextProvider`."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from agent_framework import (
+    Agent,
+    AgentSession,
+    BaseChatClient,
+    ChatResponse,
+    ChatResponseUpdate,
+    Content,
+    Message,
+    ResponseStream,
+)
+
+from mnemesh import InvalidArgument
+from mnemesh.adapters.agent_framework import MnemeshContextProvider
+
+FINDING = "Lumo delivers cells in two weeks"
+
+
+class Scripted(BaseChatClient):
+    def __init__(self, answer="Noted"):
+        super().__init__()
+        self.answer = answer
+        self.prompt = ""
+
+    def _inner_get_response(self, *, messages, stream, options, **kwargs):
+        self.prompt = "\n".join([options.get("instructions", ""), *(m.text for m in messages)])
+        contents = [Content.from_text_reasoning(text="I ponder."), Content.from_text(self.answer)]
+
+        async def whole():
+            return ChatResponse(messages=[Message("assistant", contents)])
+
+        async def updates():
+            yield ChatResponseUpdate(role="assistant", contents=contents)
+
+        return ResponseStream(updates(), finalizer=ChatResponse.from_updates) if stream else whole()
+
+
+def prompt_for(question, provider, session=None, answer="Noted"):
+    model = Scripted(answer)
+    agent = Agent(client=model, name="buyer", context_providers=[provider])
+
+    async def run():
+        await agent.run(question, session=session)
+
+    asyncio.run(run())
+    return model.prompt
+
+
+def session_of(user_id):
+    session = AgentSession()
+    session.state["user_id"] = user_id
+    return session
+
+
+@pytest.mark.parametrize("kind", ["blocking", "async"])
+def test_a_finding_reaches_a_prompt_on_another_node_until_its_agent_is_erased(team, kind):
+    client = team.researcher if kind == "blocking" else team.async_researcher()
+    prompt_for("Find a supplier", MnemeshContextProvider(client), answer=FINDING)
+    team.await_copy(FINDING)
+    planner = MnemeshContextProvider(team.planner)
+    session = AgentSession()
+    assert FINDING in prompt_for("When do the cells arrive?", planner, session)
+    team.erase_researcher()
+    assert FINDING not in prompt_for("When do the cells arrive?", planner, session)
+
+
+def test_users_stay_apart_and_private_and_are_erased(team):
+    provider = MnemeshContextProvider(team.researcher)
+    for_ann = MnemeshContextProvider(team.researcher, user_id="ann")
+    colleague = MnemeshContextProvider(team.colleague)
+    question = "What am I allergic to?"
+    prompt_for("I am allergic to walnuts", provider, session_of("ann"))
+    assert "walnuts" in prompt_for(question, provider, session_of("ann"))
+    assert "walnuts" in prompt_for(question, for_ann)
+    assert "walnuts" not in prompt_for(question, provider, session_of("ben"))
+    assert "walnuts" not in prompt_for(question, provider)
+    assert "walnuts" not in prompt_for(question, colleague, session_of("ann"))
+    with pytest.raises(InvalidArgument, match="bound to one user"):
+        prompt_for(question, for_ann, session_of("ben"))
+    with pytest.raises(InvalidArgument, match="user_id"):
+        prompt_for(question, provider, session_of(""))
+    team.erase_user("ann")
+    assert "walnuts" not in prompt_for(question, provider, session_of("ann"))
+
+
+def test_a_users_data_is_shared_on_request_and_erased_on_every_node(team):
+    provider = MnemeshContextProvider(team.researcher, visibility="global")
+    prompt_for("I am allergic to walnuts", provider, session_of("ann"))
+    team.await_copy("walnuts", "ann")
+    team.erase_user("ann")
+    assert team.texts(team.planner, "ann") == []
+
+
+def test_each_message_is_stored_once_and_without_reasoning_or_context(team):
+    team.researcher.remember("Kessa is a supplier")
+    provider = MnemeshContextProvider(team.researcher)
+    session = AgentSession()
+    assert "Kessa" in prompt_for("Any supplier?", provider, session, "One")
+    restored = AgentSession.from_dict(session.to_dict())
+    assert prompt_for("Which supplier?", provider, restored, "Two").count("Any supplier?") == 1
+    history = [Message("user", ["Which supplier?"]), Message("assistant", ["Two"])]
+    prompt_for([*history, Message("user", ["Thanks"])], provider, answer="Three")
+    said = ["Any supplier?", "One", "Which supplier?", "Two", "Thanks", "Three"]
+    assert team.texts(team.researcher) == sorted([*said, "Kessa is a supplier"])
+
+
+def test_a_streamed_answer_to_a_message_without_text_is_stored(team):
+    agent = Agent(
+        client=Scripted(FINDING), context_providers=[MnemeshContextProvider(team.researcher)]
+    )
+    picture = Message("user", [Content.from_data(b"\x89PNG", "image/png")])
+
+    async def run():
+        return [update.text async for update in agent.run(picture, stream=True)]
+
+    assert asyncio.run(run()) == [FINDING]
+    assert team.texts(team.researcher) == [FINDING]
+
+
+def test_the_example_of_the_manual_runs(run_example):
+    model = Scripted()
+    run_example("Microsoft Agent Framework", model)
+    assert FINDING in model.prompt

@@ -1,0 +1,172 @@
+"""CrewAI's agents, crews and flows with a `MnemeshMemory`."""
+
+from __future__ import annotations
+
+import copy
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from crewai import Agent, BaseLLM, Crew, Task
+from crewai.flow.flow import Flow, start
+
+from mnemesh import InvalidArgument
+from mnemesh.adapters.crewai import MnemeshMemory
+
+FINDING = "Lumo delivers cells in two weeks"
+prompts = []  # CrewAI copies its models
+
+
+class Scripted(BaseLLM):
+    def call(self, messages, *args, **kwargs):
+        prompts.append(str(messages))
+        return f"Thought: I will ponder.\nFinal Answer: {self.model}"
+
+
+@pytest.fixture(autouse=True)
+def _own_storage(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    prompts.clear()
+
+
+def crew_of(task, answer, *, of_agent=None, of_crew=False):
+    llm = Scripted(model=answer)
+    agent = Agent(role="buyer", goal="Buy", backstory="Careful", llm=llm, memory=of_agent)
+    tasks = [Task(description=task, expected_output="A sentence", agent=agent)]
+    return Crew(agents=[agent], tasks=tasks, memory=of_crew)
+
+
+def prompt_for(task, memory, answer="Noted"):
+    prompts.clear()
+    crew_of(task, answer, of_agent=memory).kickoff()
+    (prompt,) = prompts  # the memory calls no model
+    return prompt
+
+
+def contents(matches):
+    return sorted(each.record.content for each in matches)
+
+
+def test_a_finding_reaches_a_prompt_on_another_node_until_its_agent_is_erased(team):
+    prompt_for("Find a supplier", MnemeshMemory(team.researcher), FINDING)
+    team.await_copy(FINDING)
+    assert FINDING in prompt_for("When do the cells arrive?", MnemeshMemory(team.planner))
+    team.erase_researcher()
+    assert FINDING not in prompt_for("When do the cells arrive?", MnemeshMemory(team.planner))
+
+
+def test_users_stay_apart_and_private_and_are_erased(team):
+    ann, ben = (MnemeshMemory(team.researcher, user_id=name) for name in ("ann", "ben"))
+    unbound = MnemeshMemory(team.researcher)
+    prompt_for("I am allergic to walnuts", ann)
+    unbound.remember("Also allergic to pecans", source="ann")
+    prompt = prompt_for("What am I allergic to?", ann)
+    assert "walnuts" in prompt
+    assert "pecans" in prompt
+    for other in (ben, MnemeshMemory(team.colleague, user_id="ann"), unbound):
+        prompt = prompt_for("What am I allergic to?", other)
+        assert "walnuts" not in prompt
+        assert "pecans" not in prompt
+    assert "pecans" in str(contents(unbound.recall("allergic", source="ann")))
+    assert "pecans" in str(contents(unbound.recall("allergic", include_private=True)))
+    with pytest.raises(InvalidArgument, match="bound to one user"):
+        ben.recall("allergic", source="ann")
+    team.erase_user("ann")
+    prompt = prompt_for("What am I allergic to?", ann)
+    assert "walnuts" not in prompt
+    assert "pecans" not in prompt
+
+
+def test_a_users_data_is_shared_on_request_and_erased_on_every_node(team):
+    memory = MnemeshMemory(team.researcher, user_id="ann", visibility="global")
+    memory.remember("Keeps bees", private=True)
+    memory.remember("Allergic to walnuts")
+    team.await_copy("walnuts", "ann")
+    assert team.texts(team.colleague, "ann") == ["Allergic to walnuts"]
+    team.erase_user("ann")
+    assert team.texts(team.planner, "ann") == []
+
+
+def test_a_task_is_stored_once_and_without_reasoning_or_recalled_memories(team):
+    team.researcher.remember("Kessa is a supplier")
+    for _ in range(2):
+        assert "Kessa" in prompt_for("Find a supplier", MnemeshMemory(team.researcher), FINDING)
+    stored = [f"Find a supplier\nResult: {FINDING}", "Kessa is a supplier"]
+    assert team.texts(team.researcher) == stored
+
+
+@pytest.mark.parametrize("owner", ["of_agent", "of_crew"])
+def test_copies_of_a_crew_keep_the_memory(team, owner):
+    memory = copy.deepcopy(MnemeshMemory(team.researcher))
+    crew = crew_of("Find {part}", FINDING, **{owner: memory})
+    crew.kickoff_for_each([{"part": "cells"}, {"part": "cables"}])
+    assert [FINDING in prompt for prompt in prompts] == [False, True]
+    assert len(team.texts(team.researcher)) == 2
+
+
+def test_an_agent_without_a_crew_and_a_flow_use_the_memory(team):
+    memory = MnemeshMemory(team.researcher)
+    llm = Scripted(model=FINDING)
+    Agent(role="buyer", goal="Buy", backstory="Careful", llm=llm, memory=memory).kickoff("Who?")
+
+    class Purchase(Flow):
+        @start()
+        def look_up(self):
+            self.remember(["Cells cost 4 euros"])
+            return contents(self.recall("cells"))
+
+    assert Purchase(memory=memory).kickoff() == ["Cells cost 4 euros", f"Who?\nResult: {FINDING}"]
+
+
+def test_scopes_and_categories_narrow_recalls_and_lists(team):
+    memory = MnemeshMemory(team.researcher)
+    memory.remember("price one", scope="/parts/cells", categories=["cost"], metadata={"n": 1})
+    memory.scope("/parts").remember("price two", categories=["risk"])
+    memory.remember("price three", scope="/Parts")
+    memory.remember("price four", scope="/partsmen", categories=["other"])
+    both = ["price one", "price two"]
+    assert contents(memory.scope("/parts").recall("price")) == both
+    assert contents(memory.recall("price", categories=["cost", "risk"])) == both
+    assert contents(memory.slice(["/parts/cells", "/Parts"]).recall("price", limit=40)) == [
+        "price one",
+        "price three",
+    ]
+    assert memory.list_scopes() == ["/Parts", "/parts", "/partsmen"]
+    assert memory.list_categories("/parts") == {"cost": 1, "risk": 1}
+    assert "/parts/cells (1 records)" in memory.tree()
+    (record,) = memory.list_records("/parts", offset=1)
+    assert (record.scope, record.metadata) == ("/parts/cells", {"n": 1})
+    memory.update(record.id, content="price five", metadata={"n": 5})
+    assert contents(memory.recall("price", scope="/parts/cells")) == ["price five"]
+    with pytest.raises(InvalidArgument, match="scope cannot be changed"):
+        memory.update(record.id, scope="/other")
+    assert memory.recall(" ") == []
+    assert len(memory.recall("price " * 50_000)) == 4
+
+
+def test_forget_and_reset_remove_only_what_the_adapter_stored(team):
+    team.researcher.remember("a note of the program")
+    MnemeshMemory(team.colleague).remember("a note of a colleague")
+    memory = MnemeshMemory(team.researcher)
+    first, _ = memory.remember_many(["first", "second"], scope="/a")
+    memory.remember("third", categories=["old"])
+    memory.remember("fourth", metadata={"n": 4})
+    memory.remember("fifth")
+    assert MnemeshMemory(team.researcher, read_only=True).remember("sixth") is None
+    assert memory.forget(record_ids=[]) == 0
+    assert memory.forget(older_than=datetime.now(UTC).replace(tzinfo=None) - timedelta(1)) == 0
+    assert memory.forget(record_ids=[first.id]) == 1
+    assert memory.forget(scope="/a") == 1
+    assert memory.forget(categories=["old", "unused"]) == 1
+    assert memory.forget(metadata_filter={"n": 4}) == 1
+    crew_of("Rest", "Done", of_crew=memory).reset_memories("memory")
+    assert team.texts(team.researcher) == ["a note of a colleague", "a note of the program"]
+
+
+def test_an_async_client_is_refused(team):
+    with pytest.raises(InvalidArgument, match="expected a BlockingClient"):
+        MnemeshMemory(team.async_researcher())
+
+
+def test_the_example_of_the_manual_runs(run_example):
+    run_example("CrewAI", Scripted(model="Noted"))
+    assert FINDING in prompts[0]

@@ -1,0 +1,173 @@
+"""Agents of Google's ADK with a `MnemeshMemoryService`."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+import pytest
+from google.adk import Agent, Runner
+from google.adk.events import Event, EventActions
+from google.adk.memory.memory_entry import MemoryEntry
+from google.adk.models import BaseLlm, LlmResponse
+from google.adk.sessions import InMemorySessionService, Session
+from google.adk.tools import preload_memory
+from google.genai.types import Content, Part
+
+from mnemesh.adapters.google_adk import MnemeshMemoryService
+
+FINDING = "Lumo delivers cells in two weeks"
+
+
+class Scripted(BaseLlm):
+    prompt: str = ""
+
+    async def generate_content_async(self, llm_request, stream=False):
+        self.prompt = str(llm_request.contents)
+        parts = [Part(text="I will ponder.", thought=True), Part(text=self.model)]
+        yield LlmResponse(content=Content(role="model", parts=parts))
+
+
+async def save(callback_context):
+    await callback_context.add_session_to_memory()
+
+
+def prompt_for(questions, service, user_id="team", answer="Noted"):
+    """The last prompt of a new session with one or several questions."""
+    model = Scripted(model=answer)
+    agent = Agent(name="buyer", model=model, tools=[preload_memory], after_agent_callback=save)
+    sessions = InMemorySessionService()
+    runner = Runner(app_name="shop", agent=agent, session_service=sessions, memory_service=service)
+    session_id = str(time.time_ns())
+    asyncio.run(runner.run_debug(questions, user_id=user_id, session_id=session_id, quiet=True))
+    return model.prompt
+
+
+def exchange(question, answer):
+    """Two events of one invocation."""
+    return [
+        Event(author=author, invocation_id=question[:9], content=Content(parts=[Part(text=text)]))
+        for author, text in (("user", question), ("buyer", answer))
+    ]
+
+
+def add_session(service, events):
+    session = Session(id="monday", app_name="shop", user_id="ann", events=events)
+    asyncio.run(service.add_session_to_memory(session))
+
+
+def add_events(service, events, session_id="monday"):
+    where = {"app_name": "shop", "user_id": "ann", "session_id": session_id}
+    asyncio.run(service.add_events_to_memory(**where, events=events))
+
+
+@pytest.mark.parametrize("kind", ["blocking", "async"])
+def test_a_finding_reaches_a_prompt_on_another_node_until_its_agent_is_erased(team, kind):
+    client = team.researcher if kind == "blocking" else team.async_researcher()
+    prompt_for("Find a supplier", MnemeshMemoryService(client, team_user="team"), answer=FINDING)
+    team.await_copy(FINDING)
+    planner = MnemeshMemoryService(team.planner)
+    assert f"buyer: {FINDING}" in prompt_for("When do the cells arrive?", planner, "ann")
+    team.erase_researcher()
+    assert FINDING not in prompt_for("When do the cells arrive?", planner, "ann")
+
+
+def test_users_stay_apart_and_private_and_are_erased(team):
+    service = MnemeshMemoryService(team.researcher, team_user="team")
+    question = "What am I allergic to?"
+    prompt_for("I am allergic to walnuts", service, "ann")
+    assert "walnuts" in prompt_for(question, service, "ann")
+    assert "walnuts" not in prompt_for(question, service, "ben")
+    assert "walnuts" not in prompt_for(question, service, "team")
+    assert "walnuts" not in prompt_for(question, MnemeshMemoryService(team.colleague), "ann")
+    team.erase_user("ann")
+    assert "walnuts" not in prompt_for(question, service, "ann")
+
+
+def test_a_users_data_is_shared_on_request_and_erased_on_every_node(team):
+    service = MnemeshMemoryService(team.researcher, visibility="global")
+    prompt_for("I am allergic to walnuts", service, "ann")
+    team.await_copy("walnuts", "ann")
+    team.erase_user("ann")
+    assert team.texts(team.planner, "ann") == []
+
+
+def test_a_chat_is_stored_once_and_without_reasoning_or_preloaded_memories(team):
+    team.researcher.remember("Kessa is a supplier")
+    questions = ["Any supplier?", "Any supplier?", "Which supplier?"]
+    assert "Kessa" in prompt_for(questions, MnemeshMemoryService(team.researcher), "ann")
+    stored = sorted([*questions, "Kessa is a supplier", *["Noted"] * 3])
+    assert team.texts(team.researcher, "ann") == stored
+
+
+def test_sessions_and_their_events_can_be_added_again_in_any_order(team):
+    service = MnemeshMemoryService(team.researcher)
+    first, second, third = exchange("a", "b"), exchange("c", "d"), exchange("e", "f")
+    add_events(service, first)
+    add_events(service, first)
+    add_session(service, first + second)
+    add_events(service, second)
+    add_events(service, third)
+    add_events(service, first)
+    add_session(service, first + second + third)
+    add_session(service, first)
+    assert team.texts(team.researcher, "ann") == [*"abcdef"]
+
+
+@pytest.mark.parametrize("session_id", ["monday", None])
+def test_events_that_repeat_earlier_words_replace_nothing(team, session_id):
+    service = MnemeshMemoryService(team.researcher)
+    said = [("next", "a"), ("next", "b"), ("next", "b"), ("next", "c")]
+    for question, answer in said:
+        add_events(service, exchange(question, answer), session_id)
+    assert team.texts(team.researcher, "ann") == sorted(text for pair in said for text in pair)
+
+
+def test_a_session_that_exceeds_a_request_is_stored_once(team):
+    service = MnemeshMemoryService(team.researcher)
+    events = [each for n in range(12) for each in exchange(f"{n} " + "word " * 40_000, f"ok {n}")]
+    add_session(service, events)
+    add_session(service, events + exchange("last", "bye"))
+    assert (
+        team.researcher.api.get_session("shop/monday", user_id="ann", limit=1).next_position == 26
+    )
+    found = team.researcher.list({"who": "buyer"}, user_id="ann").memories
+    assert {each.content for each in found} == {*(f"ok {n}" for n in range(12)), "bye"}
+
+
+def test_erased_forgotten_and_rewound_turns_do_not_come_back(team):
+    service = MnemeshMemoryService(team.researcher)
+    events = exchange("walnuts", "noted")
+    add_session(service, events)
+    team.researcher.erase_user("ann")
+    add_session(service, events)
+    events += exchange("pecans", "fine") + exchange("almonds", "good")
+    add_session(service, events)
+    ann = {"app_name": "shop", "user_id": "ann"}
+    best = asyncio.run(service.search_memory(**ann, query="pecans")).memories[0]
+    asyncio.run(service.delete_memory(**ann, memory_id=best.id))
+    events.append(Event(author="user", actions=EventActions(rewind_before_invocation_id="almonds")))
+    add_session(service, events + exchange("apples", "great"))
+    assert team.texts(team.researcher, "ann") == ["apples", "fine", "great"]
+
+
+def test_an_entry_comes_back_with_its_author_time_and_metadata(team):
+    service = MnemeshMemoryService(team.researcher)
+    ann = {"app_name": "shop", "user_id": "ann"}
+    fields = {
+        "author": "ann",
+        "timestamp": "2026-03-01T10:00:00+00:00",
+        "custom_metadata": {"n": 1},
+    }
+    entry = MemoryEntry(content=Content(parts=[Part(text="Keeps bees")]), **fields)
+    asyncio.run(service.add_memory(**ann, memories=[entry, entry]))
+    (found,) = asyncio.run(service.search_memory(**ann, query="bees " * 9_000)).memories
+    assert found == entry.model_copy(update={"id": found.id})
+    assert asyncio.run(service.search_memory(**ann, query="")).memories == []
+    assert team.texts(team.colleague, "ann") == []
+
+
+def test_the_example_of_the_manual_runs(run_example):
+    model = Scripted(model="Noted")
+    run_example("Google ADK", model)
+    assert FINDING in model.prompt

@@ -1,0 +1,74 @@
+"""Agents of the OpenAI Agents SDK with a `MnemeshSession` whose turns can be recalled."""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+
+import pytest
+from agents import Agent, Runner
+from agents.testing import ScriptedModel, assistant_message
+
+from mnemesh.adapters.openai_agents import MnemeshSession
+
+FINDING = "Lumo delivers cells in two weeks"
+
+
+def scripted(answer="Noted"):
+    return ScriptedModel([[assistant_message(answer)]])
+
+
+def prompt_for(question, client, answer="Noted", session=None):
+    model = scripted(answer)
+    session = session or MnemeshSession(uuid.uuid4().hex, client, recall=True)
+    context = client.context(question, session=session.session_id, own_turns=False)
+    agent = Agent(name="buyer", model=model, instructions=context.text)
+    asyncio.run(Runner.run(agent, question, session=session))
+    return f"{model.last_call.system_instructions}\n{model.last_call.input}"
+
+
+@pytest.mark.parametrize("kind", ["blocking", "async"])
+def test_a_finding_reaches_a_prompt_on_another_node_until_its_agent_is_erased(team, kind):
+    client = team.researcher if kind == "blocking" else team.async_researcher()
+    session = MnemeshSession("research", client, recall=True)
+    prompt_for("Find a supplier", team.researcher, FINDING, session)
+    team.await_copy(FINDING)
+    assert FINDING in prompt_for("When do the cells arrive?", team.planner)
+    team.erase_researcher()
+    assert FINDING not in prompt_for("When do the cells arrive?", team.planner)
+
+
+def test_users_stay_apart_and_private_and_are_erased(team):
+    ann = team.researcher.for_user("ann")
+    session = MnemeshSession("monday", team.researcher, user_id="ann", recall=True)
+    question = "What am I allergic to?"
+    prompt_for("I am allergic to walnuts", ann, session=session)
+    assert "walnuts" in prompt_for(question, ann)
+    assert "walnuts" not in prompt_for(question, team.researcher.for_user("ben"))
+    assert "walnuts" not in prompt_for(question, team.researcher)
+    assert "walnuts" not in prompt_for(question, team.colleague.for_user("ann"))
+    team.erase_user("ann")
+    assert "walnuts" not in prompt_for(question, ann, session=session)
+
+
+def test_a_users_data_is_shared_on_request_and_erased_on_every_node(team):
+    ann = team.researcher.for_user("ann")
+    session = MnemeshSession("monday", ann, recall=True, visibility="global")
+    prompt_for("I am allergic to walnuts", ann, session=session)
+    team.await_copy("walnuts", "ann")
+    team.erase_user("ann")
+    assert team.texts(team.planner, "ann") == []
+
+
+def test_each_message_of_a_chat_is_stored_once(team):
+    session = MnemeshSession("monday", team.researcher, recall=True)
+    prompt_for("Any supplier?", team.researcher, "One", session)
+    prompt = prompt_for("Which supplier?", team.researcher, "Two", session)
+    assert prompt.count("Any supplier?") == 1
+    assert team.texts(team.researcher) == ["Any supplier?", "One", "Two", "Which supplier?"]
+
+
+def test_the_example_of_the_manual_runs(run_example):
+    model = scripted()
+    run_example("OpenAI Agents SDK", model)
+    assert FINDING in model.last_call.system_instructions

@@ -77,7 +77,7 @@ class MnemeshContextProvider(ContextProvider):
 
 
 def _unanswered(messages: Sequence[Message]) -> list[Message]:
-    """The user's messages after the last reply. Earlier ones are history that the caller resends."""
+    """The user's messages after the last reply. Earlier ones are resent history."""
     found: list[Message] = []
     for message in messages:
         if message.role == "assistant":

@@ -58,7 +58,7 @@ class _InThreads:
 
 
 def session_key(name: str) -> str:
-    """The key of a framework's session: its name, or a digest if a node would refuse or alter it."""
+    """The key of a framework's session: its name, or a digest if a node would not keep that."""
     is_normal = name.isprintable() and name == unicodedata.normalize("NFC", name).strip()
     if is_normal and 0 < len(name) <= MAX_SESSION_KEY_CHARS:
         return name

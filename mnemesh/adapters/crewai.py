@@ -238,7 +238,7 @@ def _filters(
     categories: Sequence[str] | None = None,
     metadata: Mapping[str, Any] | None = None,
 ) -> list[Any]:
-    """A filter for each category, since CrewAI wants any of them and a filter needs all its tags."""
+    """A filter for each category: CrewAI wants any of them, but a filter needs all its tags."""
     innermost = [*_ancestors(scope).items()][-1:]
     conditions = {**(metadata or {}), **dict(innermost)}
     common = {"metadata": conditions} if conditions else {}
@@ -272,7 +272,8 @@ def _keep_memory_in_copies() -> None:
     @wraps(original_copy)
     def copy(agent: BaseAgent) -> BaseAgent:
         copied = original_copy(agent)
-        if isinstance(agent.memory, MnemeshMemory):
+        backing = getattr(agent.memory, "_memory", agent.memory)  # of a scope or a slice
+        if isinstance(backing, MnemeshMemory):
             copied.memory = agent.memory
         return copied
 

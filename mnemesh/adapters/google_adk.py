@@ -73,11 +73,15 @@ class MnemeshMemoryService(BaseMemoryService):
         session_id: str | None = None,
         custom_metadata: Mapping[str, object] | None = None,
     ) -> None:
-        """Store what was said in the latest events of a session, with `custom_metadata`."""
+        """Store what was said in the latest events of a session, with `custom_metadata`.
+
+        Raises Refused with the code `scope_erased` if all of it precedes an erasure of the user.
+        """
         client = self._client_of(user_id)
         key = session_key(f"{app_name}/{session_id or ''}")
         turns = [_turn(event) for event in _without_rewound(events) if not event.partial]
-        for batch in _batches([each for each in turns if each["content"].strip()]):
+        batches = [*_batches([each for each in turns if each["content"].strip()])]
+        for batch in batches:
             try:
                 await client.api.append_turns(
                     session=key,
@@ -86,8 +90,8 @@ class MnemeshMemoryService(BaseMemoryService):
                     metadata=custom_metadata,
                 )
             except Refused as error:
-                # Turns from before an erasure stay erased, but later ones may follow them.
-                if error.code != "scope_erased":
+                # A batch from before an erasure is refused, but new turns may follow it.
+                if error.code != "scope_erased" or batch is batches[-1]:
                     raise
 
     async def add_memory(

@@ -117,9 +117,9 @@ def test_a_streamed_answer_to_a_message_without_text_is_stored(team):
     picture = Message("user", [Content.from_data(b"\x89PNG", "image/png")])
 
     async def run():
-        return [update.text async for update in agent.run(picture, stream=True)]
+        return "".join([update.text async for update in agent.run(picture, stream=True)])
 
-    assert asyncio.run(run()) == [FINDING]
+    assert asyncio.run(run()) == FINDING
     assert team.texts(team.researcher) == [FINDING]
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import copy
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from crewai import Agent, BaseLLM, Crew, Task
 from crewai.flow.flow import Flow, start
+from crewai.tools.memory_tools import create_memory_tools
 
 from mnemesh import InvalidArgument
 from mnemesh.adapters.crewai import MnemeshMemory
@@ -94,10 +94,11 @@ def test_a_task_is_stored_once_and_without_reasoning_or_recalled_memories(team):
     assert team.texts(team.researcher) == stored
 
 
+@pytest.mark.parametrize("scope", [None, "/parts"])
 @pytest.mark.parametrize("owner", ["of_agent", "of_crew"])
-def test_copies_of_a_crew_keep_the_memory(team, owner):
-    memory = copy.deepcopy(MnemeshMemory(team.researcher))
-    crew = crew_of("Find {part}", FINDING, **{owner: memory})
+def test_copies_of_a_crew_keep_the_memory(team, owner, scope):
+    memory = MnemeshMemory(team.researcher)
+    crew = crew_of("Find {part}", FINDING, **{owner: memory.scope(scope) if scope else memory})
     crew.kickoff_for_each([{"part": "cells"}, {"part": "cables"}])
     assert [FINDING in prompt for prompt in prompts] == [False, True]
     assert len(team.texts(team.researcher)) == 2
@@ -115,6 +116,15 @@ def test_an_agent_without_a_crew_and_a_flow_use_the_memory(team):
             return contents(self.recall("cells"))
 
     assert Purchase(memory=memory).kickoff() == ["Cells cost 4 euros", f"Who?\nResult: {FINDING}"]
+
+
+def test_the_memory_tools_save_and_search(team):
+    search, save = create_memory_tools(MnemeshMemory(team.researcher))
+    assert "Saved" in save.run(contents=[FINDING])
+    save.run(contents=["Cells cost 4 euros", "Cables are free"])
+    found = search.run(queries=["delivery of cells", "cables"])
+    assert FINDING in found
+    assert "Cables are free" in found
 
 
 def test_scopes_and_categories_narrow_recalls_and_lists(team):

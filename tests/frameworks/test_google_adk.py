@@ -14,6 +14,7 @@ from google.adk.sessions import InMemorySessionService, Session
 from google.adk.tools import preload_memory
 from google.genai.types import Content, Part
 
+from mnemesh import Refused
 from mnemesh.adapters.google_adk import MnemeshMemoryService
 
 FINDING = "Lumo delivers cells in two weeks"
@@ -133,14 +134,18 @@ def test_a_session_that_exceeds_a_request_is_stored_once(team):
     )
     found = team.researcher.list({"who": "buyer"}, user_id="ann").memories
     assert {each.content for each in found} == {*(f"ok {n}" for n in range(12)), "bye"}
+    team.erase_user("ann")
+    add_session(service, events + exchange("again", "hello"))
+    assert team.texts(team.researcher, "ann") == ["again", "hello"]
 
 
 def test_erased_forgotten_and_rewound_turns_do_not_come_back(team):
     service = MnemeshMemoryService(team.researcher)
     events = exchange("walnuts", "noted")
     add_session(service, events)
-    team.researcher.erase_user("ann")
-    add_session(service, events)
+    team.erase_user("ann")
+    with pytest.raises(Refused, match="eras"):
+        add_session(service, events)
     events += exchange("pecans", "fine") + exchange("almonds", "good")
     add_session(service, events)
     ann = {"app_name": "shop", "user_id": "ann"}

@@ -12,7 +12,6 @@ import socket
 import tempfile
 import time
 import uuid
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -42,28 +41,21 @@ WAIT_S = 30
 class Team:
     """`researcher` and `colleague` are on one node, and `planner` is on another."""
 
-    def __init__(self, here, there, folder, clients):
-        self.folder = folder
+    def __init__(self, here, there, folder):
         self._here = here
-        project = f"launch-{uuid.uuid4().hex[:8]}"
-        here.api.create_project(project)
-        there.api.redeem_ticket(here.api.issue_ticket(project).ticket)
-
-        def agent(node, place, role):
-            name = f"{role}-{project}"
-            node.api.put_agent(name, project=project, read_policy="shared")
-            return clients.enter_context(mnemesh.BlockingClient(folder / place, agent=name))
-
-        self.researcher = agent(here, "here", "researcher")
-        self.colleague = agent(here, "here", "colleague")
-        self.planner = agent(there, "there", "planner")
-        self.researcher_name = f"researcher-{project}"
+        self._folder = folder
+        suffix = uuid.uuid4().hex[:8]  # the tests share the nodes
+        launch = here.project(f"launch-{suffix}")
+        self._researcher_name = f"researcher-{suffix}"
+        self.researcher = launch.agent(self._researcher_name)
+        self.colleague = launch.agent(f"colleague-{suffix}")
+        self.planner = there.join(launch.invite()).agent(f"planner-{suffix}")
 
     def async_researcher(self):
-        return mnemesh.AsyncClient(self.folder / "here", agent=self.researcher_name)
+        return mnemesh.AsyncClient(self._folder / "here", agent=self._researcher_name)
 
     def erase_researcher(self):
-        self._await_closed(self._here.api.erase({"kind": "agent", "id": self.researcher_name}))
+        self._await_closed(self._here.erase_agent(self._researcher_name))
 
     def erase_user(self, user_id):
         self._await_closed(self.researcher.erase_user(user_id))
@@ -122,8 +114,7 @@ def nodes(folder):
 
 @pytest.fixture
 def team(nodes, folder):
-    with ExitStack() as clients:
-        yield Team(*nodes, folder, clients)
+    return Team(*nodes, folder)
 
 
 @pytest.fixture

@@ -35,7 +35,7 @@ for name in [name for name in os.environ if name.endswith("_API_KEY")]:
     del os.environ[name]
 
 PAGE = Path(__file__).parents[2] / "docs" / "frameworks.md"
-WAIT_S = 30
+WAIT_S = 120
 
 
 class Team:

@@ -15,25 +15,27 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
 
-from langgraph.store.base import (
-    BaseStore,
-    GetOp,
-    Item,
-    ListNamespacesOp,
-    Op,
-    PutOp,
-    Result,
-    SearchItem,
-    SearchOp,
-    TTLConfig,
-    validate_op_namespace,
-)
-
+from mnemesh.adapters.common import requires
 from mnemesh.adapters.joined_calls import JoinedCalls
 from mnemesh.adapters.store_clients import RunAll, clients_for
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, item_draft
 from mnemesh.client.address import Addresses
 from mnemesh.client.wire.values import DEFAULT_ITEM_VISIBILITY, Default
+
+with requires("langgraph"):
+    from langgraph.store.base import (
+        BaseStore,
+        GetOp,
+        Item,
+        ListNamespacesOp,
+        Op,
+        PutOp,
+        Result,
+        SearchItem,
+        SearchOp,
+        TTLConfig,
+        validate_op_namespace,
+    )
 
 Place: TypeAlias = tuple[tuple[str, ...], str]  # namespace and key
 Kinds: TypeAlias = frozenset[type[Op]]

@@ -23,13 +23,14 @@ from tests.support.installing import NEW_ENVIRONMENT, UV, blocks, clone_into, ne
 __all__ = ["chat"]
 
 
-def assert_chat_remembers(clone: Path, venv: Path, folder: Path) -> None:
-    program = blocks(clone / "README.md", "A chat that remembers")[0]
-    (folder / "chat.py").write_text(program, "utf-8")
-    printed = shell(f". {venv}/bin/activate\npython chat.py", folder)
-    promised = re.findall(r"# → (.*)", program)
-    assert promised
-    assert set(promised) <= set(printed.splitlines())
+def assert_examples_run(clone: Path, venv: Path, folder: Path) -> None:
+    for heading in ("A team of agents", "A chat that remembers"):
+        program = blocks(clone / "README.md", heading)[0]
+        (folder / "example.py").write_text(program, "utf-8")
+        printed = shell(f". {venv}/bin/activate\npython example.py", folder)
+        promised = re.findall(r"# → (.*)", program)
+        assert promised
+        assert [each for each in promised if each not in printed] == [], printed
 
 
 @pytest.fixture(scope="module")
@@ -46,8 +47,8 @@ def venv(clone: Path) -> Path:
 
 
 @pytest.mark.parametrize("place", ["inside", "outside"])
-def test_the_readme_chat_runs(clone: Path, venv: Path, tmp_path: Path, place: str) -> None:
-    assert_chat_remembers(clone, venv, clone if place == "inside" else tmp_path)
+def test_the_readme_team_and_chat_run(clone: Path, venv: Path, tmp_path: Path, place: str) -> None:
+    assert_examples_run(clone, venv, clone if place == "inside" else tmp_path)
 
 
 @pytest.mark.parametrize("place", ["inside", "outside"])
@@ -92,7 +93,7 @@ def test_the_readme_web_chat_runs(
 
 def test_the_package_installs_from_a_git_url(clone: Path, tmp_path: Path) -> None:
     shell(f"{NEW_ENVIRONMENT}pip install git+{clone.as_uri()}", tmp_path)
-    assert_chat_remembers(clone, tmp_path / "venv", tmp_path)
+    assert_examples_run(clone, tmp_path / "venv", tmp_path)
 
 
 def test_wheels_install_without_a_compiler(clone: Path, tmp_path: Path) -> None:
@@ -100,9 +101,9 @@ def test_wheels_install_without_a_compiler(clone: Path, tmp_path: Path) -> None:
     shell(f"python3 -m venv builder\n. builder/bin/activate\n{build}", clone)
     shutil.move(clone / "wheels", tmp_path)
     shell(f"export CC=false CXX=false\n{install}", tmp_path)
-    assert_chat_remembers(clone, tmp_path / "venv", tmp_path)
+    assert_examples_run(clone, tmp_path / "venv", tmp_path)
     shell(f". venv/bin/activate\npip install {clone}/ops/client", tmp_path)  # both at once
-    assert_chat_remembers(clone, tmp_path / "venv", tmp_path)
+    assert_examples_run(clone, tmp_path / "venv", tmp_path)
 
 
 @pytest.fixture(scope="module")
@@ -118,7 +119,7 @@ def beside_crewai(clone: Path, tmp_path_factory: pytest.TempPathFactory) -> Path
 def test_an_existing_environment_keeps_its_packages(clone: Path, beside_crewai: Path) -> None:
     after = shell("venv/bin/pip check >&2\nvenv/bin/pip freeze", beside_crewai)
     assert set((beside_crewai / "before.txt").read_text().splitlines()) <= set(after.splitlines())
-    assert_chat_remembers(clone, beside_crewai / "venv", beside_crewai)
+    assert_examples_run(clone, beside_crewai / "venv", beside_crewai)
 
 
 HOST = """

@@ -261,25 +261,25 @@ class ListNamespaces(Message, tag=22, frozen=True):
     offset: Annotated[int, Meta(ge=0, le=100_000)] = 0
 
 
-class PutSharedItems(PutItems, tag=32, frozen=True):
+class PutSharedItems(PutItems, tag=28, frozen=True):
     """`PutItems` under keys that the agents of a project share."""
 
     visibility: Label = "global"
 
 
-class GetSharedItems(GetItems, tag=33, frozen=True):
+class GetSharedItems(GetItems, tag=29, frozen=True):
     """`GetItems` for the newest value of each key, whichever agent put it."""
 
 
-class DeleteSharedItems(DeleteItems, tag=34, frozen=True):
+class DeleteSharedItems(DeleteItems, tag=30, frozen=True):
     """`DeleteItems` for colleagues, too."""
 
 
-class SearchSharedItems(SearchItems, tag=35, frozen=True):
+class SearchSharedItems(SearchItems, tag=31, frozen=True):
     """`SearchItems` among the newest values of all keys, whichever agent put them."""
 
 
-class ListSharedNamespaces(ListNamespaces, tag=36, frozen=True):
+class ListSharedNamespaces(ListNamespaces, tag=32, frozen=True):
     """`ListNamespaces` with the items of colleagues."""
 
 
@@ -298,7 +298,7 @@ class ForUsers(Message, tag=24, frozen=True):
     request: bytes  # an encoded message with an id, without the length of a frame
 
 
-class ForAgent(Message, tag=40, frozen=True):
+class ForAgent(Message, tag=27, frozen=True):
     """Another request, made for another agent of the node; the reply is that of the request."""
 
     agent: RawId

@@ -186,6 +186,7 @@ class Tickets:
         set and the inviter has another embedding model.
         """
         replica = self._mesh.replica
+        self._mesh.members.dials.forget(ticket.node)  # the inviter may be back after an absence
         key = node_state.USED_TICKETS + _digest(ticket.node + ticket.secret).hex()
         if stored := await replica.db.read(node_state.get, key):
             used = msgspec.msgpack.decode(stored, type=UsedTicket)

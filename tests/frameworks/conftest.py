@@ -55,16 +55,10 @@ class Team:
         return mnemesh.AsyncClient(self._folder / "here", agent=self._researcher_name)
 
     def erase_researcher(self):
-        self._await_closed(self._here.erase_agent(self._researcher_name))
+        assert self._here.erase_agent(self._researcher_name).state == "closed"
 
     def erase_user(self, user_id):
-        self._await_closed(self.researcher.erase_user(user_id))
-
-    def _await_closed(self, erasure):
-        def is_closed():
-            return self._here.api.get_erasure(erasure.erasure_id).state == "closed"
-
-        wait_until(is_closed, "every node has confirmed the erasure")
+        assert self.researcher.erase_user(user_id).state == "closed"
 
     @staticmethod
     def texts(client, user_id=None):

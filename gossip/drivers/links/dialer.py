@@ -132,7 +132,7 @@ class Dialer:
                 await handler(channel)
             finally:
                 await channel.aclose()
-            if channel.closed_for == REDIAL_REASON:
+            if channel.end_reason == REDIAL_REASON:  # either end has a new project
                 return
             if channel.end_reason in (IDLE, DECLINED):
                 self.redials.forget(peer)

@@ -22,6 +22,7 @@ from gossip.cores.overlay import DECLINED, IDLE
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.relays import Relays
 from gossip.drivers.links.transport import Handler
+from gossip.drivers.members.membership import REDIAL_REASON
 from gossip.members import Members, mono_ms
 from gossip.replica import Replica
 from storage.errors import MnemeshError
@@ -125,7 +126,7 @@ class RelayDialer:
                     await self.handler(channel)
                 finally:
                     await channel.aclose()
-                if channel.end_reason in (IDLE, DECLINED):
+                if channel.end_reason in (IDLE, DECLINED, REDIAL_REASON):
                     members.relay_dials.forget(peer)
                     return
                 lasted_ms = mono_ms() - opened_ms

@@ -9,6 +9,7 @@ import pytest
 from msgspec import structs
 
 from gossip import views
+from gossip.cores.redial import FIRST_WAIT_MS
 from gossip.drivers.links.first_contact import NoContact
 from gossip.drivers.members.ticket_calls import TicketRefused, check_ticket
 from gossip.wire.first_contact import parse_ticket
@@ -154,3 +155,13 @@ async def test_members_of_which_none_listens_say_so(town: Town) -> None:
     a, b = [await town.node(name, settings=SILENT) for name in "ab"]
     await town.join("p", a, b)
     assert "not_listening" in await problem_codes(a) & await problem_codes(b)
+
+
+async def test_joining_further_projects_does_not_delay_the_next_dial(town: Town) -> None:
+    """Each new project closes the link, which must not count as a link that has failed."""
+    a = await town.node("a")
+    b = await town.node("b", settings=SILENT)
+    for name in ("p", "q", "r", "s"):
+        await town.join(name, a, b)
+        await b.linked(a)
+    assert b.mesh.members.dials.waited_ms(a.id) <= FIRST_WAIT_MS

@@ -15,6 +15,7 @@ import pytest
         ("crewai", "crewai", "crewai"),
         ("google_adk", "google.adk", "google-adk"),
         ("langchain", "langchain_core.callbacks", "langchain-core"),
+        ("langgraph", "langgraph.store.base", "langgraph"),
     ],
 )
 def test_a_missing_framework_is_named(monkeypatch, adapter, module, package):

@@ -50,10 +50,10 @@ KEPT: Final = timedelta(days=30)
 """How long an expired ticket is listed, and refused as expired instead of unknown."""
 MODEL_CHARS: Final = 200
 """How much of its model's id the inviting node tells."""
-FIRST_CATCH_UP_S: Final = 30.0
-"""Seconds after joining for which a caller can wait for the project's memories."""
-LATER_CATCH_UP_S: Final = 3.0
-"""The same when a member uses its ticket again; the other members may all be offline."""
+CATCH_UP_S: Final = 30.0
+"""Seconds for which a caller can wait for the project's memories."""
+REDIAL_S: Final = 3.0
+"""Seconds for which it waits while no member is within reach; a new project closes the links."""
 
 
 class NotListening(Conflict):
@@ -92,7 +92,6 @@ class UsedTicket(msgspec.Struct, frozen=True):
 
     project: ProjectId
     offer: Offer
-    used_at: datetime
 
 
 class Tickets:
@@ -203,18 +202,22 @@ class Tickets:
         await self._check_mesh(offer)
         invitation = await self._fetch_invitation(ticket)
         project_id = invited_project(parse_invitation(invitation)).project_id
-        used = UsedTicket(project_id, offer, replica.node.wall())
+        used = UsedTicket(project_id, offer)
         await replica.db.transact(node_state.put, key, msgspec.msgpack.encode(used))
         joined = await self._projects.join(invitation)
         return used, joined["pending"]
 
-    async def await_memories(self, used: UsedTicket) -> None:
-        """Wait until this node is in step in the ticket's project, or has had its time for that."""
+    async def await_memories(self, project_id: ProjectId) -> None:
+        """Wait until this node is in step in a project, reaches no member, or has had its time."""
         agreement = self._mesh.agreement
-        since_joining = (self._mesh.replica.node.wall() - used.used_at).total_seconds()
-        seconds = min(max(FIRST_CATCH_UP_S - since_joining, LATER_CATCH_UP_S), FIRST_CATCH_UP_S)
-        with trio.move_on_after(seconds):
-            while not agreement.is_in_step(used.project):
+        members = self._mesh.members
+        in_reach_at = trio.current_time()
+        with trio.move_on_after(CATCH_UP_S):
+            while not agreement.is_in_step(project_id):
+                if any(map(members.is_within_reach, members.of(project_id))):
+                    in_reach_at = trio.current_time()
+                elif trio.current_time() - in_reach_at > REDIAL_S:
+                    return
                 await agreement.updated.event.wait()
 
     async def _check_mesh(self, offer: Offer) -> None:

@@ -156,7 +156,7 @@ async def redeem_ticket(call: Call, given: RedeemInput) -> Redeemed:
     if given.wait:
         if is_pending:
             raise Unavailable("the node restarts to join the mesh; repeat the request")
-        await tickets.await_memories(used)
+        await tickets.await_memories(used.project)
     return Redeemed(
         project=used.offer.project,
         project_id=id_text(used.project),

@@ -169,6 +169,10 @@ async def test_agents_are_shown_removed_and_purged(served: Edge) -> None:
     purged = await run(served, "agent", "purge", "eve", "--force")
     assert purged.stdout.startswith("removed  eve  ")
     assert "(0 archived, 1 forgotten)" in purged.stdout
+    await done(served, "agent", "add", "ida")
+    await done(served, "remember", "of ida", "--agent", "ida", "--visibility", "private")
+    assert (await done(served, "agent", "retire", "ida"))["forgotten"] == 1
+    assert "retired  ida" in (await run(served, "agent", "list")).stdout
     kept = await run(served, "agent", "remove", "default")
     assert (kept.exit_code, kept.stderr) == (1, "Error: the node's own agent cannot be removed\n")
 

@@ -149,6 +149,7 @@ ELSEWHERE = {
     "agent adopt": "prints what `agent info` prints: test_cli_node.py",
     "agent move": "needs another member, prints a sentence: test_cli_node.py",
     "agent purge": "prints what `agent remove` prints",
+    "agent retire": "prints a name, an id and a count: test_cli_node.py",
     **dict.fromkeys(("erase selection", "erase user"), "print what `erase agent` prints"),
     **dict.fromkeys(("session append", "session forget", "user restrict"), "print a number"),
     **dict.fromkeys(("hooks install", "hooks uninstall"), "change a file of the user's"),

@@ -23,6 +23,7 @@ from node.cli.privacy.holdings import report_lines
 from node.cli.terminal import print_json, print_lines, print_pairs, safe, table
 from node.text_files import open_text, parse_json
 from node.version import MOVES_SESSIONS
+from storage.model import find_id
 
 MAX_FIRST: Final = 1 << 16
 """Maximum bytes of a key file, or of the first line of an `agent move` file."""
@@ -173,8 +174,7 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
       host1  mnemesh agent move ann --to host2 -o ann.move
       host2  mnemesh agent adopt ann.move
     """
-    moving = node.send(Api.get_agent, name)  # refused once the move has begun
-    home = member_id(node, to, read_json(moving)["project"] if moving.is_success else None)
+    home = member_id(node, to, None if find_id(to) else _project_of(node, name))
     count = 0
     with (
         new_file(output, force=force) as file,
@@ -185,6 +185,12 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
             count += "memory" in parse_json(line)
     _warn_if_outdated(node, home)
     click.echo(f"{count:,} memories in {output}; now run `mnemesh agent adopt` on {to}", err=True)
+
+
+def _project_of(node: Node, name: str) -> str | None:
+    """The project of an agent; None also once its move has begun, since the node then refuses."""
+    response = node.send(Api.get_agent, name)
+    return read_json(response)["project"] if response.is_success else None
 
 
 def _warn_if_outdated(node: Node, home: str) -> None:

@@ -174,8 +174,9 @@ def test_several_addresses_are_a_list_or_separated_by_commas() -> None:
 
 
 async def test_each_repeatable_write_changes_nothing_the_second_time(
-    port: Port,
+    port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("node.privacy.operations.waiting.WAIT_S", 0.0)  # nothing drives erasures
     tables = "memories memory_history tombstones agents sessions erasures ontology_proposals"
     counts = " + ".join(f"(SELECT count(*) FROM {table})" for table in tables.split())
     # Without an idempotency key, a second write is a duplicate, which the history notes once.
@@ -218,7 +219,13 @@ async def test_each_repeatable_write_changes_nothing_the_second_time(
         chosen = await client.remember("about somebody")
         await twice("erase_selection", memories=[chosen.id])
         await twice("erase", {"kind": "agent", "id": guest.id})
-    assert tried == set(repeatable.WRITES)
+        worker = await twice("put_agent", "worker")
+        await client.api.remember(content="a doubt", agent_id=worker.id, visibility="private")
+        await twice("retire_agent", agent_id=worker.id)
+        await twice("erase_agent", worker.id, wait=False)
+        await twice("configure_gossip")
+    needs_a_peer = {"redeem_ticket"}  # `test_tickets.py` repeats it
+    assert tried == set(repeatable.WRITES) - needs_a_peer
 
 
 # --- the command line, MCP and hooks --------------------------------------------------------------

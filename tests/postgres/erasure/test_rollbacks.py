@@ -108,7 +108,6 @@ PROTECT = [
     "revoke_ticket",
     "revoke_node",
     "isolate",
-    "retire",
     "remove",
     "move",
     "end_talk",

@@ -366,8 +366,15 @@ ask:                                # [hot] A mesh recall sends its query to oth
                                     # matters only above 700 memories.
 
 retention:                          # [hot] Retention deletes rows whose time to live has ended. A duration or
-                                    # `batch_limit` that is out of range is clamped, with a warning.
-  interval: 1h                      # Retention runs its quick steps at this interval (60s to 7d).
+                                    # `batch_limit` that is out of range is clamped, with a warning, except in
+                                    # `conversation_ttl` and `rules`.
+  conversation_ttl: null            # Turns are deleted at this age (at least 1h), with their summaries and derived
+                                    # claims, unless they are pinned or one of the `rules` selects them. By default they
+                                    # are kept.
+  rules: []                         # Each rule has a `ttl` (at least 1h) for the memories that it selects by `agent`,
+                                    # `project`, `type`, `tags`, `source_type`, `source_id` or `pinned`. The first
+                                    # matching rule decides (see docs/retention.md).
+  interval: 1h                      # Retention runs its rules and its quick steps at this interval (60s to 7d).
   lifecycle_interval: 6h            # Retention runs its slower steps, such as purging deleted memories, at this
                                     # interval (60s to 7d).
   soft_deleted_ttl: 30d             # A deleted memory can be recovered for this long (0d to 3650d).

@@ -15,7 +15,6 @@ session. The head then has the ids of each entry's turns, so that they go when t
 from __future__ import annotations
 
 import json
-import math
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -24,10 +23,11 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from mnemesh.adapters.common import Visibility, awaitable, session_key, spoken_text
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, Refused, item_draft
-from mnemesh.client.arguments import lifetime_ms
+from mnemesh.client.arguments import lifetime_seconds
 
 ROOT: Final = "openai-sessions"
 PARTS_ROOT: Final = "openai-session-parts"
+"""The node knows both roots, so that `retention.conversation_ttl` applies to their items."""
 LONGEST: Final = 128
 """Session ids with more characters are replaced by their digest in the namespace."""
 CLEARED: Final = 500
@@ -148,7 +148,7 @@ class MnemeshSession:
             only_new=True,
             idempotency_key=uuid.uuid4().hex,
             visibility=self._visibility,
-            ttl_seconds=_whole_seconds(self._ttl_s),
+            ttl_seconds=lifetime_seconds(self._ttl_s),
         )
         return stored.ids
 
@@ -207,11 +207,6 @@ def _unless_gone() -> Iterator[None]:
     except Refused as error:
         if error.code != "not_found":
             raise
-
-
-def _whole_seconds(ttl_s: float | None) -> int | None:
-    ttl_ms = lifetime_ms(ttl_s)
-    return None if ttl_ms is None else math.ceil(ttl_ms / 1000)
 
 
 def _words(entry: Any) -> str:

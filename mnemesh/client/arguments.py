@@ -161,6 +161,12 @@ def lifetime_ms(given: Lifetime | None) -> int | None:
     raise UnusableValue("ttl_s: expected a positive number of seconds")
 
 
+def lifetime_seconds(given: Lifetime | None) -> int | None:
+    """Convert a TTL to whole seconds, rounding up."""
+    ms = lifetime_ms(given)
+    return None if ms is None else math.ceil(ms / 1000)
+
+
 def json_value(value: Any) -> Any:
     """The `default` of `json.dumps` for common Python values. Raises TypeError and ValueError."""
     if isinstance(value, datetime) and value.utcoffset() is None:

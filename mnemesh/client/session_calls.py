@@ -16,9 +16,11 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 from uuid import uuid4
 
 from mnemesh.client.arguments import (
+    Lifetime,
     Moment,
     as_tuple,
     chat_messages,
+    lifetime_seconds,
     local_time,
     milliseconds,
     query_text,
@@ -115,6 +117,7 @@ class SessionCalls(ABC):
         tags: str | Iterable[str] = (),
         visibility: Literal["global", "private"] | None = None,
         scrub: bool = False,
+        ttl_s: Lifetime | None = None,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
@@ -123,7 +126,8 @@ class SessionCalls(ABC):
         Without `only_new`, they may include history. If a message was edited or regenerated, the
         stored turns from there on are superseded. `position`: that of the first message; without
         it, the node compares the texts.
-        `scrub` removes credentials and `<private>` text, as the hooks do.
+        `scrub` removes credentials and `<private>` text, as the hooks do. The new turns expire
+        after `ttl_s`, which is a number of seconds or a timedelta.
         """
         if only_new and idempotency_key is None:
             idempotency_key = uuid4().hex
@@ -137,6 +141,7 @@ class SessionCalls(ABC):
             tags=as_tuple(tags, "tags"),
             visibility=visibility,
             scrub=scrub or None,  # earlier nodes refuse the field
+            ttl_seconds=lifetime_seconds(ttl_s),
         )
 
     async def end_session(

@@ -678,6 +678,7 @@ class BlockingCalls(ABC):
         tags: str | Iterable[str] = (),
         visibility: Literal["global", "private"] | None = None,
         scrub: bool = False,
+        ttl_s: Lifetime | None = None,
         **unknown: Never,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
@@ -687,7 +688,8 @@ class BlockingCalls(ABC):
         Without `only_new`, they may include history. If a message was edited or regenerated, the
         stored turns from there on are superseded. `position`: that of the first message; without
         it, the node compares the texts.
-        `scrub` removes credentials and `<private>` text, as the hooks do.
+        `scrub` removes credentials and `<private>` text, as the hooks do. The new turns expire
+        after `ttl_s`, which is a number of seconds or a timedelta.
         """
         return self._call(
             lambda client: client.append_turns(
@@ -700,6 +702,7 @@ class BlockingCalls(ABC):
                 tags=tags,
                 visibility=visibility,
                 scrub=scrub,
+                ttl_s=ttl_s,
                 **unknown,
             )
         )

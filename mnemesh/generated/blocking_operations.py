@@ -930,6 +930,7 @@ class BlockingApi:
         dry_run: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        all_users: bool | None = None,
         reason: str | None = None,
     ) -> types.DeletedIds | types.Matches | types.Candidates:
         """Delete memories, which can be recovered for a time; peers delete their copies at once.
@@ -937,7 +938,8 @@ class BlockingApi:
         The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
         A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
-        `filters`.
+        `filters`. They match the memories of `user_id`, or else only the general ones, unless
+        `all_users` is set.
 
         HTTP: `POST /api/memory/delete`. Access: forget.
         """
@@ -952,6 +954,7 @@ class BlockingApi:
                 "dry_run": dry_run,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "all_users": all_users,
                 "reason": reason,
             },
             is_read=False,
@@ -1674,6 +1677,7 @@ class BlockingApi:
         dry_run: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        all_users: bool | None = None,
         reason: str | None = None,
     ) -> types.ForgottenIds | types.Matches | types.Candidates:
         """Remove memories permanently, here and at every peer.
@@ -1681,7 +1685,8 @@ class BlockingApi:
         The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
         A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
-        `filters`.
+        `filters`. They match the memories of `user_id`, or else only the general ones, unless
+        `all_users` is set.
 
         HTTP: `POST /api/memory/forget`. Access: forget.
         """
@@ -1696,6 +1701,7 @@ class BlockingApi:
                 "dry_run": dry_run,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "all_users": all_users,
                 "reason": reason,
             },
             is_read=False,
@@ -3448,12 +3454,14 @@ class BlockingApi:
         """
         return self._invoke("release_hold", mnemesh.types.HoldInfo, {"id": id}, is_read=False)
 
-    def reload(self) -> types.Reloaded:
+    def reload(self, *, dry_run: bool | None = None) -> types.Reloaded:
         """Reload the configuration file; a file with an error changes nothing.
+
+        A `dry_run` applies nothing, and has the status `valid` instead of `applied`.
 
         HTTP: `POST /api/reload`. Access: admin.
         """
-        return self._invoke("reload", mnemesh.types.Reloaded, {}, is_read=False)
+        return self._invoke("reload", mnemesh.types.Reloaded, {"dry_run": dry_run}, is_read=False)
 
     def remember(
         self,
@@ -3708,8 +3716,22 @@ class BlockingApi:
             is_read=False,
         )
 
+    def retention_recover(
+        self, *, since: datetime | date | str | None = None
+    ) -> types.RecoveryReport:
+        """Recover the memories that retention rules have deleted, and that the rules would now
+        keep.
+
+        With `since`, only the memories that were deleted from that time on are recovered.
+
+        HTTP: `POST /api/retention/recover`. Access: admin.
+        """
+        return self._invoke(
+            "retention_recover", mnemesh.types.RecoveryReport, {"since": since}, is_read=False
+        )
+
     def retention_sweep(self) -> types.SweepReport:
-        """Run the retention steps now.
+        """Run the retention steps now, even if the node doubts its clock.
 
         HTTP: `POST /api/repair/retention-sweep`. Access: admin.
         """

@@ -934,6 +934,7 @@ class Api:
         dry_run: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        all_users: bool | None = None,
         reason: str | None = None,
     ) -> types.DeletedIds | types.Matches | types.Candidates:
         """Delete memories, which can be recovered for a time; peers delete their copies at once.
@@ -941,7 +942,8 @@ class Api:
         The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
         A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
-        `filters`.
+        `filters`. They match the memories of `user_id`, or else only the general ones, unless
+        `all_users` is set.
 
         HTTP: `POST /api/memory/delete`. Access: forget.
         """
@@ -956,6 +958,7 @@ class Api:
                 "dry_run": dry_run,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "all_users": all_users,
                 "reason": reason,
             },
             is_read=False,
@@ -1686,6 +1689,7 @@ class Api:
         dry_run: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        all_users: bool | None = None,
         reason: str | None = None,
     ) -> types.ForgottenIds | types.Matches | types.Candidates:
         """Remove memories permanently, here and at every peer.
@@ -1693,7 +1697,8 @@ class Api:
         The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
         A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
-        `filters`.
+        `filters`. They match the memories of `user_id`, or else only the general ones, unless
+        `all_users` is set.
 
         HTTP: `POST /api/memory/forget`. Access: forget.
         """
@@ -1708,6 +1713,7 @@ class Api:
                 "dry_run": dry_run,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "all_users": all_users,
                 "reason": reason,
             },
             is_read=False,
@@ -3468,12 +3474,16 @@ class Api:
         """
         return await self._invoke("release_hold", mnemesh.types.HoldInfo, {"id": id}, is_read=False)
 
-    async def reload(self) -> types.Reloaded:
+    async def reload(self, *, dry_run: bool | None = None) -> types.Reloaded:
         """Reload the configuration file; a file with an error changes nothing.
+
+        A `dry_run` applies nothing, and has the status `valid` instead of `applied`.
 
         HTTP: `POST /api/reload`. Access: admin.
         """
-        return await self._invoke("reload", mnemesh.types.Reloaded, {}, is_read=False)
+        return await self._invoke(
+            "reload", mnemesh.types.Reloaded, {"dry_run": dry_run}, is_read=False
+        )
 
     async def remember(
         self,
@@ -3730,8 +3740,22 @@ class Api:
             is_read=False,
         )
 
+    async def retention_recover(
+        self, *, since: datetime | date | str | None = None
+    ) -> types.RecoveryReport:
+        """Recover the memories that retention rules have deleted, and that the rules would now
+        keep.
+
+        With `since`, only the memories that were deleted from that time on are recovered.
+
+        HTTP: `POST /api/retention/recover`. Access: admin.
+        """
+        return await self._invoke(
+            "retention_recover", mnemesh.types.RecoveryReport, {"since": since}, is_read=False
+        )
+
     async def retention_sweep(self) -> types.SweepReport:
-        """Run the retention steps now.
+        """Run the retention steps now, even if the node doubts its clock.
 
         HTTP: `POST /api/repair/retention-sweep`. Access: admin.
         """

@@ -166,6 +166,7 @@ ROUTES: Final = {
     "request_letter": ("GET", "/api/requests/{id}/letter"),
     "restrict": ("POST", "/api/restrictions"),
     "restrict_user": ("POST", "/api/users/restrict"),
+    "retention_recover": ("POST", "/api/retention/recover"),
     "retention_sweep": ("POST", "/api/repair/retention-sweep"),
     "retire_agent": ("POST", "/api/agents/retire"),
     "retry_jobs": ("POST", "/api/pipeline/retry"),

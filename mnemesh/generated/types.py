@@ -413,6 +413,7 @@ class CheckedLine(Record, frozen=True, kw_only=True):
     deduped: bool
     merged: list[str] | None = None
     id: str | None = None
+    past_ttl: str | None = None
 
 
 class ClaimExplanation(Record, frozen=True, kw_only=True):
@@ -699,6 +700,9 @@ class DueRows(Record, frozen=True, kw_only=True):
     category: str
     rows: int | None
     at: datetime
+    rule: str | None = None
+    ttl: str | None = None
+    held: int | None = None
 
 
 class DuplicateMemory(Record, frozen=True, kw_only=True):
@@ -1474,6 +1478,7 @@ class ImportedLine(Record, frozen=True, kw_only=True):
     version: str
     deduped: bool
     merged: list[str] | None = None
+    past_ttl: str | None = None
 
 
 class ImportedSession(TypedDict, total=False):
@@ -1774,11 +1779,16 @@ class MatchedInterest(Record, frozen=True, kw_only=True):
 
 
 class Matches(Record, frozen=True, kw_only=True):
-    """How many memories matched the filters; a dry run counts up to `limit`."""
+    """How many memories matched the filters; a dry run counts up to `limit`.
+
+    `of_users` further ones match too, but were left alone because the call names no user. Only a
+    credential with the permission `all_users` gets that number.
+    """
 
     count: int
     dry_run: bool | None = None
     limit: int | None = None
+    of_users: int | None = None
 
 
 class Member(Record, frozen=True, kw_only=True):
@@ -2504,6 +2514,18 @@ class Recipient(Record, frozen=True, kw_only=True):
     status: str
 
 
+class RecoveryReport(Record, frozen=True, kw_only=True):
+    """What became of the memories that rules had deleted.
+
+    The present rules would delete those that are `still_due`. The `refused` ones are held or
+    restricted, have expired, have lost their agent, or were stored again.
+    """
+
+    recovered: int
+    still_due: int
+    refused: int
+
+
 class Redeemed(Record, frozen=True, kw_only=True):
     """The joined project, and the inviting node with its embedding model."""
 
@@ -2608,9 +2630,10 @@ class RestrictionPage(Record, frozen=True, kw_only=True):
 
 
 class RetentionList(Record, frozen=True, kw_only=True):
-    """Retention by category of data."""
+    """Retention by category of data; the rules come first, in their order."""
 
     retention: list[RetentionState]
+    paused: str | None = None
 
 
 class RetentionPeriod(Record, frozen=True, kw_only=True):
@@ -2636,6 +2659,8 @@ class RetentionState(Record, frozen=True, kw_only=True):
     held: int | None
     last_run: datetime | None
     next_run: datetime | None
+    oldest: datetime | None = None
+    warning: str | None = None
 
 
 class Retried(Record, frozen=True, kw_only=True):
@@ -2712,7 +2737,8 @@ class SessionDigest(Record, frozen=True, kw_only=True):
 class SessionInfo(Record, frozen=True, kw_only=True):
     """A session. `summary_kind` is `given`, `model`, or `extractive` for quotations from turns.
 
-    `checkpoint` has the ids of the entities that it is about.
+    `checkpoint` has the ids of the entities that it is about. `turn_count` counts the turns that
+    can be read, whereas `next_position` also counts removed ones.
     """
 
     session: str
@@ -2725,6 +2751,7 @@ class SessionInfo(Record, frozen=True, kw_only=True):
     summary: str | None
     summary_kind: str | None
     checkpoint: list[str]
+    turn_count: int | None = None
 
 
 class SessionPage(Record, frozen=True, kw_only=True):
@@ -3130,6 +3157,7 @@ class Transcript(Record, frozen=True, kw_only=True):
     summary: str | None
     summary_kind: str | None
     checkpoint: list[str]
+    turn_count: int | None = None
     turns: list[MemoryInfo]
     contexts: list[ReceivedContext]
     has_more: bool

@@ -126,8 +126,10 @@ async def upkeep(services: Services) -> None:
     await trio.to_thread.run_sync(keyring.check_writable)
     await backup_keys.destroy_released(services.erasure)
     await trio.to_thread.run_sync(note_token_secret, services.workspace, keyring)
-    if config.erasure.settings().backup_window_ms is not None:
-        settings = await services.workers.retention.enforced_settings()
+    retention = services.workers.retention
+    has_window = config.erasure.settings().backup_window_ms is not None
+    if has_window and await retention.clock.is_trusted():
+        settings = await retention.enforced_settings()
         keep_s = settings.tombstone_ttl_ms / 1000
         await trio.to_thread.run_sync(keyring.prune, keep_s)
 

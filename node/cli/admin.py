@@ -1,4 +1,4 @@
-"""`mnemesh token`, `reload`, `audit` and `retention`: administration of a node."""
+"""`mnemesh token`, `reload` and `audit`: administration of a node."""
 
 from __future__ import annotations
 
@@ -214,32 +214,34 @@ def _scope_text(scope: str | dict[str, str | None]) -> str:
 
 
 @click.command(cls=Command)
+@click.option("--dry-run", is_flag=True, help="Only show what would change and be deleted.")
 @json_option
 @with_node
-def reload(node: Node, as_json: bool) -> None:
+def reload(node: Node, dry_run: bool, as_json: bool) -> None:
     """Apply changes in agent.yaml to the running node.
 
     Prints the old and new value of each setting that changed or needs a restart. A shortened TTL
-    deletes rows after a minute, and the command says how many. If the file is empty or has an
-    error, nothing is applied and the command exits with status 1.
+    or a new retention rule deletes data after a minute, and the command says how much. If the file
+    is empty or has an error, nothing is applied and the command exits with status 1.
 
     \b
-    Example:
+    Examples:
+      mnemesh reload --dry-run
       mnemesh reload
     """
-    response = node.send(Api.reload)
+    response = node.send(Api.reload, dry_run=dry_run or None)
     answer = read_json(response)
     if "status" not in answer:
         raise Failure(str(answer.get("error", f"HTTP {response.status_code}")))
     if as_json:
         print_json(answer)
     else:
-        _print_reload(answer)
+        _print_reload(answer, dry_run=dry_run)
     if answer["status"] == "rejected":
         click.get_current_context().exit(ERROR)
 
 
-def _print_reload(answer: Answer) -> None:
+def _print_reload(answer: Answer, *, dry_run: bool) -> None:
     click.echo(safe(answer["status"]))
     values = {  # a node of an earlier release sends none
         one["key"]: f" from {one['old']} to {one['new']}" for one in answer.get("settings", ())
@@ -248,12 +250,23 @@ def _print_reload(answer: Answer) -> None:
         for one in answer[kind]:
             click.echo(safe(f"  {kind}: {one}{values.get(one, '')}"), err=kind == "problems")
     for due in answer.get("due", ()):
-        count = "an unknown number of" if due["rows"] is None else f"{due['rows']:,}"
-        rows = "1 row" if due["rows"] == 1 else f"{count} rows"
         at = datetime.fromisoformat(due["at"])
-        click.echo(safe(f"  due: {rows} of {due['category']}, to be deleted at {at:%H:%M:%S} UTC"))
-    if answer.get("due"):
+        when = "" if dry_run else f", to be deleted at {at:%H:%M:%S} UTC"
+        click.echo(safe(f"  due: {_due_text(due)}{when}"))
+        if "rule" in due:
+            held = f"; {due['held']:,} more are held" if due["held"] else ""
+            click.echo(safe(f"       {due['category']}, older than {due['ttl']}{held}"))
+    if dry_run:
+        click.echo("This was a dry run, so nothing has changed.")
+    elif answer.get("due"):
         click.echo("To take a shortened TTL back, restore its value and reload before that time.")
+
+
+def _due_text(due: Answer) -> str:
+    count = "an unknown number of" if due["rows"] is None else f"{due['rows']:,}"
+    if "rule" in due:
+        return f"{count} {'memory' if due['rows'] == 1 else 'memories'} by {due['rule']}"
+    return f"{count} {'row' if due['rows'] == 1 else 'rows'} of {due['category']}"
 
 
 @click.group(cls=CommandGroup)
@@ -307,80 +320,4 @@ def audit_graph(node: Node, repair: bool, as_json: bool) -> None:
         click.get_current_context().exit(ERROR)
 
 
-@click.group(cls=CommandGroup)
-def retention() -> None:
-    """Show and apply retention periods for deleted memories, history and mesh logs.
-
-    \b
-    Example:
-      mnemesh retention show
-    """
-
-
-@retention.command("show")
-@json_option
-@with_node
-def retention_show(node: Node, as_json: bool) -> None:
-    """Show how long each kind of data is kept, why, and what is due for deletion.
-
-    The table can be quoted in a record of processing activities. HELD rows have expired but are
-    kept for now: they are under a legal hold, belong to an agent or project that is being erased,
-    or are waiting for other nodes to receive the deletion.
-
-    \b
-    Example:
-      mnemesh retention show
-    """
-    rows = node.call(Api.show_retention)["retention"]
-    if as_json:
-        print_json(rows)
-        return
-    heads = ("category", "purpose", "kept", "due", "held", "last run", "next run", "rule")
-    table(
-        heads,
-        [
-            (
-                one["category"],
-                one["purpose"],
-                one["kept"],
-                one["due"],
-                one["held"],
-                _minute(one["last_run"]),
-                _minute(one["next_run"]),
-                one["rule"] or "-",
-            )
-            for one in rows
-        ],
-    )
-
-
-def _minute(time: str | None) -> str:
-    return "-" if time is None else time[:16].replace("T", " ")
-
-
-@retention.command("run")
-@json_option
-@with_node
-def retention_run(node: Node, as_json: bool) -> None:
-    """Delete expired data now instead of waiting for the next scheduled run.
-
-    It deletes retention.batch_limit rows at a time until nothing is due, and reports what is left.
-    A TTL that was just shortened applies at once. Exits with status 1 if a step fails.
-
-    \b
-    Example:
-      mnemesh retention run
-    """
-    answer = node.call_long(Api.retention_sweep)
-    if as_json:
-        print_json(answer)
-    else:
-        print_pairs(answer.items())
-    if answer["failedSteps"]:
-        raise Failure(f"steps failed: {', '.join(answer['failedSteps'])}; see the node's log")
-    rows = node.call(Api.show_retention)["retention"]
-    if due := sum(one["due"] - one["held"] for one in rows if one["due"]):
-        click.echo(f"{due} rows are still due; see `mnemesh retention show`", err=True)
-
-
-COMMANDS = (token, reload, audit, retention)
+COMMANDS = (token, reload, audit)

@@ -23,12 +23,13 @@ from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.erase import WAIT_S, request_erasure
 from node.cli.privacy.erasures import NOT_FOUND, print_erasure
 from node.cli.terminal import MEMORY_HEADS, memory_rows, print_json, safe, table
-from node.cli.user_options import user_fields
+from node.cli.user_options import all_users_option, user_fields
 
-_COMMON: Final = ("--user", "--agent", "--like", "--dry-run", "--yes", "--json")
+_COMMON: Final = ("--user", "--all-users", "--agent", "--like", "--dry-run", "--yes", "--json")
 _deletion_options: Final = combined(
     click.argument("ids", nargs=-1, metavar="ID..."),
     agent_option,
+    all_users_option,
     click.option(
         "--like",
         metavar="TEXT",
@@ -60,7 +61,8 @@ def forget(node: Node, evidence: bool, **given: Any) -> None:
     everything of an agent or a project and issues a certificate.
 
     Give ids, or filters to forget all memories of the agent that match; at least one filter is
-    required. --like only shows the ids of similar memories.
+    required. They leave out the memories of end users, unless you give --user or --all-users.
+    --like only shows the ids of similar memories.
 
     \b
     Examples:
@@ -98,6 +100,8 @@ def delete(node: Node, **given: Any) -> None:
 def recover(row: Answer) -> None:
     """Restore a memory removed by `mnemesh delete` within the last 30 days.
 
+    `mnemesh retention recover` restores all memories that a mistaken retention rule has deleted.
+
     \b
     Example:
       mnemesh recover 1b4e28ba-2fa1-11d2-883f-0016d3cca427
@@ -111,6 +115,8 @@ def _erase(
     agent = others.pop("agent")
     if (others.pop("like"), others.pop("reason")) != (None, None):
         raise click.UsageError("--evidence cannot be combined with --like or --reason")
+    if user_fields().get("all_users"):
+        raise click.UsageError("--evidence cannot be combined with --all-users; name one --user")
     filters = given_filters(others)
     if bool(ids) == bool(filters):
         raise click.UsageError("--evidence requires either ids or filters")
@@ -172,14 +178,24 @@ def _remove(node: Node, command: str, past_tense: str, given: dict[str, Any]) ->
             body |= {"dry_run": True}
         elif not yes:
             require_terminal()
-            count = node.call(getattr(Api, command), **body, dry_run=True)["count"]
-            confirm(f"{count} memories match. {command} them?")
+            matches = node.call(getattr(Api, command), **body, dry_run=True)
+            _mention_users(matches)
+            confirm(f"{matches['count']} memories match. {command} them?")
     elif dry_run:
         raise click.UsageError("--dry-run requires a filter")
     else:
         body |= {"query": like} if like is not None else {"ids": list(ids)}
     answer = node.call_long(getattr(Api, command), **body)
     print_json(answer) if as_json else _print_answer(answer, command, past_tense)
+    _mention_users(answer)
+
+
+def _mention_users(answer: Answer) -> None:
+    if count := answer.get("of_users"):
+        matching = (
+            "1 memory of a user matches" if count == 1 else f"{count} memories of users match"
+        )
+        click.echo(f"not included: {matching} too; add --user ID or --all-users", err=True)
 
 
 def _print_answer(answer: dict[str, Any], command: str, past_tense: str) -> None:

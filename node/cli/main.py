@@ -49,7 +49,8 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "Backups": {"maintenance": ("backup", "restore", "restore-check")},
     "Maintenance": {
         "maintenance": ("migrate", "reembed"),
-        "admin": ("audit", "retention"),
+        "admin": ("audit",),
+        "retention": ("retention",),
         "telemetry": ("telemetry",),
     },
     "Erasures": {

@@ -19,6 +19,11 @@ from node.cli.terminal import age, one_line, print_json, print_pairs, safe, tabl
 from node.sessions.outcome_text import outcome_text
 
 
+def _turn_count(info: Answer) -> int:
+    """A node of an earlier release has only the position, which counts removed turns too."""
+    return int(info["turn_count"] if "turn_count" in info else info["next_position"])
+
+
 def _echo_lines(text: str, indent: str = "") -> None:
     for line in text.splitlines():
         click.echo(indent + safe(line.expandtabs()))
@@ -131,6 +136,9 @@ def start(answer: Answer) -> None:
 @click.option("--only-new", is_flag=True, help="Store every message, without looking for history.")
 @click.option("--private", is_flag=True, help="Hide the turns from other agents and nodes.")
 @click.option("--scrub", is_flag=True, help="Remove credentials and <private> text, as hooks do.")
+@click.option(
+    "--ttl", type=click.IntRange(min=1), metavar="SECONDS", help="Expire after this many seconds."
+)
 @agent_option
 @json_option
 @with_node
@@ -141,6 +149,7 @@ def append(
     only_new: bool,
     private: bool,
     scrub: bool,
+    ttl: int | None,
     agent: str | None,
     as_json: bool,
 ) -> None:
@@ -167,6 +176,7 @@ def append(
         agent_id=agent,
         visibility="private" if private else None,
         scrub=scrub or None,
+        ttl_seconds=ttl,
     )
     if as_json:
         print_json(answer)
@@ -220,7 +230,7 @@ def list_sessions(
         (
             each["session"],
             age(each["active_at"]),
-            each["next_position"],
+            _turn_count(each),
             one_line(each["summary"] or "")[:100] if each["ended_at"] else "(open)",
         )
         for each in answer["sessions"]
@@ -285,7 +295,7 @@ def forget(answer: Answer) -> None:
 
 def _describe(found: dict[str, Any]) -> None:
     pairs = [("session", found["session"]), ("started", found["started_at"])]
-    pairs += [("ended", found["ended_at"] or "no"), ("turns", found["next_position"])]
+    pairs += [("ended", found["ended_at"] or "no"), ("turns", _turn_count(found))]
     print_pairs(pairs)
     if found["summary"]:
         click.echo(f"summary ({safe(found['summary_kind'])}):")

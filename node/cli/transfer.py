@@ -269,6 +269,8 @@ def import_files(
             f"{summary.refused} refused, {summary.failed} failed"
         )
     report = asdict(summary)
+    if not summary.past_ttl:
+        del report["past_ttl"]
     notes = [
         {"place": place, "note": note, "count": count}
         for name, note in _DECISIONS.items()
@@ -281,6 +283,7 @@ def import_files(
     report |= {"notes": notes} | ({"dry_run": True} if dry_run else {})
     if not as_json:
         _print_report(text, summary, notes, has_sources=len(missing) < len(sources))
+    _warn_of_rules(summary)
     try:
         if node is not None and confirmed is not None:
             named = {"agent_id": target["to_agent"], "user_id": target.get("to_user")}
@@ -361,6 +364,13 @@ def _would_import(summary: Summary, has_node: bool) -> str:
         f"would import {summary.stored}, {updated}{summary.deduped} known already, "
         f"{refused}{summary.failed} with errors"
     )
+
+
+def _warn_of_rules(summary: Summary) -> None:
+    for rule, count in summary.past_ttl.items():
+        texts = "1 text is" if count == 1 else f"{count:,} texts are"
+        warning = f"{texts} already due under {rule}, and will be deleted at the next retention run"
+        click.echo(safe(f"warning: {warning}"), err=True)
 
 
 def _print_report(

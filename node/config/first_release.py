@@ -23,7 +23,8 @@ REMOVED_KEYS: Final = (
 
 _DURATION_KEY: Final = re.compile(
     r"eviction\.idle|embedding\.timeout|auth\.(default_token_ttl|rate_limits\.\w+\.window)"
-    r"|erasure\.(backup_window|max_offline|due|audit_until)|retention\.(\w*interval|\w+_ttl)"
+    r"|erasure\.(backup_window|max_offline|due|audit_until)"
+    r"|retention\.(\w*interval|(?!conversation)\w+_ttl)"
 )
 _NUMBER_KEY: Final = re.compile(r"eviction\.ceiling|content\.max_bytes|gossip\.limits\.\w+")
 _GROUPED_DIGITS: Final = re.compile(r"[1-9][0-9]{0,2}(_[0-9]{3}){1,5}")

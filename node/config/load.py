@@ -20,6 +20,7 @@ from gossip.settings import GossipSettings, membership_preset
 from node.config.field_types import Hot, Section, is_loopback, keyed
 from node.config.first_release import modernise
 from node.config.other_names import rename
+from node.config.retention import RetentionSection
 from node.config.sections import (
     A2aSection,
     AgentPortSection,
@@ -41,7 +42,6 @@ from node.config.sections import (
     QuotasSection,
     ReadersSection,
     RerankerSection,
-    RetentionSection,
     SearchSection,
     TelemetrySection,
 )
@@ -176,7 +176,7 @@ class Config(Section):
     # A mesh recall sends its query to other members of the project (see docs/security.md).
     ask: Hot[AskSection] = AskSection()
     # Retention deletes rows whose time to live has ended. A duration or `batch_limit` that is out
-    # of range is clamped, with a warning.
+    # of range is clamped, with a warning, except in `conversation_ttl` and `rules`.
     retention: Hot[RetentionSection] = RetentionSection()
     # The node logs JSON lines to `.daemon/logs` in the workspace, with one file per day.
     log: LogSection = LogSection()

@@ -29,7 +29,8 @@ EMPTY_FILE: Final = (
 
 Setter: TypeAlias = Callable[[Config], None]
 Check: TypeAlias = Callable[[Config, Config], Awaitable[list[str]]]
-Status: TypeAlias = Literal["applied", "unchanged", "rejected"]
+Status: TypeAlias = Literal["applied", "unchanged", "rejected", "valid"]
+"""`valid` takes the place of `applied` in a dry run."""
 
 
 class Change(msgspec.Struct, frozen=True):
@@ -54,6 +55,16 @@ class RowsDue(msgspec.Struct, frozen=True):
     category: str
     rows: int | None  # None if the database did not count them in time
     at: datetime
+    rule: str | None = None  # the key of a retention rule; its category can name agents
+    ttl: str | None = None  # of that rule, in words
+    held: int = 0  # further memories that the rule cannot delete for now
+
+
+class Outlook(msgspec.Struct, frozen=True):
+    """What a configuration is about to delete, and what may be wrong with its rules."""
+
+    due: tuple[RowsDue, ...]
+    warnings: tuple[str, ...]
 
 
 class ReloadPlan(msgspec.Struct, frozen=True):
@@ -85,6 +96,7 @@ class ReloadResult:
         """The result as human-readable lines."""
         headings = {
             "applied": "configuration applied",
+            "valid": "configuration valid, but not applied",
             "unchanged": "configuration unchanged",
             "rejected": "configuration rejected; the previous one remains in effect",
         }
@@ -168,28 +180,37 @@ class Reloader:
     async def reload(self) -> ReloadResult:
         """Read the file and apply it. A wrong, empty or missing file is `rejected`."""
         async with self.lock:
-            try:
-                loaded = await trio.to_thread.run_sync(self.load)
-            except ConfigError as error:
-                return ReloadResult("rejected", problems=error.problems)
-            if loaded.source is None:
-                return ReloadResult("rejected", problems=("agent.yaml does not exist",))
-            if loaded.is_empty:
-                return ReloadResult("rejected", problems=(EMPTY_FILE,))
-            planned = make_plan(self.current, loaded.config)
-            restart = tuple(change.key for change in planned.cold)
-            values = tuple(map(_describe, planned.hot + planned.cold))
-            if not planned.hot:
-                return ReloadResult(
-                    "unchanged", restart=restart, warnings=loaded.warnings, values=values
-                )
-            problems = await self._check(planned.config) or self._apply(planned.config)
-            if problems:
+            result, config = await self.try_out()
+            if result.status != "valid":
+                return result
+            if problems := self._apply(config):
                 return ReloadResult("rejected", problems=tuple(problems))
-            changed = tuple(change.key for change in planned.hot)
-            return ReloadResult(
-                "applied", changed, restart, warnings=loaded.warnings, values=values
-            )
+            return dataclasses.replace(result, status="applied")
+
+    async def try_out(self) -> tuple[ReloadResult, Config]:
+        """Read and check the file; also returns the configuration that a reload would lead to."""
+        try:
+            loaded = await trio.to_thread.run_sync(self.load)
+        except ConfigError as error:
+            return self._rejected(*error.problems)
+        if loaded.source is None:
+            return self._rejected("agent.yaml does not exist")
+        if loaded.is_empty:
+            return self._rejected(EMPTY_FILE)
+        planned = make_plan(self.current, loaded.config)
+        if planned.hot and (problems := await self._check(planned.config)):
+            return self._rejected(*problems)
+        result = ReloadResult(
+            "valid" if planned.hot else "unchanged",
+            changed=tuple(change.key for change in planned.hot),
+            restart=tuple(change.key for change in planned.cold),
+            warnings=loaded.warnings,
+            values=tuple(map(_describe, planned.hot + planned.cold)),
+        )
+        return result, planned.config
+
+    def _rejected(self, *problems: str) -> tuple[ReloadResult, Config]:
+        return ReloadResult("rejected", problems=problems), self.current
 
     async def _check(self, config: Config) -> list[str]:
         try:

@@ -11,7 +11,8 @@ from datetime import datetime
 
 import trio
 
-from node.config.reload import Reloader, ReloadResult, RowsDue
+from node.config.load import Config
+from node.config.reload import Outlook, Reloader, ReloadResult
 from node.process import service_manager
 from node.process.lifecycle import Lifecycle
 from node.process.roles import Role
@@ -31,9 +32,12 @@ class Reloads:
         lifecycle: Lifecycle,
         metrics: Metrics,
         wall: Callable[[], datetime],
-        rows_due: Callable[[], Awaitable[tuple[RowsDue, ...]]],
+        outlook: Callable[[], Awaitable[Outlook]],
+        preview: Callable[[Config], Awaitable[Outlook]],
     ) -> None:
-        self._rows_due = rows_due
+        """`outlook` is about the applied configuration, and `preview` about a proposed one."""
+        self._outlook = outlook
+        self._preview = preview
         self._reloader = reloader
         self._lifecycle = lifecycle
         self._metrics = metrics.reload
@@ -57,14 +61,25 @@ class Reloads:
             set_level(self._reloader.current.log.level)
         self.last = self._wall(), result
         if self._lifecycle.role is Role.ACTIVE:  # no other process deletes rows
-            result = replace(result, due=await self._rows_due())
+            result = _with_outlook(result, await self._outlook())
         _log(result)
         return result
+
+    async def dry_run(self) -> ReloadResult:
+        """What `run` would change and delete. Nothing is applied, counted or logged."""
+        result, config = await self._reloader.try_out()
+        if result.status == "rejected":
+            return result
+        return _with_outlook(result, await self._preview(config))
 
     async def wait_for_roster(self) -> None:
         """Return when the roster is due, and clear that mark."""
         await self.roster_due.wait()
         self.roster_due = trio.Event()
+
+
+def _with_outlook(result: ReloadResult, outlook: Outlook) -> ReloadResult:
+    return replace(result, due=outlook.due, warnings=result.warnings + outlook.warnings)
 
 
 def _log(result: ReloadResult) -> None:
@@ -87,5 +102,6 @@ def _log(result: ReloadResult) -> None:
         else:
             log.info("a setting will change at the next start", extra={"data": values})
     for due in result.due:
-        rows = request | {"rows_of": due.category, "rows": due.rows, "due_at": iso_time(due.at)}
+        category = due.rule or due.category
+        rows = request | {"rows_of": category, "rows": due.rows, "due_at": iso_time(due.at)}
         log.warning("a shortened TTL deletes rows unless it is taken back", extra={"data": rows})

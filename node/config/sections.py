@@ -40,7 +40,6 @@ from node.config.field_types import (
     Text,
     as_tuple,
     clamp,
-    clamp_duration,
     is_loopback,
     keyed,
     warnings_of,
@@ -792,40 +791,6 @@ class AskSection(Section):
             deadline_ms=self.deadline_ms,
             digest_kib=self.digest_kib,
         )
-
-
-_Interval: TypeAlias = Annotated[Duration, clamp_duration("retention", MINUTE_MS, 7 * DAY_MS)]
-_Ttl: TypeAlias = Annotated[Duration, clamp_duration("retention", 0, 3650 * DAY_MS)]
-
-
-class RetentionSection(Section):
-    """The retention worker: its schedule, and how long rows are kept."""
-
-    # Retention runs its quick steps at this interval (60s to 7d).
-    interval: _Interval = HOUR_MS
-    # Retention runs its slower steps, such as purging deleted memories, at this interval (60s to
-    # 7d).
-    lifecycle_interval: _Interval = 6 * HOUR_MS
-    # A deleted memory can be recovered for this long (0d to 3650d).
-    soft_deleted_ttl: _Ttl = 30 * DAY_MS
-    # The history of memories and of the knowledge graph is kept for this long (0d to 3650d).
-    history_ttl: _Ttl = 180 * DAY_MS
-    # A finished job is kept for this long (0d to 3650d).
-    completed_job_ttl: _Ttl = 14 * DAY_MS
-    # A failed job is kept for this long (0d to 3650d).
-    dead_job_ttl: _Ttl = 30 * DAY_MS
-    # Answered data subject requests and released legal holds are kept for this long (0d to 3650d).
-    register_ttl: _Ttl = 1095 * DAY_MS
-    # Retention deletes this many rows in each transaction (1 to 10000).
-    batch_limit: Annotated[int, clamp("retention", 500, 1, 10_000)] = 500
-    # An announcement (diff) is kept for this many hours after it expires (at least 1). The key is
-    # also named `diff_retention`.
-    diff_grace_h: Annotated[int, Field(ge=1, le=87_600)] = 24
-    # The record of a delivery is kept for this many days (at least 1). The key is also named
-    # `delivery_retention`.
-    delivery_retention_d: Annotated[int, Field(ge=1, le=3_650)] = 30
-    # The record of a deletion (tombstone) is kept for at least this many days (7 to 3650).
-    tomb_min_retention_d: Annotated[int, Field(ge=7, le=3_650)] = 90
 
 
 class LogSection(Section):

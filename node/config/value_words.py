@@ -18,6 +18,7 @@ PRIVATE_KEYS: Final = (
     *("embedding.base_url", "embedding.proxy", "embedding.api_key_env"),
     *("language_model.base_url", "language_model.proxy", "language_model.api_key_env"),
     *("language_model.instructions", "language_model.agents", "agent.name", "agents.roster"),
+    "retention.rules",
 )
 """Settings that can hold credentials, names of agents, or text about people."""
 _TIME_SUFFIXES: Final = {"ms": "1ms", "s": "1s", "h": "1h", "d": "1d", "days": "1d"}

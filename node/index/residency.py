@@ -330,10 +330,17 @@ class Residency:
     async def readmit(
         self, db: Database, memory_id: MemoryId, deadline_s: float = READMIT_S
     ) -> None:
-        """`warm` for an undeleted memory, which may have been removed before."""
-        self._removed.pop(memory_id, None)
+        """`readmit_all` for one memory."""
+        await self.readmit_all(db, [memory_id], deadline_s)
+
+    async def readmit_all(
+        self, db: Database, ids: Sequence[MemoryId], deadline_s: float = READMIT_S
+    ) -> None:
+        """`warm` for undeleted memories, which may have been removed before."""
+        for memory_id in ids:
+            self._removed.pop(memory_id, None)
         self.state.mark_cold()
-        await self.warm(db, [memory_id], deadline_s)
+        await self.warm(db, ids, deadline_s)
 
     async def hide(self, ids: Sequence[MemoryId]) -> None:
         """Remove soft-deleted memories from the graph. Not cancellable."""

@@ -12,10 +12,12 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node.api.inputs import int_if_integral
 from node.mcp.catalog import CLEARS
-from node.validation import printable_name
+from node.validation import not_allowed, printable_name
 from storage.errors import InvalidInput
 
+DAY_S: Final = 86_400
 NEVER_EMPTY: Final = frozenset(("user_id",))
 """Arguments whose absence would reach other data than the caller meant; empty is an error."""
 MAX_LITERAL: Final = 16_384
@@ -107,3 +109,14 @@ def _literal(text: str) -> Any:
             return json.loads(json.dumps(ast.literal_eval(text)))
     except (SyntaxError, TypeError, RecursionError, MemoryError) as error:
         raise ValueError("not a literal") from error
+
+
+def with_ttl_seconds(given: Mapping[str, Any]) -> dict[str, Any]:
+    """The arguments with a tool's `ttl_days` converted to the field of its operation."""
+    fields = dict(given)
+    days = int_if_integral(fields.pop("ttl_days", None))
+    if days is None:
+        return fields
+    if isinstance(days, bool) or not isinstance(days, int) or days < 1:
+        raise not_allowed("ttl_days", "a positive integer", days)
+    return fields | {"ttl_seconds": days * DAY_S}

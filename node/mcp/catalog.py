@@ -223,6 +223,7 @@ TOOLS: Final = (
             "session": _text("A name for this conversation"),
             "messages": _list(_texts("role", "content"), 500),
             "only_new": {"type": "boolean"},
+            "ttl_days": {"type": "integer"},
             "summary": _text("Ends the session"),
             "scrub": {
                 "type": "boolean",

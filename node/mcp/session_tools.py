@@ -6,7 +6,7 @@ from typing import Any
 
 from mnemesh.scrub import scrub
 from node.api.results import as_json
-from node.mcp.arguments import read_arguments
+from node.mcp.arguments import read_arguments, with_ttl_seconds
 from node.mcp.catalog import FILTERS
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.sessions.operations.context import PromptContext, UserProfile, context, profile
@@ -40,7 +40,7 @@ async def save_conversation(call: ToolCall, given: dict[str, Any]) -> ToolAnswer
     summary = given.pop("summary", None)
     if given.get("scrub") is True and isinstance(summary, str):
         summary = scrub(summary) or None
-    done: AppendedTurns = await call.run(append_turns, call.in_repository(given))
+    done: AppendedTurns = await call.run(append_turns, call.in_repository(with_ttl_seconds(given)))
     if summary is not None:
         await call.run(end_session, {"session": done.session, "summary": summary})
     result = as_json(done)

@@ -20,7 +20,7 @@ from node.api import problems
 from node.api.inputs import int_if_integral
 from node.api.results import as_json
 from node.knowledge.remember_facts import WithFacts
-from node.mcp.arguments import read_arguments
+from node.mcp.arguments import read_arguments, with_ttl_seconds
 from node.mcp.audience import audience
 from node.mcp.catalog import FILTERS, TOOLS
 from node.mcp.cursors import continue_at, read_cursor
@@ -56,7 +56,6 @@ MAX_TOKENS: Final = 100_000
 MAX_EVENTS: Final = 20
 EVENT_TOKENS: Final = 250
 """Approximate maximum tokens of a text in a memory's history."""
-DAY_S: Final = 86_400
 MAX_ITEMS: Final = 100
 """Maximum memories per `remember_many` call."""
 
@@ -196,12 +195,7 @@ def _draft(call: ToolCall, given: Mapping[str, Any]) -> dict[str, Any]:
         raise not_allowed("private", "true or false", private)
     if private:
         draft["visibility"] = "private"
-    days = int_if_integral(draft.pop("ttl_days", None))
-    if days is None:
-        return draft
-    if isinstance(days, bool) or not isinstance(days, int) or days < 1:
-        raise not_allowed("ttl_days", "a positive integer", days)
-    return draft | {"ttl_seconds": days * DAY_S}
+    return with_ttl_seconds(draft)
 
 
 def _stored(call: ToolCall, result: RememberResult) -> dict[str, Any]:

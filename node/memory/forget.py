@@ -19,7 +19,7 @@ from node.memory.context import WriteContext
 from node.memory.imports.decisions import marks_to_keep
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.superseding import corrections
-from node.memory.undelete import undelete_derived
+from node.memory.undelete import publish_undeleted, undelete_derived
 from node.memory.writing.versions import revise
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
@@ -89,11 +89,7 @@ async def recover(
         return [source, *derived]
 
     restored = await context.residency.change(context.db, touched, work)
-    for row, recipients in restored:
-        await context.residency.readmit(context.db, row.id)
-        context.residency.corrections.stored([row])  # even if it has stayed cold
-        context.deliveries.notify(recipients)
-    context.notify_mesh()
+    await publish_undeleted(context, restored)
     await corrections.settle(context)
     memory, _ = restored[0]
     return memory

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -25,7 +26,7 @@ async def undelete_row(
     """
     now = context.now()
     has_expired = row.expires_at is not None and row.expires_at <= now
-    if has_expired or context.agents.get(row.agent_id) is None:
+    if has_expired or context.agents.known(row.agent_id) is None:
         return None
     if await tombstones.existing(tx, [row.id]):  # erased; a legal hold or a delay left the row
         return None
@@ -56,3 +57,15 @@ async def undelete_derived(
                 restored.append(done)
                 sources.append(row.id)
     return restored
+
+
+async def publish_undeleted(
+    context: WriteContext, restored: Sequence[tuple[Memory, set[AgentId]]]
+) -> None:
+    """After the commit, update the in-memory index, the local recipients and the peers."""
+    rows = [row for row, _ in restored]
+    await context.residency.readmit_all(context.db, [row.id for row in rows])
+    context.residency.corrections.stored(rows)  # even if they have stayed cold
+    for _, recipients in restored:
+        context.deliveries.notify(recipients)
+    context.notify_mesh()

@@ -7,19 +7,18 @@ would raise no alert. See ops/prometheus/rules.yml.
 from __future__ import annotations
 
 from itertools import product
-from typing import Final, get_args
+from typing import Final
 
 from prometheus_client import Counter, Gauge
 
 from gossip.cores.liveness import PeerState
-from node.config.reload import Status
 from node.telemetry.metrics import Metrics
-from node.workers import retention
+from node.workers import retention_steps
 from storage.rows.mesh.outbox import OutboxTopic
 
 PROBLEM_CODES: Final = (
     *("disk_low", "disk_full", "disk_read_only", "no_space"),
-    *("certificate_expiring", "https_expiring", "ledger_fork", "hold_review"),
+    *("certificate_expiring", "https_expiring", "ledger_fork", "hold_review", "retention_behind"),
     *("worker_failed", "embedder_failed", "snapshot_failed", "erasure_failed", "link_failed"),
 )
 ROUTES: Final = ("/api/memory/remember", "/api/memory/recall")
@@ -33,8 +32,8 @@ def create_alert_series(metrics: Metrics) -> None:
         (metrics.gossip.outbox_oldest_seconds, tuple(OutboxTopic)),
         (metrics.gossip.resurrection_blocked_total, ("G1", "G4", "G9")),
         (metrics.erasure.requests, ("open", "due_soon", "overdue")),
-        (metrics.retention.failed_steps_total, retention.ALL),
-        (metrics.reload.reloads_total, get_args(Status)),
+        (metrics.retention.failed_steps_total, retention_steps.ALL),
+        (metrics.reload.reloads_total, ("applied", "unchanged", "rejected")),
     ]
     for collector, values in labelled:
         for value in values:

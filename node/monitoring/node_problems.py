@@ -151,7 +151,14 @@ async def profile_problems(services: Services) -> AsyncIterator[NodeProblem]:
 
 def retention_problems(services: Services) -> Iterator[NodeProblem]:
     """Data that is kept for longer than configured."""
-    if cause := services.workers.retention.backlog:
+    retention = services.workers.retention
+    if doubt := retention.clock.doubt:
+        todo = (
+            "check the date and turn on time synchronisation; if the date is right, you can also "
+            "confirm it with `mnemesh retention run --trust-clock`"
+        )
+        yield NodeProblem("retention_behind", f"retention is paused: {doubt}", todo)
+    elif cause := retention.backlog:
         todo = "see `mnemesh retention show`; `mnemesh retention run` tries again now"
         yield NodeProblem("retention_behind", cause, todo)
 

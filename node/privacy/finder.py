@@ -17,6 +17,8 @@ import msgspec
 
 from gossip.wire.messages import SubjectAsk
 from node.agents.directory import AgentDirectory
+from node.config.load import Config
+from node.privacy.periods import reported_periods
 from node.privacy.viewers import find_viewers
 from node.search.context import SearchContext
 from node.search.query import embed_queries
@@ -74,12 +76,12 @@ class SubjectHoldings:
 
 
 class SubjectFinder(msgspec.Struct, frozen=True):
-    """Data subject searches on this node. `retention` returns the retention periods."""
+    """Data subject searches on this node."""
 
     context: SearchContext
     recall_log: RecallLog
     spool: Spool
-    retention: Callable[[], list[dict[str, str]]]
+    config: Callable[[], Config]
 
     async def search(
         self,
@@ -127,7 +129,9 @@ class SubjectFinder(msgspec.Struct, frozen=True):
             reasons=reasons,
             found=found,
             readers=find_viewers(agents, found.groups),
-            retention=self.retention(),
+            retention=reported_periods(
+                self.context, self.config(), found, sees_whole_node=part == SearchedPart()
+            ),
             names=_names(agents, (each.agent_id for each in found.groups)),
         )
 

@@ -91,7 +91,8 @@ async def every_across_starts(
                 passed_s = age
                 return
         await work()
-        await db.transact(node_state.set_last_run, name, now)
+        began = min(now, wall())  # the clock may have been corrected meanwhile
+        await db.transact(node_state.set_last_run, name, began)
 
     await every(
         lambda: interval() - passed_s, remembered, name=name, health=health, first_after=first_after

@@ -79,7 +79,7 @@ from node.workers.consolidation import Consolidation
 from node.workers.memory_summary import MemorySummary, SummaryFile
 from node.workers.model_switch import ModelSwitch
 from node.workers.retention import Retention
-from node.workers.settings import retention_periods, retention_settings
+from node.workers.settings import retention_settings
 from storage.cold.index import ColdIndex
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
@@ -127,9 +127,7 @@ def compose(
         clock_reserve=ClockReserveKeeper(db, node, workspace.ledger, clock_start),
         physical=PhysicalSchedule(parts.erasure, workspace.pg.parent),
         retention=Retention(
-            node,
-            db,
-            parts.residency,
+            parts.writing,
             lambda: retention_settings(reloader.current),
             parts.metrics.retention,
         ),
@@ -155,7 +153,14 @@ def compose(
         workspace=workspace,
         lifecycle=lifecycle,
         reloader=reloader,
-        reloads=Reloads(reloader, lifecycle, parts.metrics, node.wall, workers.retention.rows_due),
+        reloads=Reloads(
+            reloader,
+            lifecycle,
+            parts.metrics,
+            node.wall,
+            workers.retention.outlook,
+            workers.retention.preview,
+        ),
         authority=parts.authority,
         asyncio_thread=db.asyncio_thread,
         db=db,
@@ -458,7 +463,7 @@ class _Parts:
             self.search,
             self.recall_log,
             self.spool,
-            lambda: retention_periods(self.reloader.current),
+            lambda: self.reloader.current,
         )
 
     async def _forgotten(self, ids: Sequence[MemoryId]) -> None:

@@ -203,6 +203,8 @@ async def _switch_model(services: Services) -> None:
 
 
 async def _prune_deletions(services: Services, state: Failover) -> None:
+    if not await services.workers.retention.clock.is_trusted():
+        return
     settings = await services.workers.retention.enforced_settings()
     keep_s = settings.tombstone_ttl_ms / 1000
     await trio.to_thread.run_sync(state.deletions.prune, keep_s)

@@ -2,8 +2,8 @@
 
 A run repeats its steps, a batch at a time, until nothing is due. A failed step is named in the
 report and the others still run, except that the steps about soft-deleted memories depend on each
-other. An expired memory is soft-deleted. A live one is removed only with the memory that it was
-derived from.
+other. A memory that has expired, or is past the TTL of a rule in `policy/`, is soft-deleted. Any
+other live one is removed only with the memory that it was derived from.
 
 Scheduled runs use the TTLs of `enforced_ttls.py`, which holds a shortened one back for a minute.
 """
@@ -14,31 +14,59 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Final
+from math import inf
+from typing import Any, Final
 
 import msgspec
 import trio
 
 from erasure import tombstone
 from node.config.load import Config
-from node.config.reload import RowsDue
-from node.index.residency import Residency
+from node.config.reload import Outlook, RowsDue
+from node.config.units import duration_in_words
+from node.memory.context import WriteContext
 from node.memory.soft_delete import expire_rows
 from node.process.periodic import SOON_S, every_across_starts
 from node.telemetry.metrics import RetentionMetrics
-from node.workers.enforced_ttls import EnforcedTtls
-from node.workers.settings import RetentionSettings
+from node.workers.clock_guard import ClockGuard
+from node.workers.enforced_ttls import GRACE, EnforcedTtls
+from node.workers.policy import due_memories
+from node.workers.policy.enforcer import Enforcer
+from node.workers.policy.rules import Policy, Rule
+from node.workers.retention_steps import (
+    ALL,
+    CATEGORIES,
+    DIFF_TTL,
+    EMBEDDINGS,
+    EXPIRED,
+    GRAPH_LINKS,
+    LIFECYCLE,
+    MESH,
+    OF_DELETED,
+    RESULT_NAMES,
+    RULES,
+    SESSIONS,
+    SOFT_DELETED,
+    STEPS_OF_TTL,
+    TASKS,
+    WITH_DELETED,
+    Cutoffs,
+    cutoffs,
+    in_order,
+    next_run,
+    steps_due,
+)
+from node.workers.settings import RetentionSettings, retention_settings
 from storage.errors import KeyStoreError, MnemeshError
 from storage.foreground import slices
 from storage.health import TaskKind
-from storage.identity import clock
-from storage.local_node import LocalNode
 from storage.model import MemoryId
-from storage.postgres.pool import Database, Tx
+from storage.postgres.pool import Tx
 from storage.rows.deletion import removal_marks
 from storage.rows.knowledge import tasks
 from storage.rows.local import node_state
 from storage.rows.maintenance import logged_recalls, retention
+from storage.rows.maintenance.cohorts import Coverage
 from storage.rows.memory import memories, sessions
 from storage.rows.mesh import outbox
 from storage.rows.privacy import suppressed_texts
@@ -48,73 +76,6 @@ log = logging.getLogger(__name__)
 TASK: Final = "retention"
 ALL_STEPS: Final = "retention, all steps"
 """The names under which the last runs are remembered."""
-EXPIRED: Final = "expired_memories"
-EMBEDDINGS: Final = "embeddings"
-SOFT_DELETED: Final = "soft_deleted"
-GRAPH_LINKS: Final = "graph_links"
-TASKS: Final = "tasks"  # entities of the knowledge graph that are tasks
-OF_DELETED: Final = (EMBEDDINGS, SOFT_DELETED, GRAPH_LINKS)
-"""Steps about soft-deleted memories; each depends on the preceding ones."""
-WITH_DELETED: Final = (*OF_DELETED, "unknown_entities")
-"""Steps that work on the same batch of soft-deleted memories."""
-
-
-@dataclass(frozen=True, slots=True)
-class Step:
-    """One kind of rows that retention removes."""
-
-    name: str
-    result: str  # the key of its count in a report
-    category: str | None = None  # of `settings.retention_periods`, if this is its final step
-    every_tick: bool = False  # else once per `lifecycle_interval_ms`
-
-
-STEPS: Final = (
-    Step(EXPIRED, "memoriesExpired", "memories"),
-    Step(TASKS, "tasksPurged", "knowledge graph tasks"),
-    Step(EMBEDDINGS, "embeddingsPurged"),
-    Step(SOFT_DELETED, "softDeletedPurged", "deleted memories"),
-    Step(GRAPH_LINKS, "graphLinksPurged"),
-    Step("unknown_entities", "entitiesOrphaned"),  # those that no memory mentions any more
-    Step("history", "historyPurged", "memory history"),
-    Step("graph_history", "graphHistoryPurged", "knowledge graph log"),
-    Step("jobs_completed", "completedJobsPurged", "finished jobs"),
-    Step("jobs_dead", "deadJobsPurged", "failed jobs"),
-    Step("sessions", "sessionRecordsPurged", "contexts of sessions"),  # and empty sessions
-    Step("erasure_names", "erasureNamesPurged", "names of erased agents"),
-    Step("erasure_leaves", "erasureLeavesPurged", "hashes of erased ids"),
-    Step("registers", "registersPurged", "data subject requests, holds"),
-    Step("diffs", "diffsPurged", "announcements", every_tick=True),
-    Step("deliveries", "deliveriesPurged", "deliveries", every_tick=True),
-    Step("a2a_tasks", "a2aTasksPurged", "A2A tasks", every_tick=True),
-    Step("recall_log", "recallQaPurged", "recall log", every_tick=True),
-    Step("tombstone_records", "tombstoneRecordsPurged", "tombstones", every_tick=True),
-    Step("outbox", "outboxPurged", "sent messages", every_tick=True),
-    Step("suppressed_texts", "suppressedTextsPurged", "hashes of erased texts", every_tick=True),
-    Step("forgotten_texts", "forgottenTextsPurged", "marks of forgotten texts", every_tick=True),
-    Step("removal_marks", "removalMarksPurged", "marks of sessions and writes", every_tick=True),
-)
-ALL: Final = tuple(step.name for step in STEPS)
-MESH: Final = tuple(step.name for step in STEPS if step.every_tick)
-LIFECYCLE: Final = tuple(step.name for step in STEPS if not step.every_tick)
-RESULT_NAMES: Final = {step.name: step.result for step in STEPS}
-CATEGORIES: Final = {step.category: step.name for step in STEPS if step.category}
-DIFF_TTL: Final = "diff_ttl_ms"
-STEPS_OF_TTL: Final = {
-    "soft_deleted_ttl_ms": WITH_DELETED,
-    "history_ttl_ms": ("history", "graph_history"),
-    "completed_job_ttl_ms": ("jobs_completed",),
-    "dead_job_ttl_ms": ("jobs_dead",),
-    "register_ttl_ms": ("registers",),
-    "leaves_ttl_ms": ("erasure_leaves",),
-    DIFF_TTL: ("diffs",),
-    "delivery_ttl_ms": ("deliveries",),
-    "a2a_task_ttl_ms": ("a2a_tasks",),
-    "recall_log_ttl_ms": ("sessions", "recall_log"),
-    "tombstone_ttl_ms": ("tombstone_records",),
-    "outbox_ttl_ms": ("outbox",),
-}
-"""The steps that enforce each TTL of RetentionSettings."""
 
 EXPIRED_ROWS, OVERWRITTEN_ROWS = 16, 4
 """Memories that are expired, or whose vectors are overwritten, at a time: a few ms of work."""
@@ -122,75 +83,12 @@ DELAY_S: Final = 0.01
 """Sleep after each such slice, like PostgreSQL's `vacuum_cost_delay`."""
 PAUSE_S: Final = 0.1
 """Sleep between two batches."""
-PAUSED: Final = "retention removes nothing while the clock is ahead of that of other nodes"
+CLOCK_RECHECK_S: Final = 5.0
+"""Seconds between the checks of a clock that is in doubt."""
 LONG_RUN: Final = timedelta(minutes=10)
 """A run that takes longer is reported as a backlog."""
 COUNT_S: Final = 5.0
 """Seconds that a reload waits for the count of due rows; the next SIGHUP waits behind it."""
-
-
-@dataclass(frozen=True, slots=True)
-class Cutoffs:
-    """The age limit of each kind of row for one run."""
-
-    now: datetime
-    soft_deleted: datetime
-    history: datetime
-    completed_jobs: datetime
-    dead_jobs: datetime
-    registers: datetime
-    leaves: datetime
-    diffs: datetime  # compared with the time of deletion that each diff carries
-    deliveries: datetime
-    a2a_tasks: datetime
-    recalls: datetime
-    tombstones: datetime
-    outbox: datetime
-
-
-def cutoffs(settings: RetentionSettings, now: datetime) -> Cutoffs:
-    """`now` minus the TTL of each kind of row."""
-
-    def ago(ms: int) -> datetime:
-        return now - timedelta(milliseconds=ms)
-
-    return Cutoffs(
-        now=now,
-        soft_deleted=ago(settings.soft_deleted_ttl_ms),
-        history=ago(settings.history_ttl_ms),
-        completed_jobs=ago(settings.completed_job_ttl_ms),
-        dead_jobs=ago(settings.dead_job_ttl_ms),
-        registers=ago(settings.register_ttl_ms),
-        leaves=ago(settings.leaves_ttl_ms),
-        diffs=now,
-        deliveries=ago(settings.delivery_ttl_ms),
-        a2a_tasks=ago(settings.a2a_task_ttl_ms),
-        recalls=ago(settings.recall_log_ttl_ms),
-        tombstones=ago(settings.tombstone_ttl_ms),
-        outbox=ago(settings.outbox_ttl_ms),
-    )
-
-
-def steps_due(
-    settings: RetentionSettings, now: datetime, last_lifecycle: datetime | None
-) -> tuple[str, ...]:
-    """The MESH steps, or all steps once `lifecycle_interval_ms` has passed."""
-    interval = timedelta(milliseconds=settings.lifecycle_interval_ms)
-    if last_lifecycle is None or now - last_lifecycle >= interval:
-        return ALL
-    return MESH
-
-
-def next_run(
-    settings: RetentionSettings, step: str, last_tick: datetime, last_lifecycle: datetime | None
-) -> datetime:
-    """When a step runs next: at the first tick, or the first after `lifecycle_interval_ms`."""
-    interval = timedelta(milliseconds=settings.interval_ms)
-    tick = last_tick + interval
-    if step in LIFECYCLE and last_lifecycle is not None:
-        due = last_lifecycle + timedelta(milliseconds=settings.lifecycle_interval_ms)
-        tick += max(0, -((tick - due) // interval)) * interval
-    return tick
 
 
 class PurgedBatch(msgspec.Struct, frozen=True):
@@ -211,6 +109,8 @@ class StepState(msgspec.Struct, frozen=True):
     last_run: datetime | None
     """None if the step has never succeeded."""
     next_run: datetime
+    oldest: datetime | None = None
+    """The time of the oldest memory that a rule covers."""
 
 
 @dataclass(slots=True)
@@ -225,8 +125,21 @@ class RetentionReport:
 
     def as_dict(self) -> dict[str, object]:
         """The answer of a manual sweep, also logged."""
-        counts = {name: self.removed.get(step, 0) for step, name in RESULT_NAMES.items()}
+        counts = dict.fromkeys(RESULT_NAMES.values(), 0)
+        for step, count in self.removed.items():
+            counts[RESULT_NAMES[step]] += count
         return {**counts, "deferred": self.deferred, "failedSteps": list(self.failed)}
+
+
+def _due_by_rule(rule: Rule, found: Coverage | None, at: datetime) -> RowsDue:
+    return RowsDue(
+        category=rule.category,
+        rows=None if found is None else found.due - found.held,
+        at=at,
+        rule=rule.key,
+        ttl=duration_in_words(rule.ttl_ms),
+        held=0 if found is None else found.held,
+    )
 
 
 class Retention:
@@ -234,25 +147,25 @@ class Retention:
 
     def __init__(
         self,
-        node: LocalNode,
-        db: Database,
-        residency: Residency,
+        context: WriteContext,
         settings: Callable[[], RetentionSettings],
         metrics: RetentionMetrics | None = None,
     ) -> None:
         self.last_success: dict[str, datetime] = {}
-        self._node = node
-        self._db = db
-        self._residency = residency  # keeps the in-memory vector index in step with the rows
+        self.clock = ClockGuard(context.db, context.node.wall, TASK)
+        self.rules = Enforcer(context, lambda: settings().rules)
+        self._context = context
+        self._node = context.node
+        self._db = context.db
+        self._residency = context.residency
         self._settings = settings
         self._ttls = EnforcedTtls()
         self._stored_ttls: dict[str, int] | None = None
         """The enforced TTLs as the database has them; None until they are read."""
         self._metrics = metrics
         self._last_lifecycle: datetime | None = None
-        self._last_tick = node.wall()
+        self._last_tick = context.now()
         self._one_run = trio.Lock()
-        self._is_paused = False
         self._running_since: datetime | None = None
         self._obstacle: str | None = None
         """Why the last run has left rows that are due."""
@@ -260,6 +173,7 @@ class Retention:
         self._purged = PurgedBatch()
         self._steps: dict[str, Callable[[Cutoffs], Awaitable[int]]] = {
             EXPIRED: self._expire,
+            RULES: lambda at: self.rules.run(at.now),
             TASKS: self._drop_tasks,
             EMBEDDINGS: self._drop_vectors,
             SOFT_DELETED: self._drop_deleted,
@@ -271,7 +185,7 @@ class Retention:
                 retention.drop_completed_jobs, at.completed_jobs
             ),
             "jobs_dead": lambda at: self._run(retention.drop_dead_jobs, at.dead_jobs),
-            "sessions": self._drop_session_records,
+            SESSIONS: self._drop_session_records,
             "erasure_names": lambda at: self._run(retention.drop_erasure_names, at.now),
             "erasure_leaves": self._drop_leaves,
             "registers": lambda at: self._run(retention.drop_registers, at.registers),
@@ -290,6 +204,7 @@ class Retention:
         """Call `tick` at the configured interval until cancelled, also across starts."""
         with self._node.health.attempt(TASK):
             await self._recall_runs()
+            await self.clock.start()
         await every_across_starts(
             lambda: self._settings().interval_ms / 1000,
             self._counted_tick,
@@ -312,60 +227,61 @@ class Retention:
 
     @property
     def backlog(self) -> str | None:
-        """Why data is kept for longer than configured, apart from steps that fail."""
+        """Why data is kept for longer than configured, apart from failed steps and the clock."""
         since = self._running_since
         if since is not None and self._node.wall() - since > LONG_RUN:
             return f"retention has been removing overdue rows since {since:%Y-%m-%d %H:%M} UTC"
-        return PAUSED if self._is_paused else self._obstacle
+        return self.rules.backlog or self._obstacle
 
     async def _counted_tick(self) -> None:
         try:
+            # Waiting keeps the run from being recorded, and lets it begin as soon as it may.
+            while not await self.clock.is_trusted():  # noqa: ASYNC110 - the kernel sends no event
+                await trio.sleep(CLOCK_RECHECK_S)
             await self.tick()
         except Exception:
             self._count_run("error")
             raise
 
     async def tick(self) -> dict[str, object]:
-        """Run the steps that are due; returns the report.
-
-        No step runs while the clock is unsynchronised and ahead of most peers', since rows would
-        expire too early.
-        """
+        """Run the steps that are due; returns the report. None runs while the clock is in doubt."""
         now = self._last_tick = self._node.wall()
         await self.enforced_settings()
-        if await self._pause_if_ahead():
+        if not await self.clock.is_trusted():
             return RetentionReport().as_dict()
         steps = steps_due(self._settings(), now, self._last_lifecycle)
         return await self._work(steps, now, self._enforced)
 
-    async def _pause_if_ahead(self) -> bool:
-        is_ahead = await self._db.read(node_state.get, node_state.CLOCK_AHEAD)
-        self._is_paused = bool(is_ahead) and clock.largest_error_ms() is None
-        if self._is_paused:
-            log.warning("nothing is removed while the clock is ahead of that of other nodes")
-        return self._is_paused
-
     async def sweep(self) -> dict[str, object]:
-        """Run all steps now, even with a TTL that was just shortened; returns the report."""
+        """Run all steps now, even with a TTL that was just shortened; returns the report.
+
+        Whoever asks for this vouches for the clock.
+        """
+        if not await self.clock.is_trusted():
+            await self.clock.confirm()
+        await self.rules.end_wait()
         self._note_ttls()
         if DIFF_TTL in self._ttls.waiting or DIFF_TTL in self._ttls.shortened:
             await self._redate_diffs(self._settings(), also_earlier=True)
         return await self._work(ALL, self._node.wall(), self._settings)
 
     async def follow_ttls(self) -> None:
-        """Run the steps of each shortened TTL whose minute has ended. Called every few seconds.
+        """Enforce the shortened TTLs and new rules whose minute has ended. Called every second.
 
         The enforced TTLs are stored afterwards, so that a restart or a failover neither cuts the
         minute short nor loses the run. A step that fails is tried again at its usual time.
         """
         await self.enforced_settings()
         enforced = dict(self._ttls.current)
-        if shortened := set(self._ttls.shortened):
-            if await self._pause_if_ahead():
+        shortened = set(self._ttls.shortened)
+        due = {step for name in shortened for step in STEPS_OF_TTL[name]}
+        if await self.rules.wants_run():
+            due.add(RULES)
+        if due:
+            if not await self.clock.is_trusted():
                 return
             if DIFF_TTL in shortened:
                 await self._redate_diffs(self._enforced(), also_earlier=True)
-            due = {step for name in shortened for step in STEPS_OF_TTL[name]}
             steps = [step for step in ALL if step in due]
             await self._work(steps, self._node.wall(), self._enforced)
             self._ttls.shortened -= {  # but not one that was shortened again during the run
@@ -388,7 +304,8 @@ class Retention:
 
     def _enforced(self) -> RetentionSettings:
         self._note_ttls()
-        return replace(self._settings(), **self._ttls.current)
+        ttls: Mapping[str, Any] = self._ttls.current
+        return replace(self._settings(), **ttls)
 
     def _note_ttls(self) -> None:
         settings = self._settings()
@@ -404,37 +321,73 @@ class Retention:
             for step in STEPS_OF_TTL[name]
         }
 
-    async def rows_due(self) -> tuple[RowsDue, ...]:
-        """What the TTLs that were just shortened will delete at the end of their minute."""
+    async def outlook(self) -> Outlook:
+        """What the TTLs and rules that have just changed will delete at the end of their minute."""
         waiting = self._waiting_steps()
-        if not waiting:
-            return ()
-        rows: dict[str, int] = {}
         try:
             with trio.move_on_after(COUNT_S):
-                counts = await self._count_due(max(waiting.values()))
-                rows = dict.fromkeys(waiting, 0)
-                rows |= {step: due - held for step, (due, held) in counts.items()}
+                if until := await self.rules.waits_until():
+                    waiting[RULES] = until
+        except MnemeshError as error:
+            log.warning("the state of the retention rules could not be read: %s", error)
+        return await self._outlook(self._settings(), waiting, COUNT_S)
+
+    async def preview(self, config: Config) -> Outlook:
+        """What the rules and the shorter TTLs of a configuration would delete after a reload."""
+        proposed = retention_settings(config)
+        enforced = self._enforced()
+        shorter = [
+            each for each in STEPS_OF_TTL if getattr(proposed, each) < getattr(enforced, each)
+        ]
+        steps = [RULES, *(step for name in shorter for step in STEPS_OF_TTL[name])]
+        return await self._outlook(proposed, dict.fromkeys(steps, self._node.wall() + GRACE), inf)
+
+    async def _outlook(
+        self, settings: RetentionSettings, waiting: Mapping[str, datetime], timeout_s: float
+    ) -> Outlook:
+        """`waiting` has the steps to count for, each with the time of its run."""
+        policy = Policy(settings.rules if RULES in waiting else (), self._context)
+        categories = {name: step for name, step in CATEGORIES.items() if step in waiting}
+        covered: dict[Rule, Coverage] = {}
+        rows: dict[str, int] = {}
+        try:
+            with trio.move_on_after(timeout_s):
+                if policy.rules:
+                    covered = await due_memories.coverage(self._context, policy, waiting[RULES])
+                if categories:
+                    counts = await self._count_due(settings, max(waiting.values()))
+                    rows = dict.fromkeys(waiting, 0)
+                    rows |= {step: due - held for step, (due, held) in counts.items()}
         except MnemeshError as error:
             log.warning("the rows that become due could not be counted: %s", error)
-        return tuple(
-            RowsDue(category, rows.get(step), waiting[step])
-            for category, step in CATEGORIES.items()
-            if step in waiting
-        )
+        due = [_due_by_rule(rule, covered.get(rule), waiting[RULES]) for rule in policy.rules]
+        due += [RowsDue(name, rows.get(step), waiting[step]) for name, step in categories.items()]
+        return Outlook(tuple(due), tuple(policy.warnings()))
 
-    async def _count_due(self, when: datetime) -> Mapping[str, tuple[int, int]]:
-        """Rows past their configured TTL at that time, and how many of them are held, by step."""
-        settings = self._settings()
+    async def _count_due(
+        self, settings: RetentionSettings, when: datetime
+    ) -> Mapping[str, tuple[int, int]]:
+        """Rows past their TTL at that time, and how many of them are held, by step."""
         sooner = timedelta(milliseconds=self._enforced().diff_ttl_ms - settings.diff_ttl_ms)
         at = replace(cutoffs(settings, when), diffs=when + sooner)
         return await self._db.read(retention.count_due, self._node.node_id, asdict(at))
+
+    async def rule_states(self, policy: Policy) -> dict[Rule, StepState]:
+        """The backlog of each rule, and its oldest memory."""
+        covered = await due_memories.coverage(self._context, policy, self._node.wall())
+        last = self.last_success.get(RULES)
+        scheduled = next_run(self._settings(), RULES, self._last_tick, self._last_lifecycle)
+        coming = await self.rules.waits_until() or scheduled
+        return {
+            rule: StepState(RULES, found.due, found.held, last, coming, found.oldest)
+            for rule, found in covered.items()
+        }
 
     async def states(self) -> dict[str, StepState]:
         """The backlog of the steps of `CATEGORIES`, by category."""
         settings = self._settings()
         waiting = self._waiting_steps()
-        counts = await self._count_due(self._node.wall())
+        counts = await self._count_due(settings, self._node.wall())
         return {
             category: StepState(
                 step,
@@ -473,27 +426,31 @@ class Retention:
         async with self._one_run:
             started = trio.current_time()
             report = RetentionReport()
-            at = cutoffs(settings(), now)
             self._running_since = self._node.wall()
             try:
-                left = await self._batch(steps, at, report)
-                while left:
-                    await trio.sleep(PAUSE_S)
-                    at = cutoffs(settings(), now)  # a longer TTL saves the remaining rows
-                    left = await self._batch(left, at, report)
+                for group in in_order(steps):
+                    await self._drain(group, lambda: cutoffs(settings(), now), report)
             finally:
                 self._running_since = None
-            if steps == ALL:
+            if steps == ALL and not report.failed:  # or else the next tick tries all steps again
                 self._last_lifecycle = now
-                if not report.failed:
-                    await self._db.transact(node_state.set_last_run, ALL_STEPS, now)
-                    self._obstacle = await self._left_over(at)
+                await self._db.transact(node_state.set_last_run, ALL_STEPS, now)
+                self._obstacle = await self._left_over(cutoffs(settings(), now))
             self._count_run("partial" if report.failed else "ok")
             if self._metrics is not None:
                 self._metrics.seconds.observe(trio.current_time() - started)
             answer = report.as_dict()
             log.info("retention", extra={"data": answer})
             return answer
+
+    async def _drain(
+        self, steps: Sequence[str], at: Callable[[], Cutoffs], report: RetentionReport
+    ) -> None:
+        """Repeat steps until nothing is due. A TTL that is raised meanwhile saves the rest."""
+        left = await self._batch(steps, at(), report)
+        while left:
+            await trio.sleep(PAUSE_S)
+            left = await self._batch(left, at(), report)
 
     async def _batch(self, steps: Sequence[str], at: Cutoffs, report: RetentionReport) -> list[str]:
         """Run each step once; returns those that may have more to remove."""
@@ -507,7 +464,7 @@ class Retention:
                 broken = broken or step in OF_DELETED
             elif step == SOFT_DELETED and removed and len(self._due_ids) >= self._limit:
                 again.update(WITH_DELETED)
-            elif step not in WITH_DELETED and removed >= self._limit:
+            elif step not in (*WITH_DELETED, RULES) and removed >= self._limit:
                 again.add(step)
         self._due_ids = []
         self._purged = PurgedBatch()

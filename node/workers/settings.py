@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from node.config.load import Config
 from node.config.units import format_duration
+from node.workers.policy.rules import Rule, configured_rules
 from storage.rows.deletion.removal_marks import SESSION_PERIOD, WRITE_PERIOD
 
 HOUR_MS = 3_600_000
@@ -34,19 +36,28 @@ class RetentionSettings:
     outbox_ttl_ms: int = 7 * DAY_MS
     batch_limit: int = 500
     """Maximum rows that a step removes per transaction."""
+    rules: tuple[Rule, ...] = ()
 
 
-def retention_periods(config: Config) -> list[dict[str, str]]:
+def retention_periods(config: Config, rules: Iterable[Rule] = ()) -> list[dict[str, str]]:
     """The retention period and purpose of each data category, for a GDPR record of processing.
 
-    Each has `category`, `purpose`, `kept`, `note` and the key in agent.yaml (`rule`).
+    Each has `category`, `purpose`, `kept`, `note` and the key in agent.yaml (`rule`). The `rules`
+    come first, in their order.
     """
     kept = config.retention
     erased = config.erasure
     window = erased.settings().backup_window_ms
     history = format_duration(kept.history_ttl)
+    afterwards = f"then recoverable for {format_duration(kept.soft_deleted_ttl)}"
+    by_rule = [
+        (rule.category, "answering agents", format_duration(rule.ttl_ms), afterwards, rule.key)
+        for rule in rules
+    ]
+    expiry = "unless they expire or a rule covers them" if by_rule else "or until they expire"
     rows = (
-        ("memories", "answering agents", "until deleted", "or until they expire", ""),
+        *by_rule,
+        ("memories", "answering agents", "until deleted", expiry, ""),
         (
             "deleted memories",
             "recovery from mistakes",
@@ -210,4 +221,5 @@ def retention_settings(config: Config) -> RetentionSettings:
             section.tomb_min_retention_d * DAY_MS, config.erasure.settings().backup_window_ms or 0
         ),
         batch_limit=section.batch_limit,
+        rules=configured_rules(section),
     )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import shlex
 import sys
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,7 +17,7 @@ from rich.markup import escape
 from erasure.offline.glossary import TIERS
 from ops.mesh import erasure_check, evidence, setup
 from ops.mesh.evidence import EvidenceFault
-from ops.mesh.forget_checks import recover, reload_config
+from ops.mesh.forget_checks import reload_config
 from ops.mesh.mesh_run import PROJECT, MeshRun, mesh_of
 from ops.mesh.nodes import Node, create_nodes
 
@@ -34,6 +35,8 @@ BACKUP: Final = "The database backup runs at two every night."
 SERVER: Final = "The database server listens on port 5433."
 WANTED_BY: Final = {SOUP: "B", TROUT: "B", BACKUP: "C", SERVER: "C"}
 """What the manager shares, and the one other node that should get each memory."""
+OLD_CHAT: Final = "Which soup recipe shall we cook for dinner?"
+NEW_CHAT: Final = "Is the terrace open on Sunday?"
 BOOKINGS: Final = [f"Table {number} is booked for Friday." for number in range(1, 21)]
 HOSTS: Final = [f"Host {number} stands in rack {number % 17}." for number in range(400)]
 SHOWN_TIERS: Final = ("pg.memories", "pg.embeddings", "pg.diffs", "hnsw.slot")
@@ -174,19 +177,26 @@ class Tour:
         self._say("A tombstone has deleted the copy on C. No table on any node has the text.")
 
     def reload_ttl(self) -> None:
-        memory_id = self.ids[BOOKINGS[0]]
+        api = self.home.api
+        for text, age_days in ((OLD_CHAT, 100), (NEW_CHAT, 1)):
+            said_at = datetime.now(UTC) - timedelta(days=age_days)
+            message = {"role": "user", "content": text, "created_at": said_at.isoformat()}
+            chat = {"agent_id": self.author, "session": f"chat-{age_days}", "messages": [message]}
+            (self.ids[text],) = api.post("/api/sessions/append", chat)["ids"]
+        self.mesh.wait(lambda: "B" in self._holders(OLD_CHAT), WAIT_S, "a copy of the old chat")
+        self._say(
+            "The manager has a chat from yesterday, and one from 100 days ago with a copy on B."
+        )
 
-        def delete_and_recover() -> str:
-            self.home.api.post("/api/memory/delete", {"agent_id": self.author, "id": memory_id})
-            return recover(self.home, self.author, memory_id)
-
-        self._expect("the recovery within the TTL", delete_and_recover(), "live")
-        self._say("Unlike a forgotten memory, a deleted one can be recovered until its TTL ends.")
-        reload_config(self.mesh, self.home, "applied", {"retention": {"soft_deleted_ttl": "0s"}})
-        self._say("We set retention.soft_deleted_ttl to 0s in A's agent.yaml, and send SIGHUP.")
-        outcome = delete_and_recover()
-        self._expect("the recovery after the TTL", outcome, "retention_expired")
-        self._say(f"Without a restart, the next recovery is refused: {outcome}.")
+        reload_config(self.mesh, self.home, "applied", {"retention": {"conversation_ttl": "90d"}})
+        self._say("We set retention.conversation_ttl to 90d in A's agent.yaml, and send SIGHUP.")
+        rule, *_ = api.get("/api/retention")["retention"]
+        self._expect("the rule and its due turns", (rule["kept"], rule["due"]), ("90d", 1))
+        self._say("One turn is due. We have a minute to take that back, but run retention now.")
+        api.post("/api/repair/retention-sweep", {})
+        self.mesh.wait(lambda: not self._holders(OLD_CHAT), WAIT_S, "the end of the old chat")
+        self._expect("that the new chat stays", "A" in self._holders(NEW_CHAT), True)
+        self._say("The old chat is deleted on A and B, and the new one stays.")
 
     def erase(self) -> None:
         erased = erasure_check.run_erase(self.home, self.home.agent_ids[self.author])

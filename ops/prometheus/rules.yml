@@ -145,12 +145,21 @@ groups:
           runbook: ops/runbooks/MnemeshErasureResidue.md
 
       - alert: MnemeshRetentionFails
-        expr: increase(mnemesh_retention_failed_steps_total[3h]) > 2
+        # Two failures, also of a step that runs every six hours. `increase` makes one a little more than 1.
+        expr: increase(mnemesh_retention_failed_steps_total[13h]) > 1.5
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the retention step {{ $labels.step }} fails"
           runbook: ops/runbooks/MnemeshRetentionFails.md
+
+      - alert: MnemeshRetentionBehind
+        expr: max by (instance) (mnemesh_node_problems{code="retention_behind"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps data for longer than its retention settings allow"
+          runbook: ops/runbooks/MnemeshRetentionBehind.md
 
       - alert: MnemeshGraphDegraded
         expr: mnemesh_hot_degraded == 1

@@ -24,7 +24,8 @@ tests:
       - {series: 'mnemesh_erasure_requests{instance="a", state="due_soon"}', values: 2x1560}
       - {series: 'mnemesh_node_problems{instance="a", code="hold_review"}', values: 1x1560}
       - {series: 'mnemesh_erasure_residues_total{instance="a", place="rows of memories"}', values: 0x10 1x1549}
-      - {series: 'mnemesh_retention_failed_steps_total{instance="a", step="history"}', values: 0x10 1x60 2x60 3x1429}
+      - {series: 'mnemesh_retention_failed_steps_total{instance="a", step="history"}', values: 0x10 1x359 2x359 3x829}
+      - {series: 'mnemesh_node_problems{instance="a", code="retention_behind"}', values: 1x1560}
       - {series: 'mnemesh_hot_degraded{instance="a"}', values: 1x1560}
       - {series: 'mnemesh_hot_measured_recall{instance="a"}', values: 0.8x1560}
       - {series: 'mnemesh_reload_reloads_total{instance="a", status="rejected"}', values: 0x10 1x1549}
@@ -151,12 +152,20 @@ tests:
               runbook: ops/runbooks/MnemeshErasureResidue.md
       - {alertname: MnemeshRetentionFails, eval_time: 1h, exp_alerts: []}
       - alertname: MnemeshRetentionFails
-        eval_time: 2h30m
+        eval_time: 6h30m
         exp_alerts:
           - exp_labels: {instance: a, step: history, severity: warning}
             exp_annotations:
               summary: "a: the retention step history fails"
               runbook: ops/runbooks/MnemeshRetentionFails.md
+      - {alertname: MnemeshRetentionBehind, eval_time: 25m, exp_alerts: []}
+      - alertname: MnemeshRetentionBehind
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: "a keeps data for longer than its retention settings allow"
+              runbook: ops/runbooks/MnemeshRetentionBehind.md
       - {alertname: MnemeshGraphDegraded, eval_time: 14m, exp_alerts: []}
       - alertname: MnemeshGraphDegraded
         eval_time: 16m
@@ -201,6 +210,7 @@ tests:
       - {series: 'mnemesh_erasure_requests{instance="a", state="open"}', values: 3x1560}
       - {series: 'mnemesh_erasure_residues_total{instance="a", place="rows of memories"}', values: 0x1560}
       - {series: 'mnemesh_retention_failed_steps_total{instance="a", step="history"}', values: 0x10 1x1549}
+      - {series: 'mnemesh_node_problems{instance="a", code="retention_behind"}', values: 1x15 0x1544}
       - {series: 'mnemesh_hot_degraded{instance="a"}', values: 1x10 0x1549}
       - {series: 'mnemesh_hot_measured_recall{instance="a"}', values: 0.95x1560}
       - {series: 'mnemesh_reload_reloads_total{instance="a", status="rejected"}', values: 0x1560}
@@ -220,7 +230,8 @@ tests:
       - {alertname: MnemeshRequestDue, eval_time: 16m, exp_alerts: []}
       - {alertname: MnemeshHoldReview, eval_time: 16m, exp_alerts: []}
       - {alertname: MnemeshErasureResidue, eval_time: 16m, exp_alerts: []}
-      - {alertname: MnemeshRetentionFails, eval_time: 2h30m, exp_alerts: []}
+      - {alertname: MnemeshRetentionFails, eval_time: 6h30m, exp_alerts: []}
+      - {alertname: MnemeshRetentionBehind, eval_time: 31m, exp_alerts: []}
       - {alertname: MnemeshGraphDegraded, eval_time: 16m, exp_alerts: []}
       - {alertname: MnemeshRecallLow, eval_time: 61m, exp_alerts: []}
       - {alertname: MnemeshReloadRejected, eval_time: 16m, exp_alerts: []}

@@ -148,8 +148,7 @@ class World(Opened):
 
     def retention(self) -> Retention:
         """The worker of this node; it reads `retention_settings` anew for each step."""
-        residency = self.context.residency
-        return Retention(self.node, self.db, residency, lambda: self.retention_settings)
+        return Retention(self.context, lambda: self.retention_settings)
 
     def ms(self) -> int:
         """The wall clock in milliseconds."""

@@ -261,6 +261,7 @@ class RollbackHistory:
         await self.restart()
         db, worker = self.edge.services.db, self.edge.services.workers.retention
         before = await db.read(node_state.last_run, retention.TASK)
+        await worker.clock.confirm()
         with trio.fail_after(60):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(worker.run, 0.0)

@@ -221,9 +221,15 @@ class CardExchange:
             peer: ahead_s
         }
         is_ahead = is_ahead_of_most([each - lead_s for each in known.values() if each is not None])
-        await replica.db.transact(
-            node_state.put, node_state.CLOCK_AHEAD, b"yes" if is_ahead else b""
-        )
+        is_confirmed = not is_ahead and not is_ahead_of_most([ahead_s])
+        now = replica.node.wall()
+
+        async def record(tx: Tx) -> None:
+            await node_state.put(tx, node_state.CLOCK_AHEAD, b"yes" if is_ahead else b"")
+            if is_confirmed:  # retention may go on after a long time off
+                await node_state.set_last_run(tx, node_state.CLOCK_CHECK, now)
+
+        await replica.db.transact(record)
         self.members.peers[peer].clock_ahead_s = ahead_s
 
 

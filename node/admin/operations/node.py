@@ -1,4 +1,4 @@
-"""Operations for administrators: identity, members, configuration, tokens, retention, audit."""
+"""Operations for administrators: identity, members, configuration, tokens and audit."""
 
 from __future__ import annotations
 
@@ -32,12 +32,10 @@ from node.api.operation import Call, operation, project_label
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
 from node.config.load import ConfigError
+from node.config.reload import RowsDue
 from node.monitoring.agreement_problems import went_back_problems
 from node.monitoring.mesh_problems import quarantine_problems
-from node.privacy.operations.erasures import READERS
-from node.privacy.operations.holdings import RetentionPeriod
 from node.validation import field_error
-from node.workers.settings import retention_periods
 from storage.content import check_text
 from storage.errors import NotFound, ScopeErased
 from storage.local_node import LocalNode
@@ -168,6 +166,17 @@ class DueRows(Result):
     category: str
     rows: int | None  # None if the database did not count them in time
     at: Time
+    # A retention rule also has its key, its TTL in words, and the further memories that are held.
+    rule: Omittable[str] = UNSET
+    ttl: Omittable[str] = UNSET
+    held: Omittable[int] = UNSET
+
+
+@dataclass(slots=True, kw_only=True)
+class ReloadInput(Input):
+    """A `dry_run` applies nothing, and has the status `valid` instead of `applied`."""
+
+    dry_run: bool = False
 
 
 class Reloaded(Result):
@@ -209,52 +218,6 @@ class TokenList(Result):
     """Issued tokens, newest first."""
 
     tokens: list[TokenInfo]
-
-
-class SweepReport(CamelResult):
-    """The rows that each step of retention removed."""
-
-    graph_links_purged: int
-    entities_orphaned: int
-    tasks_purged: int
-    embeddings_purged: int
-    soft_deleted_purged: int
-    history_purged: int
-    graph_history_purged: int
-    completed_jobs_purged: int
-    dead_jobs_purged: int
-    session_records_purged: int
-    erasure_names_purged: int
-    erasure_leaves_purged: int
-    registers_purged: int
-    memories_expired: int
-    diffs_purged: int
-    deliveries_purged: int
-    a2a_tasks_purged: int
-    recall_qa_purged: int
-    tombstone_records_purged: int
-    outbox_purged: int
-    suppressed_texts_purged: int
-    deferred: int
-    failed_steps: list[str]
-    forgotten_texts_purged: int = 0
-    removal_marks_purged: int = 0
-
-
-class RetentionState(RetentionPeriod):
-    """A retention period, and the state of the step that enforces it, if there is one."""
-
-    step: str | None = None
-    due: int | None = None
-    held: int | None = None  # due, but retained, as by a legal hold
-    last_run: Time | None = None
-    next_run: Time | None = None
-
-
-class RetentionList(Result):
-    """Retention by category of data."""
-
-    retention: list[RetentionState]
 
 
 class IndexAudit(Result):
@@ -338,16 +301,23 @@ def _model_of(mesh: GossipContext, peer: NodeId) -> str | None:
     removes_nothing=True,
     about_process=True,
 )
-async def reload(call: Call, given: Nothing) -> Reply[Reloaded]:
+async def reload(call: Call, given: ReloadInput) -> Reply[Reloaded]:
     """Reload the configuration file; a file with an error changes nothing."""
-    result = await call.services.reloads.run()
+    reloads = call.services.reloads
+    result = await (reloads.dry_run() if given.dry_run else reloads.run())
     done = msgspec.convert(result.as_dict(), Reloaded)
     done.settings = [ChangedSetting(each.key, each.old, each.new) for each in result.values]
-    done.due = [DueRows(each.category, each.rows, iso_time(each.at)) for each in result.due]
+    done.due = [_due_rows(each) for each in result.due]
     if done.status != "rejected":
         return Reply(done)
     done.error, done.code = "; ".join(done.problems), ConfigError.code
     return Reply(done, status=400)
+
+
+def _due_rows(due: RowsDue) -> DueRows:
+    if due.rule is None or due.ttl is None:
+        return DueRows(due.category, due.rows, iso_time(due.at))
+    return DueRows(due.category, due.rows, iso_time(due.at), due.rule, due.ttl, due.held)
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/auth/token"), rate="admin")
@@ -423,24 +393,6 @@ async def revoke_token(call: Call, given: TokenId) -> Revoked:
         raise NotFound("token not found")
     call.authority.revoke([given.id])
     return Revoked(given.id)
-
-
-@operation(Permission.ADMIN, Route("POST", "/api/repair/retention-sweep"), rate="admin")
-async def retention_sweep(call: Call, given: Nothing) -> SweepReport:
-    """Run the retention steps now."""
-    return msgspec.convert(await call.services.workers.retention.sweep(), SweepReport)
-
-
-@operation((*READERS, Permission.DIAGNOSTICS), Route("GET", "/api/retention"))
-async def show_retention(call: Call, given: Nothing) -> RetentionList:
-    """How long each category of data is kept and why, and the rows due for deletion."""
-    rows = msgspec.convert(retention_periods(call.services.reloader.current), list[RetentionState])
-    states = await call.services.workers.retention.states()
-    for row in rows:
-        if (state := states.get(row.category)) is not None:
-            row.step, row.due, row.held = state.step, state.due, state.held
-            row.last_run, row.next_run = iso_time(state.last_run), iso_time(state.next_run)
-    return RetentionList(rows)
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/audit/graph"), rate="admin")

@@ -63,6 +63,7 @@ class Summary:
     failed: int = 0  # items that cannot be stored
     hidden: dict[str, int] = field(default_factory=dict)  # by place: stored as private or archived
     withheld: dict[str, int] = field(default_factory=dict)  # by place: forgotten or restricted
+    past_ttl: dict[str, int] = field(default_factory=dict)  # by the rule that will delete them
     resumed: int = 0  # items that an interrupted run had sent before
     skipped: int = 0  # files without memories
     failures: list[dict[str, Any]] = field(default_factory=list)  # `place` and `error`, up to 20
@@ -90,6 +91,8 @@ class Summary:
 
     def add(self, item: ImportItem, result: Mapping[str, Any]) -> None:
         """Count the node's result for an item."""
+        if rule := result.get("past_ttl"):
+            self.past_ttl[rule] = self.past_ttl.get(rule, 0) + 1
         if "visibility" in result.get("merged", ()):
             _count_place(self.hidden, item.place)
         if result.get("code") == WITHHELD:

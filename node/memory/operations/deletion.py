@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, ClassVar, Final, TypeAlias
 
 import msgspec
@@ -13,6 +13,7 @@ from pydantic import Field
 from node.access.authority import authorize
 from node.access.tokens import Permission
 from node.api.inputs import (
+    AllUsers,
     Id,
     Input,
     Name,
@@ -41,6 +42,7 @@ from node.search.recall import RecallResult
 from storage.errors import InvalidInput
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, MemoryKind, id_text
+from storage.users import GENERAL, UserView
 
 MAX_COUNT: Final = 100_000
 """Maximum matches that a dry run counts."""
@@ -53,7 +55,8 @@ class DeletionInput(Input):
     """The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
     A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
-    `filters`.
+    `filters`. They match the memories of `user_id`, or else only the general ones, unless
+    `all_users` is set.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = {
@@ -70,6 +73,7 @@ class DeletionInput(Input):
     dry_run: bool = False
     agent_id: Name | None = None
     user_id: User = None
+    all_users: AllUsers = False
     reason: Annotated[StorableText, Field(max_length=1024)] | None = None
 
 
@@ -86,6 +90,7 @@ class MatchCount(msgspec.Struct, frozen=True):
 
     count: int
     dry_run: bool
+    of_users: int = 0
 
 
 Deletion: TypeAlias = DeletionResult | MatchCount | RecallResult
@@ -115,11 +120,16 @@ class Candidates(Result):
 
 
 class Matches(Result):
-    """How many memories matched the filters; a dry run counts up to `limit`."""
+    """How many memories matched the filters; a dry run counts up to `limit`.
+
+    `of_users` further ones match too, but were left alone because the call names no user. Only a
+    credential with the permission `all_users` gets that number.
+    """
 
     count: int
     dry_run: Omittable[bool] = UNSET
     limit: Omittable[int] = UNSET
+    of_users: Omittable[int] = UNSET
 
 
 def _deleted(call: Call, given: DeletionInput, done: Deletion) -> DeletedIds | Matches | Candidates:
@@ -222,7 +232,8 @@ async def _delete_matching(
     if given.dry_run:
         call.spend("recall")
         count = await count_matching(context, agent, wanted, MAX_COUNT, deleted=with_deleted)
-        return MatchCount(count, dry_run=True)
+        of_users = await _count_left_out(call, agent, wanted, with_deleted=with_deleted)
+        return MatchCount(count, dry_run=True, of_users=of_users)
     call.spend("batchForget")
     count = await remove(
         context,
@@ -232,7 +243,20 @@ async def _delete_matching(
         reason=given.reason,
         check=lambda: call.current(agent.id),
     )
-    return MatchCount(count, dry_run=False)
+    of_users = await _count_left_out(call, agent, wanted, with_deleted=with_deleted)
+    return MatchCount(count, dry_run=False, of_users=of_users)
+
+
+async def _count_left_out(
+    call: Call, agent: AgentProfile, wanted: Filters, *, with_deleted: bool
+) -> int:
+    """The number of users' memories that a call for the general ones would also match."""
+    if agent.users != GENERAL or Permission.ALL_USERS not in call.credential.permissions:
+        return 0
+    for_users = replace(agent, users=UserView(general=False, all_users=True))
+    return await count_matching(
+        call.services.index, for_users, wanted, MAX_COUNT, deleted=with_deleted
+    )
 
 
 async def _candidates(call: Call, agent: AgentProfile, query: str) -> RecallResult:
@@ -240,9 +264,8 @@ async def _candidates(call: Call, agent: AgentProfile, query: str) -> RecallResu
     call.spend("recall")
     # CELL: memories as the agent stored them, not summaries.
     own = Filters(agents=frozenset((agent.id,)), kinds=frozenset((MemoryKind.CELL,)))
-    similar = RecallQuery(
-        query, agent.for_user(agent.user_id), MAX_CANDIDATES, own, all_matches=True
-    )
+    owner = agent if agent.users.all_users else agent.for_user(agent.user_id)
+    similar = RecallQuery(query, owner, MAX_CANDIDATES, own, all_matches=True)
     return await searching.recall(call.services.search, similar)
 
 
@@ -270,5 +293,5 @@ def _matched(call: Call, found: MatchCount | RecallResult) -> Matches | Candidat
         hits = [hit_info(call.services, hit) for hit in found.hits]
         return Candidates(dry_run=True, candidates=hits, limit=MAX_CANDIDATES)
     if found.dry_run:
-        return Matches(found.count, dry_run=True, limit=MAX_COUNT)
-    return Matches(found.count)
+        return Matches(found.count, dry_run=True, limit=MAX_COUNT, of_users=found.of_users or UNSET)
+    return Matches(found.count, of_users=found.of_users or UNSET)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Annotated, Final, Literal, TypeAlias
 
-from msgspec import UNSET, structs
+from msgspec import UNSET, UnsetType, structs
 from pydantic import BeforeValidator, Field
 
 from node.access.tokens import Permission
@@ -61,6 +61,7 @@ from node.sessions.operations.exported import (
     sessions_of,
 )
 from node.sessions.store import summary_source
+from node.workers.policy.rules import Policy
 from storage.errors import (
     Conflict,
     ContentSuppressed,
@@ -81,6 +82,7 @@ from storage.model import (
     version_text,
 )
 from storage.rows.knowledge import hints
+from storage.rows.maintenance.cohorts import Labels
 from storage.rows.memory import revisions
 from storage.rows.memory.new_memories import SourceState, source_states
 from storage.rows.memory.sessions import SessionKey
@@ -237,6 +239,7 @@ class ImportedLine(Result):
     version: str
     deduped: bool
     merged: Omittable[list[str]] = UNSET
+    past_ttl: Omittable[str] = UNSET  # the key of the retention rule that is about to delete it
 
 
 class FailedLine(ErrorBody, kw_only=True):
@@ -263,6 +266,7 @@ class CheckedLine(Result):
     deduped: bool
     merged: Omittable[list[str]] = UNSET
     id: Omittable[str] = UNSET
+    past_ttl: Omittable[str] = UNSET  # as in the result of an import
 
 
 class QuotaUsage(Result):
@@ -353,7 +357,7 @@ async def import_memories(call: Call, given: ImportInput) -> ImportReport:
     for row, one in new:
         if one.hints:
             await restore_hints(call.services.writing, row, one.hints)
-    report = _report(outcomes)
+    report = _report(call, outcomes)
     metrics = call.services.metrics.gossip
     # Counts deleted data that was kept from coming back; G9 is the label for imports.
     metrics.resurrection_blocked_total.labels(guard="G9").inc(report.refused)
@@ -396,14 +400,22 @@ async def _plan(call: Call, drafts: list[Draft]) -> ImportPlan:
     return await plan_import(call.services.writing, drafts, may_move=may_move)
 
 
-def _report(outcomes: Mapping[int, Outcome]) -> ImportReport:
+def _past_ttl(call: Call, policy: Policy, row: Memory) -> str | UnsetType:
+    rule = policy.rule_that_deletes(Labels.of(row), row.stated_at, call.services.index.now())
+    return UNSET if rule is None else rule.key
+
+
+def _report(call: Call, outcomes: Mapping[int, Outcome]) -> ImportReport:
+    policy = call.services.workers.retention.rules.policy()
     report = ImportReport(len(outcomes), stored=0, deduped=0, refused=0, failed=0, results=[])
     for number, each in sorted(outcomes.items()):
         if isinstance(each, RememberResult):
             report.deduped += each.deduped
             report.stored += not each.deduped
             stored = id_text(each.memory.id), version_text(each.memory.hlc), each.deduped
-            report.results.append(ImportedLine(number, 200, *stored, [*each.merged] or UNSET))
+            merged = [*each.merged] or UNSET
+            past_ttl = _past_ttl(call, policy, each.memory)
+            report.results.append(ImportedLine(number, 200, *stored, merged, past_ttl))
         else:
             report.refused += is_refused(each)
             report.failed += not is_refused(each)
@@ -439,13 +451,16 @@ async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
         for scope, (count, size) in usages.amounts().items()
     ]
     limit = tokens_read(call.services.index.embedder)
-    return CheckedImport([*map(_checked_line, outcomes.values())], usage, limit or UNSET)
+    policy = call.services.workers.retention.rules.policy()
+    results = [_checked_line(call, policy, each) for each in outcomes.values()]
+    return CheckedImport(results, usage, limit or UNSET)
 
 
-def _checked_line(outcome: Outcome) -> CheckedLine | ErrorBody:
+def _checked_line(call: Call, policy: Policy, outcome: Outcome) -> CheckedLine | ErrorBody:
     if isinstance(outcome, RememberResult):
         memory_id = id_text(outcome.memory.id) if outcome.deduped else UNSET
-        return CheckedLine(200, outcome.deduped, [*outcome.merged] or UNSET, memory_id)
+        past_ttl = _past_ttl(call, policy, outcome.memory)
+        return CheckedLine(200, outcome.deduped, [*outcome.merged] or UNSET, memory_id, past_ttl)
     return failed_item(outcome)
 
 

@@ -20,8 +20,8 @@ from node.api.operation import Call, operation, project_label
 from node.api.results import Omittable, Result, Time
 from node.api.route import Route
 from node.privacy.operations.erasures import READERS, ScopeInput, find_scope
+from node.privacy.periods import reported_periods
 from node.privacy.viewers import find_viewers
-from node.workers.settings import retention_periods
 from storage.errors import NotFound, NotHome, ScopeErased
 from storage.model import (
     AgentId,
@@ -169,7 +169,12 @@ async def _report(
     groups = found.memories.groups
     profile = None if agent_id is None else services.agents.known(agent_id)
     readers = () if agent_id is None else find_viewers(services.agents, groups)
-    periods = retention_periods(services.reloader.current)
+    periods = reported_periods(
+        services.index,
+        services.reloader.current,
+        found.memories,
+        sees_whole_node=call.credential.bound is None,
+    )
     since = min((each.oldest for each in groups if each.kind == MemoryKind.CELL), default=None)
     return AgentReport(
         **structs.asdict(

@@ -46,8 +46,8 @@ from node.privacy.operations.holdings import (
 from node.privacy.operations.holds import HoldInfo, Label, hold_facts, hold_info
 from node.privacy.operations.results import begun_erasure
 from node.privacy.operations.waiting import await_erasures
+from node.privacy.periods import reported_periods
 from node.privacy.viewers import find_viewers
-from node.workers.settings import retention_periods
 from storage.errors import Conflict, InvalidInput, ScopeErased
 from storage.local_node import LocalNode
 from storage.model import Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
@@ -306,7 +306,12 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
     now = node.wall()
     found = await db.read(holdings.inventory, None, await db.read(_memory_ids, user), now)
     readers = find_viewers(services.agents, found.groups)
-    periods = retention_periods(services.reloader.current)
+    periods = reported_periods(
+        services.index,
+        services.reloader.current,
+        found,
+        sees_whole_node=call.credential.bound is None,
+    )
     return UserReport(
         **structs.asdict(describe_holdings(call, found, readers, periods, services.agents.label)),
         user_id=given.user_id,

@@ -146,7 +146,8 @@ class SessionsQuery(Input):
 class SessionInfo(Result):
     """A session. `summary_kind` is `given`, `model`, or `extractive` for quotations from turns.
 
-    `checkpoint` has the ids of the entities that it is about.
+    `checkpoint` has the ids of the entities that it is about. `turn_count` counts the turns
+    that can be read, whereas `next_position` also counts removed ones.
     """
 
     session: str
@@ -159,6 +160,7 @@ class SessionInfo(Result):
     summary: str | None
     summary_kind: str | None
     checkpoint: list[str]
+    turn_count: Omittable[int] = UNSET
 
 
 class AppendedTurns(Result):
@@ -215,7 +217,7 @@ class ReceivedContext(Result):
     missing: int
 
 
-class Transcript(SessionInfo):
+class Transcript(SessionInfo, kw_only=True):
     """A session with a page of its turns, and the contexts that their prompts received."""
 
     turns: list[MemoryInfo]
@@ -341,8 +343,7 @@ async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
     await services.spool.catch_up()
     found = await services.db.read(_page, owner, given, call.users.all_users)
     shown = [session for session, _ in found[: given.limit]]
-    known = await services.db.read(summaries, [each.id for each in shown], services.index.now())
-    infos = [_session_info(each, known.get(each.id, ())) for each in shown]
+    infos = await services.db.read(_infos, shown, services.index.now())
     if len(found) <= given.limit:
         return SessionPage(infos, has_more=False, limit=given.limit)
     _, cursor = found[given.limit - 1]
@@ -424,11 +425,18 @@ def _received(context: LoggedContext, rows: dict[MemoryId, Memory]) -> ReceivedC
 
 
 async def _info(call: Call, session: Session) -> SessionInfo:
-    known = await call.services.db.read(summaries, [session.id], call.services.index.now())
-    return _session_info(session, known.get(session.id, ()))
+    (info,) = await call.services.db.read(_infos, [session], call.services.index.now())
+    return info
 
 
-def _session_info(session: Session, known: Sequence[Summary]) -> SessionInfo:
+async def _infos(tx: Tx, shown: Sequence[Session], now: datetime) -> list[SessionInfo]:
+    ids = [each.id for each in shown]
+    known = await summaries(tx, ids, now)
+    counts = await sessions.count_turns(tx, ids, now)
+    return [_session_info(each, known.get(each.id, ()), counts.get(each.id, 0)) for each in shown]
+
+
+def _session_info(session: Session, known: Sequence[Summary], turn_count: int) -> SessionInfo:
     return SessionInfo(
         session=session.key,
         user_id=session.user_id,
@@ -440,4 +448,5 @@ def _session_info(session: Session, known: Sequence[Summary]) -> SessionInfo:
         summary=known[0].text if known else None,
         summary_kind=known[0].kind if known else None,
         checkpoint=[id_text(each) for each in session.checkpoint],
+        turn_count=turn_count,
     )

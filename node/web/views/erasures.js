@@ -5,6 +5,7 @@ import { ErasureTable } from "../erasure_table.js";
 import { Evidence } from "../evidence.js";
 import { FindUser } from "../find_user.js";
 import { Answer, Pager, Table, When, failed, go, isWhole, may, useAnswer, useCursors } from "../parts.js";
+import { Retention } from "../retention.js";
 import { T } from "../texts.js";
 
 const EVERY_S = 5;
@@ -15,7 +16,6 @@ const E = T.erasures;
 function Registers() {
   const requests = useAnswer(() => get("/api/requests"), []);
   const holds = useAnswer(() => get("/api/holds"), []);
-  const retention = useAnswer(() => get("/api/retention"), []);
   return html`<div>
     <h2>${E.requests}</h2>
     <${Answer} of=${requests}>${(found) => html`<${Table} name=${E.requests} rows=${found.requests} none=${E.noRequests} columns=${[
@@ -30,14 +30,7 @@ function Registers() {
       [E.ground, (row) => row.ground],
       [E.placed, (row) => row.placed_by],
     ]} />`}<//>
-    <details class="folded"><summary>${E.retention}</summary>
-    <${Answer} of=${retention}>${(found) => html`<${Table} name=${E.retention} rows=${found.retention} none="" columns=${[
-      [E.category, (row) => row.category, "lead"],
-      [E.purpose, (row) => row.purpose],
-      [E.kept, (row) => `${row.kept}${row.note && row.note !== "-" ? `, ${row.note}` : ""}`],
-      [E.due_now, (row) => row.due],
-      [E.next, (row) => html`<${When} at=${row.next_run} />`],
-    ]} />`}<//></details></div>`;
+    <${Retention} /></div>`;
 }
 
 function Overview({ me, erased }) {

@@ -42,7 +42,7 @@ function Transcript({ scope, me, session, user, back, changed }) {
         one.harness && [S.harness, one.harness],
         [S.started, html`<${When} at=${one.started_at} />`],
         [S.ended, one.ended_at ? html`<${When} at=${one.ended_at} />` : S.open],
-        [S.turns, one.next_position],
+        [S.turns, one.turn_count],
       ].filter(Boolean)} />
       ${one.summary && html`<h3>${S.summaries[one.summary_kind] || S.summary}</h3><p class="text">${one.summary}</p>`}
       <h3>${S.turns}</h3>
@@ -74,7 +74,7 @@ function List({ scope, pages, open }) {
       [S.summary, (row) => html`<div class=${`text clipped brief ${row.summary ? "" : "quiet"}`}>${row.summary || (row.ended_at ? "–" : S.open)}</div>`, "main"],
       !scope.user && sessions.some((row) => row.user_id) && [T.scope.user, (row) => row.user_id && html`<${UserLink} id=${row.user_id} scope=${scope} />`],
       sessions.some((row) => row.harness) && [S.harness, (row) => row.harness],
-      [S.turns, (row) => row.next_position, "number"],
+      [S.turns, (row) => row.turn_count, "number"],
       [S.active, (row) => html`<${When} at=${row.active_at} />`],
     ]} />
     <${Pager} pages=${pages} next=${next_cursor} />`}<//>`;

@@ -303,6 +303,15 @@ EXCEPTION WHEN OTHERS THEN
     RETURN '';
 END $$;
 
+CREATE FUNCTION public.cohort_of(agent bytea, project bytea, type text, source_type text, tags text[], pinned boolean, is_chat_item boolean) RETURNS bytea
+    LANGUAGE plpgsql IMMUTABLE COST 5 PARALLEL SAFE
+    AS $$
+BEGIN
+    RETURN substring(sha256(convert_to((
+        ARRAY[encode(agent, 'hex'), encode(project, 'hex'), type, source_type, pinned::text, is_chat_item::text] || tags
+    )::text, 'UTF8')) FOR 15);
+END $$;
+
 CREATE FUNCTION public.count_mentions() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog', 'public'
@@ -443,6 +452,10 @@ CREATE FUNCTION public.in_repository(metadata json, source_type text, project_id
     END
 $$;
 
+CREATE FUNCTION public.is_chat_item(source_type text, scope_label text) RETURNS boolean
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN COALESCE(((source_type = 'store-item'::text) AND (split_part(scope_label, '.'::text, 1) = ANY (ARRAY['openai-sessions'::text, 'openai-session-parts'::text]))), false);
+
 CREATE FUNCTION public.is_general(user_id text) RETURNS boolean
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -510,6 +523,10 @@ $$;
 CREATE FUNCTION public.item_value(content text) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN CASE WHEN (strpos(content, '\u0000'::text) = 0) THEN content ELSE regexp_replace(content, '(?<!\\)((?:\\\\)*)\\u0000'::text, '\1 '::text, 'g'::text) END;
+
+CREATE FUNCTION public.kept_since(source_type text, scope_label text, created_at timestamp with time zone, restated_at timestamp with time zone, updated_at timestamp with time zone) RETURNS timestamp with time zone
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN CASE WHEN ((source_type = 'store-item'::text) AND (NOT public.is_chat_item(source_type, scope_label))) THEN updated_at ELSE COALESCE(restated_at, created_at) END;
 
 CREATE FUNCTION public.ledger_append(p_seq bigint, p_kind text, p_payload bytea, p_leaf bytea, p_prev bytea, p_head bytea, p_root bytea, p_frontier bytea[]) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
@@ -2595,6 +2612,10 @@ ALTER INDEX public.issued_tokens_user_digest ALTER COLUMN 1 SET STATISTICS 0;
 CREATE INDEX memories_agent ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC);
 
 CREATE INDEX memories_changed ON public.memories USING btree (changed) WHERE (changed IS NOT NULL);
+
+CREATE INDEX memories_cohort ON public.memories USING btree (public.cohort_of((agent_id)::bytea, (project_id)::bytea, type, source_type, tags, pinned, public.is_chat_item(source_type, scope_label)), public.kept_since(source_type, scope_label, created_at, restated_at, updated_at)) WHERE ((kind = 'cell'::text) AND (deleted_at IS NULL));
+ALTER INDEX public.memories_cohort ALTER COLUMN 1 SET STATISTICS 0;
+ALTER INDEX public.memories_cohort ALTER COLUMN 2 SET STATISTICS 0;
 
 CREATE INDEX memories_compared ON public.memories USING btree (project_id, ((user_id IS NOT NULL)), id) WHERE ((announced_at IS NOT NULL) AND (deleted_at IS NULL) AND (visibility = 'global'::text) AND ((superseded_by IS NULL) OR corrected));
 

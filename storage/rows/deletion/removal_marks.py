@@ -149,14 +149,21 @@ async def mark_erased(
     await add(tx, removal, expiries)
 
 
-async def mark_sessions(tx: Tx, removal: Removal, ids: Sequence[bytes]) -> None:
-    """For sessions that are about to be deleted, replace the marks of their texts by one each."""
+async def mark_sessions(
+    tx: Tx, removal: Removal, ids: Sequence[bytes], *, keep_texts: bool = False
+) -> None:
+    """Leave a mark for each session that is about to be deleted.
+
+    Unless it should `keep_texts`, that mark replaces those of the session's forgotten turns. Only
+    those can tell the last exchange of an old history from a new one.
+    """
     rows = await tx.fetch(SQL.sessions, ids=list(ids))
     expiries = {}
     for row in rows:
         marks = removal.marks_of(row)
         expiries[marks.session(row["key"])] = marks.until(removal.now + SESSION_PERIOD)
-    await tx.execute(SQL.drop_texts_of_sessions, marks=list(expiries))
+    if not keep_texts:
+        await tx.execute(SQL.drop_texts_of_sessions, marks=list(expiries))
     await add(tx, removal, expiries)
 
 

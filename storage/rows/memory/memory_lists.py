@@ -179,6 +179,7 @@ async def matching(
         after=after,
         with_deleted=deleted,
         with_restricted=restricted,
+        general=users.general,
         user_id=users.user_id,
         all_users=users.all_users,
         limit=limit,

@@ -314,6 +314,11 @@ async def turns(tx: Tx, key: SessionKey, now: datetime, limit: int, first: int =
     return [from_row(row) for row in rows]
 
 
+async def count_turns(tx: Tx, ids: Sequence[bytes], now: datetime) -> dict[bytes, int]:
+    """The number of readable turns, by session id."""
+    return {row[0]: row[1] for row in await tx.fetch(SQL.count_turns, ids=list(ids), now=now)}
+
+
 async def summary_rows(tx: Tx, ids: Sequence[bytes], now: datetime) -> dict[bytes, list[Memory]]:
     """By session id: the turns that its extractive summary quotes, then its stored summaries."""
     found: dict[bytes, list[Memory]] = {}
@@ -351,7 +356,7 @@ async def drop_empty(tx: Tx, removal: Removal, limit: int) -> int:
     if not rows:
         return 0
     had_turns = [row["id"] for row in rows if row["next_position"]]
-    await removal_marks.mark_sessions(tx, removal, had_turns)
+    await removal_marks.mark_sessions(tx, removal, had_turns, keep_texts=True)
     return await tx.execute(SQL.delete, ids=[row["id"] for row in rows])
 
 

@@ -5,22 +5,18 @@
 -- name: expired
 -- Expired live rows that are not exempt, oldest first, locked. A shared value stays while it hides
 -- an older one; see `node/memory/items/outdated.py`.
-WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions)
 SELECT m.* FROM memory_rows m
 WHERE m.expires_at < :before AND m.deleted_at IS NULL AND {hides_older_item} IS NOT TRUE
-  AND NOT EXISTS (SELECT FROM exempt k WHERE k.memory_id = m.id
-                  OR k.ext_id = CASE k.kind WHEN 'agent' THEN m.agent_id ELSE m.project_id END)
+  AND NOT {is_exempt}
 ORDER BY m.expires_at, m.id
 LIMIT :limit
 FOR UPDATE OF m SKIP LOCKED;
 
 -- name: soft_deleted
 -- Soft-deleted rows that are due and not exempt, oldest first, locked; `ids` NULL means all.
-WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions)
 SELECT m.id FROM memories m
 WHERE m.deleted_at < :before AND (:ids::bytea[] IS NULL OR m.id = ANY (:ids::bytea[]))
-  AND NOT EXISTS (SELECT FROM exempt k WHERE k.memory_id = m.id
-                  OR k.ext_id = CASE k.kind WHEN 'agent' THEN m.agent_id ELSE m.project_id END)
+  AND NOT {is_exempt}
 ORDER BY m.deleted_at, m.id
 LIMIT :limit
 FOR UPDATE OF m SKIP LOCKED;
@@ -31,12 +27,10 @@ SELECT count(*) FROM memory_entity_mentions WHERE memory_id = ANY (:ids::bytea[]
 
 -- name: count_deferred
 -- The number of rows that are due but exempt, at most `limit`.
-WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions)
 SELECT count(*) FROM (
     SELECT FROM memories m
     WHERE (m.deleted_at < :deleted_before OR (m.deleted_at IS NULL AND m.expires_at < :expired_before))
-      AND EXISTS (SELECT FROM exempt k WHERE k.memory_id = m.id
-                  OR k.ext_id = CASE k.kind WHEN 'agent' THEN m.agent_id ELSE m.project_id END)
+      AND {is_exempt}
     LIMIT :limit
 ) due;
 
@@ -310,8 +304,7 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     SELECT project_id, min(hlc) AS hlc FROM tombstones WHERE missed_until >= :tombstones GROUP BY project_id
 ), due AS (
     SELECT CASE WHEN m.deleted_at IS NULL THEN 'expired_memories' ELSE 'soft_deleted' END AS step,
-           EXISTS (SELECT FROM exempt k WHERE k.memory_id = m.id
-                   OR k.ext_id = CASE k.kind WHEN 'agent' THEN m.agent_id ELSE m.project_id END) AS stays
+           {is_exempt} AS stays
     FROM memories m WHERE m.deleted_at < :soft_deleted OR (m.deleted_at IS NULL AND m.expires_at < :now)
     UNION ALL
     SELECT 'history', EXISTS (SELECT FROM exempt k WHERE k.memory_id = h.memory_id

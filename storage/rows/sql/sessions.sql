@@ -40,30 +40,45 @@ UPDATE sessions SET checkpoint = :entities::bytea[] WHERE id = :id;
 
 -- name: page
 -- Sessions of an owner, the most recently active first.
-SELECT * FROM sessions
+SELECT * FROM sessions s
 WHERE agent_id = :agent_id AND coalesce(user_id, '') = coalesce(:user_id::text, '')
-  AND project_id IS NOT DISTINCT FROM :project_id::bytea
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea AND {is_listed_session}
 ORDER BY active_at DESC, id LIMIT :limit OFFSET :offset;
 
 -- name: page_of_all_users
--- As `page`, for all users of the agent.
-SELECT * FROM sessions WHERE agent_id = :agent_id AND project_id IS NOT DISTINCT FROM :project_id::bytea
+-- As `page`, for all users of the agent. They are sorted first, so that only those up to the page are looked into.
+SELECT * FROM (
+    SELECT * FROM sessions WHERE agent_id = :agent_id AND project_id IS NOT DISTINCT FROM :project_id::bytea
+    ORDER BY active_at DESC, id OFFSET 0
+) s WHERE {is_listed_session}
 ORDER BY active_at DESC, id LIMIT :limit OFFSET :offset;
 
 -- name: page_after
 -- The sessions after a cursor, in the order that they had at `as_of`, when the first page was read.
 -- One that has been active since keeps the place of its last turn before that time.
-SELECT s.*, listed.at AS listed_at FROM sessions s, LATERAL (
-    SELECT CASE WHEN s.active_at <= :as_of THEN s.active_at ELSE greatest(s.started_at, (
-        SELECT max(m.created_at) FROM memories m
-        WHERE m.sequence = s.key AND m.position IS NOT NULL AND m.agent_id = s.agent_id
-          AND user_key(m.user_id) = user_key(s.user_id) AND m.created_at <= :as_of
-    )) END AS at
-) listed
-WHERE s.agent_id = :agent_id AND s.project_id IS NOT DISTINCT FROM :project_id::bytea
-  AND (:all_users::boolean OR coalesce(s.user_id, '') = coalesce(:user_id::text, ''))
-  AND s.id <> :id::bytea AND (listed.at < :at OR (listed.at = :at AND s.id > :id::bytea))
-ORDER BY listed.at DESC, s.id LIMIT :limit;
+SELECT * FROM (
+    SELECT s.*, listed.at AS listed_at FROM sessions s, LATERAL (
+        SELECT CASE WHEN s.active_at <= :as_of THEN s.active_at ELSE greatest(s.started_at, (
+            SELECT max(m.created_at) FROM memories m
+            WHERE m.sequence = s.key AND m.position IS NOT NULL AND m.agent_id = s.agent_id
+              AND user_key(m.user_id) = user_key(s.user_id) AND m.created_at <= :as_of
+        )) END AS at
+    ) listed
+    WHERE s.agent_id = :agent_id AND s.project_id IS NOT DISTINCT FROM :project_id::bytea
+      AND (:all_users::boolean OR coalesce(s.user_id, '') = coalesce(:user_id::text, ''))
+      AND s.id <> :id::bytea AND (listed.at < :at OR (listed.at = :at AND s.id > :id::bytea))
+    ORDER BY listed.at DESC, s.id OFFSET 0
+) s WHERE {is_listed_session}
+ORDER BY listed_at DESC, id LIMIT :limit;
+
+-- name: count_turns
+-- The number of readable turns in each of these sessions.
+SELECT s.id, (
+    SELECT count(*) FROM live_rows m
+    WHERE m.sequence = s.key AND user_key(m.user_id) = user_key(s.user_id) AND m.position IS NOT NULL
+      AND (m.agent_id, m.project_id) IS NOT DISTINCT FROM (s.agent_id, s.project_id)
+      AND m.visibility <> 'archived' AND m.superseded_by IS NULL AND (m.expires_at IS NULL OR m.expires_at > :now)
+) FROM sessions s WHERE s.id = ANY ((SELECT :ids::bytea[])::bytea[]);
 
 -- name: idle
 -- Open sessions without activity since a time.
@@ -215,11 +230,11 @@ WHERE agent_id = :agent_id AND NOT session_is_held(s.agent_id, s.project_id, s.u
 ORDER BY id FOR UPDATE;
 
 -- name: lock_empty
--- Ended sessions of which no memory is left, except under a legal hold.
+-- Ended sessions of which no memory is left, except under a legal hold. OFFSET keeps the planner from reading all memories.
 SELECT id, next_position FROM sessions s
 WHERE ended_at < :before AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key)
-  AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id = s.agent_id
-                  AND user_key(m.user_id) = user_key(s.user_id))
+  AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id IS NOT DISTINCT FROM s.agent_id
+                  AND user_key(m.user_id) = user_key(s.user_id) OFFSET 0)
 LIMIT :limit FOR UPDATE SKIP LOCKED;
 
 -- name: insert_context

@@ -31,7 +31,7 @@ from storage.rows.deletion.ledger import WitnessedRow
 from storage.rows.local import node_state
 from storage.rows.mesh import outbox
 from storage.rows.mesh.outbox import OutboxTopic
-from tests.postgres.cli.test_cli_node import run
+from tests.support.commands import run
 from tests.support.memory import other_identity
 from tests.support.services import Edge, edge, served, write_config
 

@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 import trio
-from click.testing import CliRunner, Result
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
@@ -17,13 +16,13 @@ from erasure import removal
 from erasure.settings import ErasureSettings
 from node.asgi import server
 from node.cli.command_group import Failure
-from node.cli.main import cli
 from node.cli.node_api import Node
 from node.importing.origins import Origin
 from node.memory import forget as ending
 from node.privacy.operations.subjects import EraseSelectionInput
 from storage.errors import NotHome
 from storage.postgres.database_errors import DatabaseUnavailable
+from tests.support.commands import done, run
 from tests.support.memory import other_identity
 from tests.support.services import Edge, edge, served
 
@@ -32,24 +31,8 @@ __all__ = ["edge", "served"]
 pytestmark = pytest.mark.postgres
 
 
-async def run(edge: Edge, *args: str, stdin: str | None = None) -> Result:
-    """One command in a thread, by the user of the node."""
-
-    def invoke() -> Result:
-        return CliRunner(env=edge.environment).invoke(cli, list(args), input=stdin)
-
-    return await trio.to_thread.run_sync(invoke)
-
-
 def names(folder: Path) -> list[str]:
     return sorted(path.name for path in folder.iterdir())
-
-
-async def done(edge: Edge, *args: str, stdin: str | None = None) -> Any:
-    """A command with --json that ends well; what it printed."""
-    result = await run(edge, *args, "--json", stdin=stdin)
-    assert result.exit_code == 0, result.output
-    return json.loads(result.stdout)
 
 
 async def test_a_remembered_text_is_recalled(served: Edge) -> None:

@@ -19,7 +19,7 @@ from click.testing import CliRunner, Result
 from node.cli.knowledge.changes import CHANGE_COMMANDS
 from node.cli.main import cli
 from ops.reference import commands
-from tests.postgres.cli.test_cli_node import done
+from tests.support.commands import done
 from tests.support.memory import other_identity
 from tests.support.services import Edge, edge, served, write_config
 

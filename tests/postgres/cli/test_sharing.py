@@ -10,7 +10,7 @@ import pytest
 from gossip.cores.liveness import LivenessTick, Unreachable
 from gossip.cores.moment import Moment
 from node.monitoring.mesh_problems import FIRST_CONTACT
-from tests.postgres.cli.test_cli_node import run
+from tests.support.commands import run
 from tests.support.memory import other_identity
 from tests.support.onnx_models import write_encoder
 from tests.support.services import edge, served

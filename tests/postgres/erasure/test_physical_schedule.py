@@ -23,8 +23,8 @@ from node.process.workspace import Workspace
 from storage.errors import InvalidInput
 from storage.model import Scope, ScopeKind, Visibility, iso_time
 from storage.user_scope import UserScope
-from tests.postgres.cli.test_cli_node import run
 from tests.postgres.gossip.test_erased_users import ANN, closed, erasing
+from tests.support.commands import run
 from tests.support.erasure_nodes import predicate, request
 from tests.support.evidence import verify
 from tests.support.memory import Opened, World

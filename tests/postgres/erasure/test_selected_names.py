@@ -15,8 +15,9 @@ from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.knowledge.test_ontology_changes import change
 from tests.postgres.knowledge.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
 from tests.support.erasure_nodes import counts, request
-from tests.support.memory import Opened, World, world
+from tests.support.memory import World, world
 from tests.support.services import Edge, edge
+from tests.support.tables import tables_with
 
 pytestmark = pytest.mark.slow
 
@@ -29,15 +30,6 @@ async def erase(world: World, *ids: MemoryId) -> requests.ErasureStatus:
     with trio.fail_after(60):
         asked = request(selection_of(ids), memories=ids)
         return await requests.erase(world.services.erasure, asked)
-
-
-async def tables_with(world: Opened, pattern: str) -> list[str]:
-    tables = await world.rows("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
-    found = " UNION ".join(
-        f"SELECT '{name}' AS name FROM {name} t WHERE t::text ~* '{pattern}'"
-        for name in (row["tablename"] for row in tables)
-    )
-    return sorted(row["name"] for row in await world.rows(found))
 
 
 async def test_the_name_of_a_removed_entity_is_in_no_log(world: World) -> None:

@@ -11,8 +11,8 @@ from erasure import requests
 from node.memory.modify import Changes, modify
 from node.runtime.app import apply_config
 from storage.errors import ContentSuppressed
-from tests.postgres.cli.test_cli_node import run
 from tests.support import evidence
+from tests.support.commands import run
 from tests.support.erasure_histories import eraser
 from tests.support.erasure_nodes import agent, predicate, request
 from tests.support.memory import World, config, world

@@ -33,9 +33,9 @@ from storage.errors import NotFound, ScopeErased, Unavailable
 from storage.model import MemoryId, id_text, selection_of
 from storage.postgres.pool import Database, Tx
 from storage.rows.local import node_state
-from tests.postgres.cli.test_cli_node import done
 from tests.postgres.knowledge.test_ontology_changes import change
 from tests.support.a2a_calls import task
+from tests.support.commands import done
 from tests.support.erasure_histories import History, Note
 from tests.support.erasure_nodes import ErasureNode, agent, predicate, project, request
 from tests.support.hostile_histories import forms_of, stored_bytes

@@ -14,7 +14,7 @@ from node.telemetry.log_lines import describe
 from node.validation import one_of
 from storage.model import ReadPolicy
 from storage.text.entity_names import ENTITY_TYPES
-from tests.postgres.cli.test_cli_node import done, run
+from tests.support.commands import done, run
 from tests.support.mcp_calls import tool
 from tests.support.services import Edge, edge, served
 

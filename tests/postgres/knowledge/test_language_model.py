@@ -17,9 +17,9 @@ from node.memory.forget import forget
 from node.privacy.restriction import lift, restrict
 from storage.health import TaskKind
 from storage.model import find_id
-from tests.postgres.cli.test_cli_node import done
 from tests.postgres.knowledge.test_http_knowledge import apply, read
 from tests.support.chat_server import TOKENS, ChatServer, Status, chat
+from tests.support.commands import done
 from tests.support.services import Edge, edge, served
 
 __all__ = ["chat", "edge", "served"]

@@ -7,7 +7,6 @@ import re
 
 import pytest
 
-from tests.postgres.cli.test_cli_node import run
 from tests.postgres.knowledge.test_language_model import (
     EMPLOYER,
     WORKS,
@@ -18,6 +17,7 @@ from tests.postgres.knowledge.test_language_model import (
     turn_on,
 )
 from tests.support.chat_server import NOTHING, ChatServer, Choice, Status, chat
+from tests.support.commands import run
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
 

@@ -17,11 +17,13 @@ from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, id_text
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy.holds import HoldFacts
-from tests.postgres.erasure.test_selected_names import CELLS, erase, tables_with
+from tests.postgres.erasure.test_selected_names import CELLS, erase
 from tests.postgres.knowledge.test_ontology_changes import change
 from tests.postgres.knowledge.test_remember_facts import HOME, LINK, TEXT
 from tests.postgres.memory.test_memory_forget import apply, signed_by, tombstone
 from tests.support.memory import World, lit
+from tests.support.retention import configure, recover_all, sweep
+from tests.support.tables import tables_with
 
 pytestmark = pytest.mark.slow
 
@@ -136,6 +138,12 @@ async def expired(source: Source) -> None:
     await sweep_after(world, days=2)
 
 
+async def past_a_rule(source: Source) -> None:
+    configure(source.world, rules=[{"tags": "move", "ttl": "1d"}])
+    source.world.pass_time(days=2)
+    await sweep(source.world)
+
+
 async def purged_with_live_facts(source: Source) -> None:
     """Earlier releases soft-deleted only the text."""
     await source.world.change(
@@ -146,7 +154,7 @@ async def purged_with_live_facts(source: Source) -> None:
 
 Removal = Callable[[Source], Awaitable[None]]
 AT_ONCE = [forgotten, forgotten_by_filter, forgotten_by_a_peer, erased, purged_with_live_facts]
-BY_RETENTION = [forgotten_under_a_hold, deleted, deleted_by_filter, expired]
+BY_RETENTION = [forgotten_under_a_hold, deleted, deleted_by_filter, expired, past_a_rule]
 
 
 @pytest.mark.parametrize("remove", [*AT_ONCE, *BY_RETENTION])
@@ -164,6 +172,26 @@ async def test_facts_are_recovered_with_their_source(source: Source, remove: Rem
     await source.recover()
     await sweep_after(source.world, days=31)
     assert await source.served() == FACTS
+
+
+async def test_facts_return_when_the_rule_of_their_source_is_taken_back(source: Source) -> None:
+    await past_a_rule(source)
+    configure(source.world)
+    assert await recover_all(source.world) == (4, 0, 0)
+    assert await source.served() == FACTS
+
+
+@pytest.mark.parametrize(
+    ("selector", "gone"), [({"agent": "ann"}, False), ({"source_type": "ontology"}, True)]
+)
+async def test_an_old_claim_stays_with_its_source_unless_a_rule_names_its_type(
+    source, selector, gone
+):
+    claim = lit(source.derived["claim"])
+    await source.world.change(f"UPDATE memories SET created_at = '2015-01-01' WHERE id = {claim}")
+    configure(source.world, rules=[{**selector, "ttl": "30d"}])
+    await sweep(source.world)
+    assert ("claim" not in await source.served()) == gone
 
 
 async def test_facts_that_ended_separately_are_not_recovered(source: Source) -> None:

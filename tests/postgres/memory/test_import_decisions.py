@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from node.importing.origins import Origin
-from tests.postgres.cli.test_cli_node import done, run
 from tests.postgres.memory.test_import_sync import stored, write
+from tests.support.commands import done, run
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]

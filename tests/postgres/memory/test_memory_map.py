@@ -11,7 +11,7 @@ import trio
 
 from node.memory.forget import forget
 from storage.model import ReadPolicy, id_text
-from tests.postgres.cli.test_cli_node import run
+from tests.support.commands import run
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from node.memory.settings import Quota, Quotas
-from tests.postgres.cli.test_cli_node import done, run
+from tests.support.commands import done, run
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.postgres.cli.test_cli_node import run
 from tests.postgres.privacy.test_erased_users import erase, node, ok, remember
+from tests.support.commands import run
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
 

@@ -13,7 +13,7 @@ from erasure import driver
 from erasure.offline.signed_json import Envelope
 from erasure.settings import DAY_MS
 from storage.model import ReadPolicy, Visibility
-from tests.postgres.cli.test_cli_node import run
+from tests.support.commands import run
 from tests.support.memory import lit
 from tests.support.services import Edge, edge, served
 

@@ -22,7 +22,7 @@ from node.memory.settings import Quota, Quotas
 from storage.identity.records import MAX_SELECTED
 from storage.model import Scope, ScopeKind
 from storage.user_scope import UserScope, user_digest
-from tests.postgres.cli.test_cli_node import run
+from tests.support.commands import run
 from tests.support.erasure_nodes import request
 from tests.support.evidence import write_files
 from tests.support.hostile_histories import stored_bytes

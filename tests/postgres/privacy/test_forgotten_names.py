@@ -16,12 +16,13 @@ from storage.rows.deletion import scopes, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import restrictions
 from storage.rows.privacy.holds import HoldFacts
-from tests.postgres.erasure.test_selected_names import CELLS, erase, tables_with
+from tests.postgres.erasure.test_selected_names import CELLS, erase
 from tests.postgres.knowledge.test_ontology_changes import change
 from tests.postgres.knowledge.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
 from tests.postgres.memory.test_memory_forget import apply, signed_by, tombstone
 from tests.support.memory import Opened, World, lit, statement
 from tests.support.services import Edge, edge
+from tests.support.tables import tables_with
 
 __all__ = ["edge"]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from storage.model import id_text
-from tests.postgres.cli.test_cli_node import run
+from tests.support.commands import run
 from tests.support.mesh import until
 from tests.support.services import Edge, edge, served
 

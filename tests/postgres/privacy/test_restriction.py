@@ -14,7 +14,7 @@ from erasure import driver
 from node.cli.privacy.subject_list import read_list
 from node.privacy.restriction import lift, restrict
 from storage.model import id_text
-from tests.postgres.cli.test_cli_node import done, run
+from tests.support.commands import done, run
 from tests.support.memory import lost_commit_answer
 from tests.support.services import Edge, edge, served
 

@@ -14,7 +14,6 @@ from erasure import driver, legal_holds
 from erasure.tier_registry import OTHER_TIERS, TABLE_TIERS
 from erasure.user_records import read
 from node.cli.privacy.erase import PENDING
-from tests.postgres.cli.test_cli_node import run
 from tests.postgres.privacy.test_erased_users import (
     ANN,
     BOB,
@@ -26,6 +25,7 @@ from tests.postgres.privacy.test_erased_users import (
     texts,
     traces_of,
 )
+from tests.support.commands import run
 from tests.support.erasure_nodes import predicate
 from tests.support.hostile_histories import stored_bytes
 from tests.support.services import Edge, edge, served

@@ -19,8 +19,8 @@ from node.search.operations.recall import HitFilters, OwnFilters
 from ops.clients import typescript
 from storage.filters import NO_FILTERS, Filters, arguments
 from storage.rows.memory import memory_lists
-from tests.postgres.cli.test_cli_node import done, run
 from tests.support.a2a_calls import task
+from tests.support.commands import done, run
 from tests.support.mcp_calls import tool
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge, served

@@ -7,7 +7,7 @@ import json
 import pytest
 import trio
 
-from tests.postgres.cli.test_cli_node import done
+from tests.support.commands import done
 from tests.support.mcp_calls import tool
 from tests.support.services import edge, served
 from tests.support.sessions import append, call, said, transcript

@@ -11,8 +11,8 @@ import trio
 from erasure import driver
 from mnemesh.client import filters
 from node.workers import statement_scan
-from tests.postgres.cli.test_cli_node import done, run
 from tests.postgres.sessions.test_context import post, sections
+from tests.support.commands import done, run
 from tests.support.mcp_calls import tool
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge, served

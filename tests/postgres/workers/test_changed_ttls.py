@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from node.workers.retention import STEPS_OF_TTL, Retention
+from node.workers.retention import Retention
+from node.workers.retention_steps import STEPS_OF_TTL
 from node.workers.settings import DAY_MS, HOUR_MS, RetentionSettings
 from tests.postgres.workers.test_memory_retention import days_ago, deleted, delivery, tombstone
 from tests.support.memory import World, lit
@@ -70,13 +71,13 @@ async def test_a_shortened_ttl_deletes_the_announced_rows_after_a_minute(
 ) -> None:
     retention = await worker_with_rows(world)
     set_ttl(world, name, HOUR_MS)
-    due, *_ = await retention.rows_due()
+    due, *_ = (await retention.outlook()).due
     assert due.at == world.now[0] + timedelta(minutes=1)
     assert (await retention.states())[due.category].next_run == due.at
     await retention.tick()
     assert await rows_after(world, retention, name, 59) == due.rows != 0
     assert await rows_after(world, retention, name, 1) == 0
-    assert await retention.rows_due() == ()
+    assert (await retention.outlook()).due == ()
 
 
 async def test_ttls_that_are_taken_back_lose_nothing(world: World) -> None:
@@ -88,7 +89,7 @@ async def test_ttls_that_are_taken_back_lose_nothing(world: World) -> None:
     assert await retention.enforced_settings() == RetentionSettings()
     world.pass_time(seconds=59)
     world.retention_settings = RetentionSettings()
-    assert await retention.rows_due() == ()
+    assert (await retention.outlook()).due == ()
     assert [await rows_after(world, retention, name, 60) for name in ROWS_OF_TTL] == before
 
 

@@ -16,7 +16,7 @@ from node.memory import reads
 from node.privacy.restriction import restrict
 from node.process import periodic
 from node.workers import retention as worker
-from node.workers.retention import ALL, MESH, RESULT_NAMES
+from node.workers.retention_steps import ALL, MESH, RESULT_NAMES
 from node.workers.settings import DAY_MS, HOUR_MS, RetentionSettings, retention_periods
 from storage.errors import NotFound
 from storage.identity import clock

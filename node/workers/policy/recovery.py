@@ -1,0 +1,128 @@
+"""Brings back the memories that a mistaken rule has deleted.
+
+The corrected rules say what returns: everything that a rule has deleted, and that the rules would
+now keep. What people and agents have deleted stays deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Final
+
+from node.memory.context import WriteContext
+from node.memory.superseding import corrections
+from node.memory.undelete import publish_undeleted, undelete_derived, undelete_row
+from node.sessions.store import summary_source
+from node.workers.policy.due_memories import ACTOR
+from node.workers.policy.rules import Policy
+from storage.errors import NotHome, ScopeErased
+from storage.model import AgentId, Memory, MemoryId, ProjectId
+from storage.postgres.pool import Tx
+from storage.rows.deletion import user_scopes
+from storage.rows.deletion.user_scopes import UserRestricted
+from storage.rows.knowledge import derived_memories
+from storage.rows.maintenance import cohorts
+from storage.rows.maintenance.cohorts import DeletedMemory
+from storage.rows.memory import memories
+from storage.rows.memory.sessions import SUMMARY
+
+SLICE_ROWS: Final = 32
+REASON: Final = "the retention rules keep it now"
+
+
+@dataclass(slots=True)
+class Recovery:
+    """What became of the memories that rules had deleted."""
+
+    recovered: int = 0
+    """Includes derived memories."""
+    still_due: int = 0
+    refused: int = 0
+    """They are held or restricted, have expired, have lost their agent, or were stored again."""
+
+
+async def recover(
+    context: WriteContext, policy: Policy, since: datetime | None, *, actor: str
+) -> Recovery:
+    """Recover what was deleted since a time, and is not due any more. Can be repeated."""
+    now = context.now()
+    window_start = now - timedelta(milliseconds=context.settings.soft_deleted_ttl_ms)
+    start = max(since or window_start, window_start)
+    done = Recovery()
+    for summaries in (False, True):  # a summary returns only after all of its turns
+        after = (start, b"")
+        while page := await context.db.read(
+            cohorts.deleted_by, ACTOR, after, now, SLICE_ROWS, summaries=summaries
+        ):
+            kept = [each.id for each in page if not _is_due(policy, each, now)]
+            done.still_due += len(page) - len(kept)
+            if kept:
+                await _recover_slice(context, policy, kept, actor, done)
+            after = (page[-1].deleted_at, page[-1].id)
+    await corrections.settle(context)
+    return done
+
+
+def _is_due(policy: Policy, deleted: DeletedMemory, now: datetime) -> bool:
+    return policy.rule_that_deletes(deleted.labels, deleted.since, now) is not None
+
+
+async def _recover_slice(
+    context: WriteContext, policy: Policy, ids: Sequence[MemoryId], actor: str, done: Recovery
+) -> None:
+    touched = [*ids]
+
+    async def work(tx: Tx) -> tuple[list[tuple[Memory, set[AgentId]]], set[MemoryId]]:
+        has_graph = await derived_memories.lock_graphs(tx, ids)
+        rows = await _lock_recoverable(tx, context, ids)
+        dependent = await cohorts.with_deleted_sources(tx, ids, ACTOR)
+        dependent -= {row.id for row in rows if _outlasts_its_turns(policy, row)}
+        restored = []
+        for row in rows:
+            if row.id in dependent:
+                continue
+            if source := await undelete_row(tx, context, row, actor=actor, reason=REASON):
+                restored.append(source)
+                if has_graph:
+                    restored += await undelete_derived(tx, context, row.id, actor=actor)
+        touched.extend(row.id for row, _ in restored)
+        return restored, dependent
+
+    restored, dependent = await context.residency.change(context.db, touched, work)
+    await publish_undeleted(context, restored)
+    done.recovered += len(restored)
+    done.still_due += len(dependent)
+    done.refused += len({*ids} - dependent - {row.id for row, _ in restored})
+
+
+def _outlasts_its_turns(policy: Policy, row: Memory) -> bool:
+    """A summary that a caller gave can, unlike one that a model derived from the turns."""
+    is_given = row.source_type == SUMMARY and row.source_id == summary_source(row.sequence or "")
+    return is_given and policy.has_own_rule(row)
+
+
+async def _lock_recoverable(tx: Tx, context: WriteContext, ids: Sequence[MemoryId]) -> list[Memory]:
+    """The rows that are still deleted by a rule, and that nothing forbids changing."""
+    rows = await memories.by_ids(tx, ids, lock=True)
+    exempt = await cohorts.exempt_among(tx, ids)
+    owners = {(row.agent_id, row.project_id, row.user_id) for row in rows}
+    writable = {owner for owner in owners if await _is_writable(tx, context, *owner)}
+    return [
+        row
+        for row in rows
+        if row.deleted_at is not None and row.updated_by == ACTOR and row.id not in exempt
+        if (row.agent_id, row.project_id, row.user_id) in writable
+    ]
+
+
+async def _is_writable(
+    tx: Tx, context: WriteContext, agent_id: AgentId, project_id: ProjectId | None, user: str | None
+) -> bool:
+    try:
+        await context.node.scopes.epochs_for_write(tx, agent_id, project_id)
+        await user_scopes.check_writable(tx, agent_id, project_id, user)
+    except (NotHome, ScopeErased, UserRestricted):
+        return False
+    return True

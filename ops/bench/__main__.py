@@ -24,6 +24,7 @@ NAMES: Final = {
     "ask": "what a small team and simulated members find, next to one store (4 minutes)",
     "interests": "what agents hear and full members hold, against labels: FOLDER (25 minutes)",
     "sessions": "appends, contexts, and the hooks next to the last release's: [COMMIT] (2 minutes)",
+    "retention": "chats while a new TTL deletes half of all turns: [FOLDER] (30 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "backup": "encrypted backups, restores and erasures next to plain ones (30 minutes)",
     "index": "graph next to scan, and the node's choice; FOLDER is a .npy of vectors (10 minutes)",
@@ -61,8 +62,8 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         "folders",
         nargs="*",
         metavar="FOLDER",
-        help="the data of `chat`, `quality`, `interests` and `against`; the commit that `against`"
-        " and `sessions` compare with, or the commit or checkout for `million`",
+        help="the data of `chat`, `retention`, `quality`, `interests` and `against`; the commit"
+        " that `against` and `sessions` compare with, or the commit or checkout for `million`",
     )
     parser.add_argument(
         "--texts",

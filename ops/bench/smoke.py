@@ -47,6 +47,7 @@ SMALLEST: Final = {
     "ask": ["--size 600"],
     "interests": [f"{DATA} --size 2 --without minilm"],
     "sessions": ["--size 200"],
+    "retention": ["--size 2000"],
     "import": ["--size 20000"],
     "backup": ["--size 1000"],
     "index": ["--size 1000"],

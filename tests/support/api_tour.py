@@ -372,7 +372,7 @@ async def _node(ask: Tour) -> None:
     ask.responses["GET /api/auth/whoami"] = [seen]
     await ask("DELETE /api/auth/tokens/{id}", id=token["id"])
     await ask.edge.services.recall_log.store()
-    for path in ("repair/retention-sweep", "audit/graph", "reload"):
+    for path in ("repair/retention-sweep", "retention/recover", "audit/graph", "reload"):
         await ask(f"POST /api/{path}")
     await ask("POST /api/model/switch", model="bundled", document_prefix="note: ")
     await ask("GET /api/model")

@@ -241,6 +241,7 @@ list_tokens           yes   403     403      403      403   403     403    401  
 revoke_token          yes   403     403      403      403   403     403    401     401     401
 show_retention        yes   yes     yes      403      403   403     403    401     401     401
 retention_sweep       yes   403     403      403      403   403     403    401     401     401
+retention_recover     yes   403     403      403      403   403     403    401     401     401
 audit_graph           yes   403     403      403      403   403     403    401     401     401
 """
 

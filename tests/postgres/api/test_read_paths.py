@@ -263,6 +263,7 @@ TELLING_NOTHING: Final = {
     "GET /openapi.json", "GET /docs", "GET /api/node", "GET /api/members", "POST /api/reload",
     "POST /api/auth/token", "GET /api/auth/tokens", "DELETE /api/auth/tokens/{id}",
     "GET /api/model", "POST /api/model/switch", "DELETE /api/model/switch",
+    "POST /api/retention/recover",
     "GET /api/retention", "POST /api/repair/retention-sweep", "POST /api/audit/graph",
     "GET /api/agents", "POST /api/agents", "GET /api/agents/{name}", "DELETE /api/agents/{name}",
     "GET /api/agents/{name}/report", "GET /api/memory/{id}/copies", "GET /api/erasures/{id}/page",

@@ -113,6 +113,7 @@ PRINTS = {
     "token revoke": Prints("{token}", "{token}"),
     "reload": Prints("", "unchanged"),
     "retention show": Prints("", "erasure.backup_window"),
+    "retention recover": Prints("", "recovered"),
     "retention run": Prints("", "deferred"),
     "audit graph": Prints("--repair", "residents"),
     "request add": Prints("{other} --basis gdpr-15 --identity-checked", "{other} gdpr-15"),

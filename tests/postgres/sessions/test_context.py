@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -154,3 +155,12 @@ async def test_the_client_and_the_tools_keep_a_conversation(port: Port) -> None:
     saved = {"session": "t", "messages": said("The mast is new"), "summary": "A new mast"}
     assert (await tool(port.edge, "save_conversation", saved))["next_position"] == 1
     assert "A new mast" in (await tool(port.edge, "context", {"query": "mast"}))["text"]
+
+
+async def test_the_client_and_the_tool_take_a_ttl_for_turns(port: Port) -> None:
+    async with port.client() as client:
+        await client.append_turns("s", said("The boat is red"), ttl_s=timedelta(days=2))
+    saved = {"session": "t", "messages": said("The mast is new"), "ttl_days": 2}
+    await tool(port.edge, "save_conversation", saved)
+    lifetimes = "SELECT array_agg(expires_at - created_at) FROM memories WHERE kind = 'cell'"
+    assert await port.edge.world.value(lifetimes) == [timedelta(days=2)] * 2

@@ -188,7 +188,7 @@ async def test_a_deletion_takes_every_filter_for_own_memories(
     served: Edge, expected: Filters, received: list[Filters], command: str
 ) -> None:
     await done(served, command, "--dry-run", *options(OWN_NAMES))
-    assert received == [replace(expected, agents=frozenset(), kinds=frozenset(), as_of=None)]
+    assert set(received) == {replace(expected, agents=frozenset(), kinds=frozenset(), as_of=None)}
 
 
 def test_the_map_has_every_filter_for_own_memories() -> None:

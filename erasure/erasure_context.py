@@ -47,7 +47,7 @@ class State(StrEnum):
     SNAPSHOTTED = "snapshotted"  # files are removed
     VERIFIED = "verified"  # a search for copies found none
     CERTIFIED = "certified"  # the certificate, or a peer's receipt, is signed
-    CLOSED = "closed"  # the final status of all peers is signed
+    CLOSED = "closed"  # the status of each peer is signed, also of one that never answered
 
 
 _RANK = {state: rank for rank, state in enumerate(State)}

@@ -7,7 +7,7 @@ signature and no ledger here, which keeps a page of erasures cheap.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 import msgspec
@@ -18,11 +18,12 @@ from erasure.erasure_context import ErasureContext, Role, State, reached
 from erasure.issue import FINAL
 from erasure.offline.crosscheck import Crosscheck
 from erasure.offline.report import Outcome, PendingKind, Report
+from erasure.offline.schema import RecipientStatus
 from erasure.offline.summary import count_lost_nodes, counted, summarise
 from storage.errors import NotFound
 from storage.model import NodeId
 from storage.rows.deletion import erasures
-from storage.rows.deletion.erasures import DocumentRow, ErasureRow
+from storage.rows.deletion.erasures import DocumentRow, ErasureRow, RecipientRow
 
 RUNNING: Final = "in progress"
 DONE_HERE: Final = "done on this node"
@@ -30,6 +31,8 @@ DONE_HERE: Final = "done on this node"
 CONTRADICTORY: Final = "documents disagree"
 MAX_NAMED: Final = 3
 """More nodes than these are only counted."""
+RECEIVED: Final = frozenset({RecipientStatus.ACKED.value, RecipientStatus.NEVER_HAD.value})
+"""Statuses of recipients (peers told to erase) that sent a receipt, their signed confirmation."""
 
 
 class Progress(msgspec.Struct, frozen=True):
@@ -38,6 +41,25 @@ class Progress(msgspec.Struct, frozen=True):
     outcome: str
     left: list[str]
     requested_by: str | None
+
+
+def is_confirmed(row: ErasureRow, recipients: Iterable[RecipientRow]) -> bool | None:
+    """Whether this node has signed the certificate, and every recipient a receipt.
+
+    It is None on a peer, which does not get the receipts of the other peers.
+    """
+    if row.role == Role.PEER:
+        return None
+    have_answered = all(each.status in RECEIVED for each in recipients)
+    return have_answered and reached(row.state, State.CERTIFIED)
+
+
+def are_confirmed(erasures_confirmed: Iterable[bool | None]) -> bool | None:
+    """`is_confirmed` for several erasures together: one False decides, and otherwise one None."""
+    values = set(erasures_confirmed)
+    if False in values:
+        return False
+    return None if None in values else True
 
 
 async def read_progress(

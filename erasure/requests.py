@@ -41,6 +41,7 @@ from erasure.issue import nodes_to_notify
 from erasure.log_entries import LedgerKind
 from erasure.offline import hashes
 from erasure.offline.schema import BASES
+from erasure.progress import RECEIVED, is_confirmed
 from erasure.selection import Consent
 from erasure.tier_registry import MEMORY_TIERS, has_rows
 from erasure.tombstone import NoSigningKey, fence_key
@@ -73,8 +74,6 @@ MAX_FENCE_PROJECTS = 64
 """Maximum number of projects listed in an agent's fence; their members receive the fence."""
 _REQUEST_LABEL = b"mnemesh/erasure/request-id/v1\x00"
 _REQUESTER_LABEL = b"mnemesh/erasure/requester/v1\x00"
-RECEIVED = frozenset({"acked", "never_had"})
-"""Statuses of recipients (peers told to erase) that sent a receipt, their signed confirmation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +119,7 @@ class ErasureStatus:
     plan: Mapping[str, Any] = field(default_factory=dict)  # of a dry run, see `survey.dry_run`
     kind: str | None = None  # of the scope
     found_nothing: bool = False  # neither here nor on a peer that has answered
+    confirmed: bool | None = None  # see `progress.is_confirmed`; None without an erasure
     # Only in the answer to a request for a user:
     related: tuple[str, ...] = ()  # the ids of further erasures that it began, one for each agent
     other_agents: tuple[str, ...] = ()  # the names of those whose data for the user stays
@@ -559,5 +559,6 @@ async def _load_status(
         held=tuple(held),
         kind=row.kind,
         found_nothing="certificate" in signed and not has_records,
+        confirmed=is_confirmed(row, recipients),
     )
     return found, row.sealed_name

@@ -8,6 +8,7 @@ const E = T.eraseUser;
 const MOST_REQUESTS = 200;
 
 export const Erased = ({ erasure, me }) => html`<p role="status">${erasure.notice || (erasure.certificate ? E.done : E.running)}${" "}
+  ${erasure.certificate && erasure.confirmed === false && `${E.unconfirmed} `}
   ${erasure.other_agents?.length > 0 && `${E.left(erasure.other_agents)} `}
   ${may(me, "erase") && html`<a href=${`#/erasures?id=${erasure.erasure_id}`}>${E.evidence}</a>`}</p>`;
 

@@ -10,6 +10,7 @@ export const ErasureTable = ({ rows, chosen }) => html`<${Table} name=${E.title}
   [E.ticket, (row) => html`<bdi class="ticket">${row.ticket || "–"}</bdi>`, "lead"],
   [E.concerns, E.subject],
   [E.state, (row) => html`<strong class=${`state ${TONES[row.outcome] || ""}`}>${row.outcome}</strong>`],
+  [E.confirmed, (row) => E.confirmations[row.confirmed] ?? "–"],
   [E.left, (row) => html`<div>${row.left.length ? row.left.map((each) => html`<div>${each}</div>`) : "–"}</div>`],
   [E.asked, (row) => html`<${When} at=${row.requested_at} />`],
   [E.due, (row) => html`<${When} at=${row.due_by} />`],

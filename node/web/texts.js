@@ -142,6 +142,7 @@ export const T = {
     no: "Cancel",
     done: "The user is erased on this node, and the certificate is signed.",
     running: "The user's memories are hidden, and the erasure is still running.",
+    unconfirmed: "Not every other node has confirmed the erasure yet.",
     evidence: "Show the evidence",
   },
   close: "Close",
@@ -471,6 +472,8 @@ export const T = {
     kept: "Kept on purpose",
   },
   erasures: {
+    confirmed: "Confirmed by all",
+    confirmations: { true: "yes", false: "no" },
     title: "Erasures",
     none: "No erasures on this node.",
     list: "Erasures on this node",

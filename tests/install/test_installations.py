@@ -86,7 +86,7 @@ def test_the_readme_web_chat_runs(
             _, log = server.communicate(timeout=60)
     assert reply["content"] == "A sorbet."
     assert "I can't eat gluten." in chat.requests[-1]["messages"][0]["content"]
-    assert erased["state"] == "closed"
+    assert erased["confirmed"] is True
     assert "Traceback" not in log
     assert await_exit(folder) == []
 

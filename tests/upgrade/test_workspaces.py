@@ -168,6 +168,7 @@ def test_evidence_verifies_as_written_then_and_as_written_now(
     archive = tmp_path / "evidence.zip"
     say(node, "certificate", upgraded.ids["erasure"], "-o", str(archive))
     assert "disagree" not in say(node, "erasure", "list")
+    assert node.api.get(f"/api/erasures/{upgraded.ids['erasure']}")["confirmed"] is True
     for folder in (then, tmp_path, archive):
         checked = node.command("verify", str(folder), "--trust", str(then / "trust.json"))
         assert checked.returncode == expected, checked.stdout

@@ -78,7 +78,8 @@ erase_options: Final = combined(
         type=click.Choice(["certified", "closed"]),
         default="certified",
         show_default=True,
-        help="certified: deleted on this node; closed: all peers have confirmed too.",
+        help="certified: deleted on this node; closed: each peer has also confirmed, was revoked "
+        "or is overdue. The output says whether all have confirmed.",
     ),
     click.option(
         "--timeout",
@@ -204,15 +205,10 @@ def erase_user(
     if not request["dry_run"]:
         _confirm_by_typing(f"user {request['user_id']} for {whose}", request["user_id"], yes)
     answer = request_erasure(node, Api.erase_user, request, wait, timeout, quiet=as_json)
-    code = print_erasure(node, answer, as_json)
-    for erasure_id in answer.get("related", ()):
-        related = erasure_call(node, Api.get_erasure, erasure_id)
-        related = _follow(node, related, wait, timeout, quiet=as_json)
-        if as_json:  # only the first answer is printed, and it lists this erasure's id
-            code = max(code, PENDING if find_pending(node, related) else 0)
-        else:
-            click.echo()
-            code = max(code, print_erasure(node, related, as_json))
+    if "related" in answer:
+        code = _follow_and_print_all(node, answer, wait, timeout, as_json=as_json)
+    else:
+        code = print_erasure(node, answer, as_json)
     if others := answer.get("other_agents"):
         hint = "--project for agents on other nodes" if request["all_agents"] else "--all-agents"
         click.echo(
@@ -223,6 +219,26 @@ def erase_user(
             err=True,
         )
     click.get_current_context().exit(code)
+
+
+def _follow_and_print_all(
+    node: Node, answer: dict[str, Any], wait: str, timeout: float, *, as_json: bool
+) -> int:
+    """Wait for the erasures of several agents and print them; returns the exit code."""
+    ids = [answer["erasure_id"], *answer["related"]]
+    begun = (erasure_call(node, Api.get_erasure, erasure_id) for erasure_id in ids)
+    first, *related = [_follow(node, each, wait, timeout, quiet=as_json) for each in begun]
+    if as_json:  # one object stands for all, as in the API
+        whole = answer | first
+        if whole.get("confirmed"):
+            whole["confirmed"] = all(each["confirmed"] for each in related)
+        code = print_erasure(node, whole, as_json)
+        return PENDING if any(find_pending(node, each) for each in related) else code
+    code = print_erasure(node, first, as_json)
+    for each in related:
+        click.echo()
+        code = max(code, print_erasure(node, each, as_json))
+    return code
 
 
 @erase.command("selection", common=("--dry-run", "--yes", "--basis", "--by", "--json"))

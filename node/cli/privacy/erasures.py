@@ -170,6 +170,7 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
             ("name", answer.get("name")),
             ("state", STEPS.get(answer["state"], answer["state"])),
             *(_counts(tiers, answer.get("removed_now") or 0) if signed else ()),
+            ("confirmed by all", _confirmed(answer)),
             ("receipts", f"{receipts.get('have', 0)} of {receipts.get('of', 0)}"),
             *(
                 (f"node {named(one['node_id'])}", one["status"])
@@ -180,6 +181,11 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
             *(("pending", named(each)) for each in pending),
         ]
     )
+
+
+def _confirmed(erasure: dict[str, Any]) -> str | None:
+    """Whether every node has confirmed; None if the node that was called cannot tell."""
+    return {True: "yes", False: "no", None: None}[erasure.get("confirmed")]
 
 
 def _print_summary(summary: Summary | None) -> None:
@@ -245,7 +251,8 @@ def erasure_status(node: Node, erasure_id: str, as_json: bool) -> None:
 @click.option(
     "--state",
     metavar="STATE",
-    help="Only erasures at this step: certified (waiting for other nodes) or closed.",
+    help="Only erasures at this step: certified (waiting for other nodes) or closed (no "
+    "longer waiting, even if a node has not confirmed).",
 )
 @cursor_option
 @json_option
@@ -267,13 +274,24 @@ def erasure_list(
         print_json(answer)
         return
     table(
-        ("erasure_id", "ticket", "kind", "name", "state", "left", "requested", "due by"),
+        (
+            "erasure_id",
+            "ticket",
+            "kind",
+            "name",
+            "state",
+            "left",
+            "requested",
+            "due by",
+            "confirmed",
+        ),
         [
             (
                 *(one.get(name) for name in ("erasure_id", "ticket", "kind", "name")),
                 one.get("outcome", one["state"]),
                 "; ".join(one.get("left", ())) or None,
                 *(one[name][:10] for name in ("requested_at", "due_by")),
+                _confirmed(one),
             )
             for one in answer["erasures"]
         ],

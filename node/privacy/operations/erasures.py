@@ -20,7 +20,7 @@ from erasure import bundle, physical, requests
 from erasure.erasure_context import ApprovalRequired, State, reached
 from erasure.offline.schema import BASES
 from erasure.offline.signed_json import Envelope
-from erasure.progress import read_progress
+from erasure.progress import is_confirmed, read_progress
 from erasure.requests import EraseRequest, ErasureStatus, InvalidScope, parse_scope
 from erasure.tombstone import NoSigningKey
 from gossip import service
@@ -190,6 +190,7 @@ class ErasureSummary(Result):
     within: Omittable[str | None] = UNSET  # whose user or memories it erases: "agent support"
     outcome: Omittable[str] = UNSET
     left: Omittable[list[str]] = UNSET
+    confirmed: Omittable[bool | None] = UNSET  # by every node that was asked; null on a peer
 
 
 class ErasurePage(CursorPage):
@@ -431,6 +432,7 @@ async def summaries(call: Call, scope_names: dict[str, str | None]) -> list[Eras
     async def summary(erasure_id: str) -> ErasureSummary:
         row = await check_access(call, erasure_id)
         progress = await read_progress(services.erasure, row, name_of)
+        recipients = await services.db.read(erasures.recipients, erasure_id)
         return ErasureSummary(
             erasure_id=erasure_id,
             epoch=row.epoch,
@@ -444,6 +446,7 @@ async def summaries(call: Call, scope_names: dict[str, str | None]) -> list[Eras
             within=owners.get(row.config.get("within", "")),
             outcome=progress.outcome,
             left=progress.left,
+            confirmed=is_confirmed(row, recipients),
         )
 
     return [await summary(erasure_id) for erasure_id in scope_names]
@@ -485,7 +488,7 @@ async def erasure_certificate(call: Call, given: ErasureId) -> Reply[SignedDocum
 
 @operation(READERS, Route("GET", "/api/erasures/{id}/closure", answers=(DSSE,)), reach="exact")
 async def erasure_closure(call: Call, given: ErasureId) -> Reply[SignedDocument]:
-    """The signed closure: the final status of every peer."""
+    """The signed closure, which states for each peer whether it had answered."""
     return Reply(raw=await _document(call, given, "closure"), media_type=DSSE)
 
 

@@ -10,14 +10,16 @@ from collections.abc import Mapping
 from typing import Any
 
 import trio
+from msgspec import UNSET
 
 from erasure import bundle, requests
 from erasure.certificates import read
 from erasure.offline import archive
 from erasure.offline.glossary import TIERS
 from erasure.offline.report import Report, Summary, Verdict, most_severe
+from erasure.progress import are_confirmed
 from node.api.operation import Call, operation
-from node.api.results import Result, Time
+from node.api.results import Omittable, Result, Time
 from node.api.route import ZIP, Reply, Route
 from node.privacy.certificate_page import (
     CONTRADICTORY,
@@ -101,6 +103,7 @@ class EvidenceReview(Result):
     erasures: list[ReviewedErasure]
     node_id: str
     nodes: list[NamedNode]
+    confirmed: Omittable[bool | None] = UNSET  # each of them, by every node; null on a peer
 
 
 @operation(READERS, Route("GET", "/api/erasures/{id}/review"), rate="erase", reach="exact")
@@ -123,7 +126,8 @@ async def review_erasure(call: Call, given: ErasureId) -> EvidenceReview:
             involved.add(certificate.node_id)
     names = node_names(call.services)
     nodes = [NamedNode(node_id, name) for node_id, name in names.items() if node_id in involved]
-    return EvidenceReview(most_severe(verdicts).name.lower(), reviewed, own, nodes)
+    confirmed = are_confirmed(each.confirmed for each in statuses.values())
+    return EvidenceReview(most_severe(verdicts).name.lower(), reviewed, own, nodes, confirmed)
 
 
 @operation(

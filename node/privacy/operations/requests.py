@@ -132,6 +132,7 @@ class ErasureState(Result):
     erasure_id: str | None
     state: str
     outcome: Omittable[str] = UNSET  # in plain words, as in the list of erasures
+    confirmed: Omittable[bool | None] = UNSET  # by every node that was asked; null on a peer
 
 
 class RequestDetails(RequestFields):
@@ -191,7 +192,12 @@ async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
     """A request, and the state of the erasures for it."""
     found = await _read_file(call, given)
     states = [
-        ErasureState(erasure_id, each.state, await read_outcome(call.services.erasure, erasure_id))
+        ErasureState(
+            erasure_id=erasure_id,
+            state=each.state,
+            outcome=await read_outcome(call.services.erasure, erasure_id),
+            confirmed=each.confirmed,
+        )
         for erasure_id, each in zip(found.request.erasures, found.erasures, strict=True)
     ]
     return RequestDetails(**structs.asdict(_request_info(found.request)) | {"erasures": states})

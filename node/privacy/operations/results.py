@@ -73,6 +73,10 @@ class ErasurePlan(Result):
 class ErasureInfo(Result):
     """The state of an erasure, with its documents once they exist. A dry run has only a `plan`.
 
+    `confirmed` says whether every node that was asked has signed that it erased its copies, also
+    for the `related` erasures. It is null without an erasure, and if another node took the request.
+    The state `closed` says less: an erasure also closes without a node that is overdue or revoked.
+
     A request for a user also gets `related`, the further erasures that it began, and
     `other_agents`, whose data for the same user on this node it leaves.
     """
@@ -95,6 +99,7 @@ class ErasureInfo(Result):
     notice: Omittable[str] = msgspec.UNSET  # only if nothing was found
     related: Omittable[list[str]] = msgspec.UNSET
     other_agents: Omittable[list[str]] = msgspec.UNSET
+    confirmed: Omittable[bool | None] = msgspec.UNSET
 
 
 class InclusionPath(Result):
@@ -135,8 +140,7 @@ def _if_signed(data: bytes | None) -> SignedDocument | None:
 
 def _nothing_found(erasure: ErasureStatus) -> str:
     """The sentences for a request that has matched no record."""
-    is_everywhere = erasure.erasure_id and erasure.receipts_have == erasure.receipts_of
-    text = "Nothing was found to erase." if is_everywhere else "Nothing was found on this node."
+    text = "Nothing was found to erase." if erasure.confirmed else "Nothing was found on this node."
     return f"{text} {EXACT_IDS}" if erasure.kind == ScopeKind.USER else text
 
 
@@ -166,6 +170,7 @@ def erasure_info(erasure: ErasureStatus, services: Services | None = None) -> Er
         notice=_nothing_found(erasure) if erasure.found_nothing else msgspec.UNSET,
         related=[*erasure.related] or msgspec.UNSET,
         other_agents=[*erasure.other_agents] or msgspec.UNSET,
+        confirmed=erasure.confirmed,
     )
 
 

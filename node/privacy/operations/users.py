@@ -17,6 +17,7 @@ from erasure import backup_keys, legal_holds, user_records, users
 from erasure.erasure_context import HoldInForce
 from erasure.logged_scopes import log_restriction
 from erasure.offline.glossary import TIERS
+from erasure.progress import are_confirmed
 from erasure.requests import ErasureStatus
 from erasure.tier_registry import check_catalog, user_tables
 from node.access.refusals import AccessDenied
@@ -171,7 +172,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
 
     Returns with the certificate, also for a user without data, once the peers within reach have
     confirmed or have had 20 seconds for that. It fails if there is no certificate after 5 minutes,
-    and the erasure then goes on.
+    and the erasure then goes on. `confirmed` says whether every node has erased its copies.
     """
     covered = await _users_of_agents(call, given) if given.all_agents else []
     if covered:
@@ -196,6 +197,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
         related=tuple(ids[1:]),
         other_agents=tuple(others),
         found_nothing=all(each.found_nothing for each in begun),
+        confirmed=are_confirmed(each.confirmed for each in begun),
     )
 
 

@@ -59,7 +59,7 @@ async def _await_receipts(services: Services, erasure_id: str, deadline: float) 
 
 def _may_progress_soon(services: Services, erasure: ErasureStatus) -> bool:
     """Whether a peer within reach has yet to answer, or only the closure is still to be signed."""
-    if erasure.state == State.CLOSED or not erasure.recipients:
-        return False
     silent = [node for node, status in erasure.recipients if status not in FINAL]
-    return not silent or any(map(services.mesh.members.is_within_reach, silent))
+    if silent:
+        return any(map(services.mesh.members.is_within_reach, silent))
+    return bool(erasure.recipients) and erasure.state != State.CLOSED

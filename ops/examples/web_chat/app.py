@@ -96,7 +96,11 @@ class Chat:
     async def erase(self, request: Request) -> Response:
         """Erase everything about the user."""
         done = await self._memory.api.erase_user(_user_id(request))
-        return JSONResponse(done.to_dict())
+        # The whole result is for the operator: it can name other agents and users.
+        shown = ("erasure_id", "state", "confirmed", "certificate")
+        return JSONResponse(
+            {name: value for name, value in done.to_dict().items() if name in shown}
+        )
 
 
 def _user_id(request: Request) -> str:

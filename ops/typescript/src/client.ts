@@ -166,7 +166,10 @@ export class Mnemesh {
     return this.api.forgetSession({ ...fields, session }, { signal });
   }
 
-  /** Erases everything that the agent stores for a user, on every node, and returns the certificate. */
+  /**
+   * Erases everything that the agent stores for a user, on every node, and returns the certificate.
+   * `confirmed` says whether every node has erased its copies; the state `closed` does not.
+   */
   async eraseUser(userId: string, { signal, ...fields }: Options<types.EraseUserFields, "user_id"> = {}) {
     if (typeof userId !== "string") throw new InvalidArgument("userId: expected a text");
     return this.api.eraseUser({ ...fields, user_id: userId }, { signal });

@@ -85,6 +85,7 @@ async def test_an_erasure_over_two_nodes_closes_and_verifies_offline(
 
         done = await requests.erase(origin.ctx, request(agent(a1)))
         assert (done.state, done.receipts_have, done.receipts_of) == ("certified", 0, 1)
+        assert done.confirmed is False
         verdicts = await carry(origin, peer)
         assert verdicts[:3] == [
             ("gossip.fence", "applied"),
@@ -97,6 +98,8 @@ async def test_an_erasure_over_two_nodes_closes_and_verifies_offline(
 
         closed = await requests.status(origin.ctx, done.erasure_id or "")
         assert (closed.state, closed.receipts_have) == ("closed", 1)
+        assert closed.confirmed is True
+        assert (await requests.status(peer.ctx, done.erasure_id or "")).confirmed is None
         assert closed.certificate == done.certificate
         documents = await collect(origin, done.erasure_id or "")
         receipt = documents["receipts"][peer.id.hex()]
@@ -358,12 +361,14 @@ async def test_a_receipt_after_the_due_date_is_added_as_an_addendum(
         await driver.drive(origin.ctx, done.erasure_id or "")
         closed = await requests.status(origin.ctx, done.erasure_id or "")
         assert (closed.state, closed.recipients) == ("closed", ((peer.id, "unreachable"),))
+        assert closed.confirmed is False
 
         await carry(origin, peer)
         await drive_all(peer)
         await carry(peer, origin)
 
         late = await requests.status(origin.ctx, done.erasure_id or "")
+        assert late.confirmed is True
         assert late.closure == closed.closure
         assert predicate(late.addenda[0])["kind"] == "late_receipt"
         documents = await bundle.collect(origin.ctx, done.erasure_id or "")
@@ -388,6 +393,7 @@ async def test_a_node_that_a_late_receipt_names_is_notified_and_named_by_no_adde
 
         sent = await origin.db.read(outbox.ready, third.id, origin.wall(), 500)
         assert {OutboxTopic.FENCE, OutboxTopic.NOTICE} <= {OutboxTopic(one.topic) for one in sent}
+        assert (await requests.status(origin.ctx, erasure_id)).confirmed is False
         assert await receipts.release_recipient(origin.ctx, third.id) == 1
         report = verify(tmp_path / "files", await bundle.collect(origin.ctx, erasure_id))
         assert report.causes == []
@@ -461,6 +467,7 @@ async def test_an_erasure_does_not_wait_for_a_decommissioned_node(
         assert released == 1
         closed = await requests.status(origin.ctx, done.erasure_id or "")
         assert (closed.state, closed.recipients) == ("closed", ((peer.id, "expelled"),))
+        assert closed.confirmed is False
         assert await receipts.release_recipient(origin.ctx, peer.id) == 0
 
 

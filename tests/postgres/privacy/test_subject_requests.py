@@ -87,7 +87,7 @@ async def test_an_erasure_for_a_request_takes_its_basis_and_is_listed(edge: Edge
     )
     shown = (await edge.get("/api/requests/1")).json()
     assert shown["erasures"] == [
-        {"erasure_id": started, "state": "closed", "outcome": "not finished"}
+        {"erasure_id": started, "state": "closed", "outcome": "not finished", "confirmed": True}
     ]
     assert "We have deleted the data." in (await edge.get("/api/requests/1/letter")).text
 

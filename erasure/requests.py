@@ -123,6 +123,7 @@ class ErasureStatus:
     # Only in the answer to a request for a user:
     related: tuple[str, ...] = ()  # the ids of further erasures that it began, one for each agent
     other_agents: tuple[str, ...] = ()  # the names of those whose data for the user stays
+    other_spellings: tuple[str, ...] = ()  # of the user's id, whose data stays; never stored
 
 
 class InvalidScope(InvalidInput):

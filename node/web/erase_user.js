@@ -7,10 +7,22 @@ import { T } from "./texts.js";
 const E = T.eraseUser;
 const MOST_REQUESTS = 200;
 
+/** The ids that an erasure or its dry run names as other spellings, whose data stays. */
+export function OtherSpellings({ erasure }) {
+  if (!erasure?.other_spellings) return null;
+  return html`<div role="note" aria-label=${E.spellings}><p class="fault">${E.spellingsStay}</p>
+    <ul>${erasure.other_spellings.map((id) => html`<li>“<bdi class="text">${id}</bdi>”
+      ${escaped(id) !== id && html` <span class="quiet">(${escaped(id)})</span>`}</li>`)}</ul></div>`;
+}
+
+/** An id in ASCII, which tells apart two that look alike. */
+const escaped = (id) => id.replace(/[^ -~]/gu, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+
 export const Erased = ({ erasure, me }) => html`<p role="status">${erasure.notice || (erasure.certificate ? E.done : E.running)}${" "}
   ${erasure.certificate && erasure.confirmed === false && `${E.unconfirmed} `}
   ${erasure.other_agents?.length > 0 && `${E.left(erasure.other_agents)} `}
-  ${may(me, "erase") && html`<a href=${`#/erasures?id=${erasure.erasure_id}`}>${E.evidence}</a>`}</p>`;
+  ${may(me, "erase") && html`<a href=${`#/erasures?id=${erasure.erasure_id}`}>${E.evidence}</a>`}</p>
+  <${OtherSpellings} erasure=${erasure} />`;
 
 /**
  * For whom the key may erase a user, given the names of agents and projects, the narrowest first.
@@ -65,6 +77,8 @@ export function EraseUser({ user, choices, holders = [], me, erased, cancel }) {
   const registered = requests.find((each) => each.reference === ticket.trim());
   const { fields, covers } = choices.find((each) => each.label === chosen);
   const staying = holders.filter((each) => !covers(each)).map((each) => each.name);
+  const listsUsers = may(me, "erase") || may(me, "all_users");
+  const dryRun = useAnswer(async () => listsUsers && post("/api/erasures/user", { user_id: user, dry_run: true, ...fields }), [user, chosen]);
   const submit = async (event) => {
     event.preventDefault();
     work(true);
@@ -79,6 +93,7 @@ export function EraseUser({ user, choices, holders = [], me, erased, cancel }) {
   return html`<section class="warning" aria-label=${E.title}>
     <p>${E.ask(chosen)} ${fields.all_agents ? E.onlyThisNode : E.onlyThese}</p>
     ${staying.length > 0 && html`<p class="fault">${E.left(staying)}</p>`}
+    <${OtherSpellings} erasure=${dryRun.data} />
     <form class="ask" onSubmit=${submit}>
       ${choices.length > 1 && html`<${Choice} label=${E.whose} value=${chosen} options=${choices.map(({ label }) => [label, label])} change=${choose} />`}
       <label>${E.ticket}<input list="tickets" autocomplete="off" maxlength="200" value=${ticket} onInput=${(event) => enterTicket(event.target.value)} /></label>
@@ -89,7 +104,7 @@ export function EraseUser({ user, choices, holders = [], me, erased, cancel }) {
       <button class="danger" disabled=${asSeen(typed) !== asSeen(user) || !typed || busy}>${E.yes}</button>
       <button class="plain" type="button" onClick=${cancel}>${E.no}</button>
     </form>
-    ${fault && html`<${Fault} fault=${fault} />`}
+    ${(fault || dryRun.fault) && html`<${Fault} fault=${fault || dryRun.fault} />`}
   </section>`;
 }
 

@@ -134,6 +134,8 @@ export const T = {
     identity: "I have checked the person's identity",
     everyAgent: "all agents on this node",
     left: (names) => `Other agents keep data for this user: ${names.join(", ")}.`,
+    spellings: "Other spellings",
+    spellingsStay: "The data under these other spellings of the ID stays. If that is the same person, erase each of them too.",
     whose: "Erase for",
     agent: (name) => `the agent ${name}`,
     project: (name) => `all agents in ${name}`,

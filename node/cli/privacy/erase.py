@@ -189,7 +189,8 @@ def erase_user(
     on the agent's node, and a project's user on a node that has the project's key.
 
     Without --project or --all-agents this covers one agent. The command names the other agents
-    whose data for the same id stays on this node.
+    whose data for the same id stays on this node. It also names other spellings of the id, such as
+    Ann@example.org, and does not erase them.
 
     \b
     Examples:
@@ -218,7 +219,18 @@ def erase_user(
             ),
             err=True,
         )
+    if spellings := answer.get("other_spellings"):
+        warning = (
+            "warning: the data under other spellings of this id stays: "
+            f"{', '.join(map(_spelt_out, spellings))}. If that is the same person, erase each too."
+        )
+        click.echo(safe(warning), err=True)
     click.get_current_context().exit(code)
+
+
+def _spelt_out(user_id: str) -> str:
+    """An id in quotes. Beyond ASCII two ids can look alike, so its escaped form follows."""
+    return repr(user_id) if user_id.isascii() else f"{user_id!r} ({user_id!a})"
 
 
 def _follow_and_print_all(

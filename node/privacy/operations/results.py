@@ -78,7 +78,9 @@ class ErasureInfo(Result):
     The state `closed` says less: an erasure also closes without a node that is overdue or revoked.
 
     A request for a user also gets `related`, the further erasures that it began, and
-    `other_agents`, whose data for the same user on this node it leaves.
+    `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
+    `other_spellings`, the ids on this node that differ only in letter case, Unicode form or unseen
+    characters. Only a caller who may list those users gets them.
     """
 
     erasure_id: str | None
@@ -100,6 +102,7 @@ class ErasureInfo(Result):
     related: Omittable[list[str]] = msgspec.UNSET
     other_agents: Omittable[list[str]] = msgspec.UNSET
     confirmed: Omittable[bool | None] = msgspec.UNSET
+    other_spellings: Omittable[list[str]] = msgspec.UNSET
 
 
 class InclusionPath(Result):
@@ -171,6 +174,7 @@ def erasure_info(erasure: ErasureStatus, services: Services | None = None) -> Er
         related=[*erasure.related] or msgspec.UNSET,
         other_agents=[*erasure.other_agents] or msgspec.UNSET,
         confirmed=erasure.confirmed,
+        other_spellings=[*erasure.other_spellings] or msgspec.UNSET,
     )
 
 

@@ -17,6 +17,7 @@ from node.api.operation import Call, operation, project_label
 from node.api.results import Result
 from node.api.route import Route
 from node.privacy.operations.users import store_waiting
+from node.privacy.spellings import other_spellings
 from storage.model import AgentId, ProjectId, id_text
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
@@ -73,14 +74,18 @@ async def find_users(call: Call, given: FindUsersInput) -> FoundUsers:
     bound = call.credential.bound
     owner_id = None if bound is None else bound.id
     await store_waiting(call)
-    found = await call.services.db.read(_search, given.contains.strip(), owner_id, given.limit + 1)
+    text = given.contains.strip()
+    spellings = await other_spellings(call.services.db, text, owner_id)
+    found = await call.services.db.read(_search, text, spellings, owner_id, given.limit + 1)
     users = [FoundUser(user_id, _agents(call, counts)) for user_id, counts in found.items()]
     return FoundUsers(users[: given.limit], len(users) > given.limit, given.limit)
 
 
-async def _search(tx: Tx, text: str, owner_id: bytes | None, limit: int) -> dict[str, _RowCounts]:
+async def _search(
+    tx: Tx, text: str, spellings: list[str], owner_id: bytes | None, limit: int
+) -> dict[str, _RowCounts]:
     tables = [table.name for table in user_tables(await check_catalog(tx))]
-    matching: set[str] = set()
+    matching = set(spellings)
     for table in tables:
         matching.update(await user_scopes.ids_containing(tx, table, text, owner_id, limit))
     shortest = sorted(matching, key=lambda user_id: (len(user_id), user_id))[:limit]

@@ -48,6 +48,7 @@ from node.privacy.operations.holds import HoldInfo, Label, hold_facts, hold_info
 from node.privacy.operations.results import begun_erasure
 from node.privacy.operations.waiting import await_erasures
 from node.privacy.periods import reported_periods
+from node.privacy.spellings import other_spellings
 from node.privacy.viewers import find_viewers
 from storage.errors import Conflict, InvalidInput, ScopeErased
 from storage.local_node import LocalNode
@@ -192,10 +193,12 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
         held = sum(one.plan["held"] for one in begun)
         found = replace(found, plan={**found.plan, "tiers": tiers, "held": held})
     others = await _other_agents(call, given.user_id, covered)
+    spellings = await _listable_spellings(call, given.user_id, covered[0].owner)
     return replace(
         found,
         related=tuple(ids[1:]),
         other_agents=tuple(others),
+        other_spellings=tuple(spellings),
         found_nothing=all(each.found_nothing for each in begun),
         confirmed=are_confirmed(each.confirmed for each in begun),
     )
@@ -263,6 +266,24 @@ async def _other_agents(call: Call, user_id: str, covered: list[UserScope]) -> l
         if not any(user.covers(agent_id, project_id, user_id) for user in covered)
     }
     return sorted(services.agents.display_name(one) or id_text(one) for one in left)
+
+
+async def _listable_spellings(call: Call, user_id: str, owner: Scope) -> list[str]:
+    """The other spellings of an id that is erased for `owner`, as far as the caller may list them.
+
+    An officer finds every user within the token's scope. A token with only `all_users` lists an
+    agent's users, except the restricted ones.
+    """
+    permissions = call.credential.permissions
+    bound = call.credential.bound
+    db = call.services.db
+    if permissions.isdisjoint((Permission.ERASE, Permission.ALL_USERS)):
+        return []
+    await store_waiting(call)
+    if Permission.ERASE in permissions:
+        return await other_spellings(db, user_id, None if bound is None else bound.id)
+    found = await other_spellings(db, user_id, owner.id)
+    return [each for each in found if not await _is_restricted(call, UserScope.of(owner, each))]
 
 
 async def store_waiting(call: Call) -> None:

@@ -1,6 +1,7 @@
 /** Erasures with their evidence, requests of persons, legal holds, and how long data is kept. */
 import { html, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
+import { OtherSpellings } from "../erase_user.js";
 import { ErasureTable } from "../erasure_table.js";
 import { Evidence } from "../evidence.js";
 import { FindUser } from "../find_user.js";
@@ -53,5 +54,6 @@ export default function Erasures({ query, me }) {
   if (!chosen) return html`<${Overview} me=${me} erased=${erased} />`;
   return html`<div><p class="back"><a href="#/erasures">${E.back}</a></p>
     ${begun.erasure_id === chosen && begun.other_agents && html`<p class="fault" role="alert">${T.eraseUser.left(begun.other_agents)}</p>`}
+    ${begun.erasure_id === chosen && html`<${OtherSpellings} erasure=${begun} />`}
     <${Evidence} key=${chosen} id=${chosen} me=${me} /></div>`;
 }

@@ -167,6 +167,15 @@ async def ids_containing(
     return [row["user_id"] for row in rows]
 
 
+async def possible_spellings(tx: Tx, table: str, folded: str, owner_id: bytes | None) -> list[str]:
+    """The user ids in a table that are `folded` in lower case and trimmed, or are not ASCII.
+
+    `owner_id` limits them to one agent or project. Reads every id in the table.
+    """
+    rows = await tx.fetch(_possible_spellings(table), folded=folded, owner=owner_id)
+    return [row["user_id"] for row in rows]
+
+
 async def rows_by_agent(
     tx: Tx, table: str, user_ids: Sequence[str], owner_id: bytes | None
 ) -> list[UserRows]:
@@ -291,17 +300,31 @@ def _distinct(table: str) -> Query:
     return compile_query(f"users_of_{table}", f"{text} WHERE user_id IS NOT NULL")
 
 
+def _with_ids(table: str) -> str:
+    """With MATERIALIZED, a query folds each id once, instead of once for each of its rows."""
+    ids = f"SELECT DISTINCT user_id FROM {_quoted(table)} WHERE {_OF_OWNER}"  # noqa: S608
+    return f"WITH ids AS MATERIALIZED ({ids})"
+
+
 @cache
 def _containing(table: str) -> Query:
     folded = "lower(upper(normalize({}, NFKC) COLLATE unicode_case))".format
-    # MATERIALIZED folds each id once, instead of once for each of its rows.
     text = (
-        f"WITH ids AS MATERIALIZED (SELECT DISTINCT user_id FROM {_quoted(table)} "  # noqa: S608
-        f"WHERE {_OF_OWNER}) SELECT user_id FROM ids "
+        f"{_with_ids(table)} SELECT user_id FROM ids "  # noqa: S608
         f"WHERE strpos({folded('user_id')}, {folded(':text::text')}) > 0 "
         'ORDER BY length(user_id), user_id COLLATE "C" LIMIT :limit'
     )
     return compile_query(f"similar_users_in_{table}", text)
+
+
+@cache
+def _possible_spellings(table: str) -> Query:
+    text = (
+        f"{_with_ids(table)} SELECT user_id FROM ids "  # noqa: S608
+        'WHERE lower(btrim(user_id) COLLATE "C") = :folded::text '
+        "OR octet_length(user_id) > length(user_id)"
+    )
+    return compile_query(f"possible_spellings_in_{table}", text)
 
 
 @cache

@@ -89,3 +89,21 @@ async def test_a_misspelt_id_shows_the_similar_one_and_finds_nothing(served: Edg
     await browse(served, walk, served.token("officer"))
     assert await texts(served, ANN) == ["Likes tea"]
     assert len((await served.get("/api/requests/1")).json()["erasures"]) == 1
+
+
+async def test_other_spellings_are_named_before_and_after_the_erasure(served: Edge) -> None:
+    await served.services.registry.put("support")
+    for spelling in ("zoë", "ZOË", "zoe\N{COMBINING DIAERESIS}"):
+        await remember(served, spelling, "Likes tea")
+
+    def walk(page: Page) -> None:
+        named = page.get_by_role("note", name="Other spellings").get_by_role("listitem")
+        user = find(page, "zoë", "zoë")
+        user.get_by_role("button", name="Erase this user").click()
+        expect(named).to_contain_text(["ZOË", r"zoe\u{308}"])
+        confirm(user, "zoë", "case 7")
+        expect(page.get_by_role("cell", name="yes", exact=True)).to_be_visible()
+        expect(named).to_contain_text(["ZOË", r"zoe\u{308}"])
+
+    await browse(served, walk, served.token("officer"))
+    assert [await texts(served, each) for each in ("zoë", "ZOË")] == [[], ["Likes tea"]]

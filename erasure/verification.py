@@ -270,11 +270,12 @@ async def _scan_bytes(ctx: ErasureContext, run: ErasureRun, counts: _Counts) -> 
         return ()
     found = await ctx.db.read(
         scopes.count_canaries,
-        run.id,
         canaries,
         intent_seq=run.row.intent_seq,  # the ledger entry that began the erasure
         since=run.row.started_at,
     )
+    documents = await ctx.db.read(erasures.documents, run.id)
+    found["documents"] = sum(text in one.envelope for one in documents for text in canaries)
     for place, left in found.items():
         counts.add_residue(f"bytes of {place}", len(canaries), left)
     return tuple(sorted(found))

@@ -37,6 +37,7 @@ from storage.errors import ScopeErased, Tombstoned
 from storage.filters import NO_FILTERS
 from storage.identity import records
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Scope, id_text, selection_of
+from storage.rows.deletion.packed_envelopes import unpack
 from storage.rows.maintenance import reembed_rows, retention
 from storage.rows.mesh import diffs, outbox, registry
 from storage.rows.mesh.outbox import OutboxTopic
@@ -475,7 +476,7 @@ class History:
         tables = "".join(row[0] for row in await world.rows(" UNION ALL ".join(selects)))
         signed = b"".join(row[0] for row in await world.rows("SELECT payload FROM ledger"))
         for (envelope,) in await world.rows("SELECT envelope FROM erasure_documents"):
-            signed += Envelope.from_bytes(envelope).payload
+            signed += Envelope.from_bytes(unpack(envelope)).payload
         stored = (self.notes.keys() if world is self.home else self.copied) - self.erased()
         for one, note in self.notes.items():
             word = note.word.encode()

@@ -163,6 +163,7 @@ def test_evidence_verifies_as_written_then_and_as_written_now(
     node, then = upgraded.node, upgraded.files / "evidence"
     say(node, "ledger", "check")
     say(node, "certificate", upgraded.ids["erasure"], "-o", str(tmp_path))
+    assert (tmp_path / "certificate.json").read_bytes() == (then / "certificate.json").read_bytes()
     # Without a keyring, backups are still pending.
     expected = 0 if upgraded.commit in since(FOURTH) else 2
     archive = tmp_path / "evidence.zip"

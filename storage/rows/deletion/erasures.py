@@ -17,6 +17,7 @@ from storage.model import AgentId, Handle, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import user_scopes
+from storage.rows.deletion.packed_envelopes import pack, unpack
 from storage.rows.deletion.scopes import Bounds
 from storage.user_scope import UserScope
 
@@ -399,7 +400,7 @@ async def add_document(tx: Tx, erasure_id: str, document: DocumentRow) -> bool:
         doc=document.doc,
         node_id=document.node_id,
         n=document.n,
-        envelope=document.envelope,
+        envelope=pack(document.envelope),
         ledger_seq=document.ledger_seq,
     )
     if stored is not None:
@@ -410,7 +411,7 @@ async def add_document(tx: Tx, erasure_id: str, document: DocumentRow) -> bool:
 async def documents(tx: Tx, erasure_id: str) -> list[DocumentRow]:
     """All documents of an erasure."""
     rows = await tx.fetch(SQL.documents, erasure_id=erasure_id)
-    return [DocumentRow(**dict(row)) for row in rows]
+    return [DocumentRow(**dict(row, envelope=unpack(row["envelope"]))) for row in rows]
 
 
 async def projects_of(tx: Tx, bounds: Bounds) -> list[ProjectId]:

@@ -436,12 +436,11 @@ async def count_words(tx: Tx, ids: Sequence[MemoryId], queries: Sequence[str]) -
 
 
 async def count_canaries(
-    tx: Tx, erasure_id: str, canaries: Sequence[bytes], *, intent_seq: int, since: datetime
+    tx: Tx, canaries: Sequence[bytes], *, intent_seq: int, since: datetime
 ) -> dict[str, int]:
     """By table, the rows with an erased text (canary) written since the erasure began."""
     row = await tx.fetchrow(
         SQL.count_canaries,
-        erasure_id=erasure_id,
         canaries=list(canaries),
         intent_seq=intent_seq,  # the erasure's first entry in the audit log
         since=since,

@@ -8,6 +8,8 @@ The log is cycled by filling it with blank messages, which needs no superuser.
 
 from __future__ import annotations
 
+import json
+from base64 import b64decode
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
@@ -16,11 +18,14 @@ from typing import Final
 from storage.model import NodeId
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import Query, load
+from storage.rows.deletion.packed_envelopes import unpack
 
 SQL = load("rewrite")
 STATISTICS_TABLE: Final = "pg_statistic"
 CLEARS_STATISTICS: Final = 180_000
 """`server_version_num` of the first PostgreSQL whose statistics can be deleted."""
+DOCUMENTS_AT_ONCE: Final = 50
+"""Few, because other queries wait while the database's thread decodes them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +61,29 @@ class LeftBytes:
 
 async def left_bytes(tx: Tx, node_id: NodeId, after: int) -> list[LeftBytes]:
     """For the erasures with a document after the ledger entry `after`, in the ledger's order."""
-    rows = await tx.fetch(SQL.left_bytes, node_id=node_id, after=after)
-    return [LeftBytes(**dict(row)) for row in rows]
+    pages = tx.pages(SQL.newest_documents, DOCUMENTS_AT_ONCE, node_id=node_id, after=after)
+    return [_stated_as_left(*row) async for rows in pages for row in rows]
+
+
+def _stated_as_left(erasure_id: str, entry: int, stored: bytes) -> LeftBytes:
+    envelope = json.loads(unpack(stored))
+    stated = json.loads(b64decode(envelope["payload"]))["predicate"]
+    pending = stated["pending"]
+    due = pending.get("physical_due")
+    stance = pending["backups"]["stance"]
+    if stance == "ciphertext":
+        until = (pending.get("destroyed_keys") or {}).get("copies_until")
+    else:
+        until = pending["backups"]["clear_after"]
+    return LeftBytes(
+        erasure_id=erasure_id,
+        entry=entry,
+        since=datetime.fromisoformat(stated.get("completed_at") or stated["at"]),
+        has_bytes=bool(pending["physical"]),
+        due=datetime.fromisoformat(due) if due else None,
+        has_backups=stance != "none",
+        backups_until=datetime.fromisoformat(until).date() if until else None,
+    )
 
 
 async def database_bytes(tx: Tx) -> int:

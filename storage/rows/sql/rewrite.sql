@@ -88,19 +88,13 @@ CHECKPOINT;
 -- included.
 SELECT count(*) FROM pg_ls_waldir() WHERE modification <= :since;
 
--- name: left_bytes
--- What is pending according to the newest certificate, receipt or addendum of this node, for each
--- erasure that has one after a ledger entry.
-SELECT erasure_id, ledger_seq AS entry, coalesce(p ->> 'completed_at', p ->> 'at')::timestamptz AS since,
-       p #> '{pending,physical}' <> '[]' AS has_bytes, (p #>> '{pending,physical_due}')::timestamptz AS due,
-       p #>> '{pending,backups,stance}' <> 'none' AS has_backups,
-       CASE p #>> '{pending,backups,stance}' WHEN 'ciphertext' THEN left(p #>> '{pending,destroyed_keys,copies_until}', 10)
-            ELSE p #>> '{pending,backups,clear_after}' END::date AS backups_until
+-- name: newest_documents
+-- The newest certificate, receipt or addendum of this node, for each erasure that has one after a
+-- ledger entry.
+SELECT erasure_id, ledger_seq, envelope
 FROM (SELECT DISTINCT ON (erasure_id) erasure_id, ledger_seq, envelope FROM erasure_documents
       WHERE node_id = :node_id AND ledger_seq > :after AND doc IN ('certificate', 'receipt', 'addendum')
-      ORDER BY erasure_id, ledger_seq DESC) d,
-LATERAL (SELECT convert_from(decode(convert_from(envelope, 'UTF8')::jsonb ->> 'payload', 'base64'), 'UTF8')::jsonb
-                -> 'predicate' AS p OFFSET 0) stated
+      ORDER BY erasure_id, ledger_seq DESC) d
 ORDER BY ledger_seq;
 
 -- name: database_bytes

@@ -372,6 +372,4 @@ WHERE m.id = ANY (:ids::bytea[]);
 SELECT (SELECT count(*) FROM ledger l, unnest(:canaries::bytea[]) AS c (raw)
         WHERE l.seq >= :intent_seq AND position(c.raw IN l.payload) > 0) AS ledger,
        (SELECT count(*) FROM outbox o, unnest(:canaries::bytea[]) AS c (raw)
-        WHERE o.created_at >= :since AND position(c.raw IN o.body) > 0) AS outbox,
-       (SELECT count(*) FROM erasure_documents d, unnest(:canaries::bytea[]) AS c (raw)
-        WHERE d.erasure_id = :erasure_id AND position(c.raw IN d.envelope) > 0) AS documents;
+        WHERE o.created_at >= :since AND position(c.raw IN o.body) > 0) AS outbox;

@@ -25,6 +25,7 @@ from ops.mesh.nodes import ROOT
 from storage.errors import ScopeErased
 from storage.model import AgentProfile, MemoryKind, ProjectId, ReadPolicy, Scope, ScopeKind
 from storage.postgres.pool import Database
+from storage.rows.deletion.packed_envelopes import unpack
 from storage.rows.memory import memories
 from tests.postgres.erasure.test_aggregates import worker
 from tests.support import erasure_nodes
@@ -269,7 +270,7 @@ async def test_a_peer_that_is_killed_in_every_phase_signs_the_receipt_of_an_unin
             assert (await driver.drive(home.ctx, erasure_id)).state == State.CLOSED
             sql = "SELECT envelope FROM erasure_documents WHERE doc = 'receipt' AND erasure_id = $1"
             (row,) = await home.sql(sql, erasure_id)
-            return bytes(row[0])
+            return unpack(row[0])
 
         whole = await erase_at_home("ann")
         await driver.resume(peer.ctx)

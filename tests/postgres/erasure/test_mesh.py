@@ -35,6 +35,7 @@ from storage.errors import ScopeErased
 from storage.identity import clock, records
 from storage.model import Scope
 from storage.rows.deletion import erasures, ledger
+from storage.rows.deletion.packed_envelopes import unpack
 from storage.rows.mesh import outbox
 from storage.rows.mesh.outbox import OutboxTopic
 from tests.support.erasure_nodes import (
@@ -620,7 +621,7 @@ async def test_no_document_or_ledger_entry_contains_the_agents_id(
         for node in (origin, peer):
             signed = [row["payload"] for row in await node.sql("SELECT payload FROM ledger")]
             signed += [
-                Envelope.from_bytes(row["envelope"]).payload
+                Envelope.from_bytes(unpack(row["envelope"])).payload
                 for row in await node.sql("SELECT envelope FROM erasure_documents")
             ]
             signed.append((node.ctx.ledger_dir / "ledger.jsonl").read_bytes())

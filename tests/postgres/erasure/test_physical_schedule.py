@@ -22,6 +22,7 @@ from node.config.load import load_config
 from node.process.workspace import Workspace
 from storage.errors import InvalidInput
 from storage.model import Scope, ScopeKind, Visibility, iso_time
+from storage.rows.deletion.packed_envelopes import unpack
 from storage.user_scope import UserScope
 from tests.postgres.gossip.test_erased_users import ANN, closed, erasing
 from tests.support.commands import run
@@ -178,7 +179,7 @@ async def test_backups_are_pending_once_the_node_has_made_one_and_until_they_exp
 
     async def stances() -> list[str]:
         rows = await world.rows("SELECT envelope FROM erasure_documents WHERE doc = 'addendum'")
-        return sorted(predicate(row[0])["pending"]["backups"]["stance"] for row in rows)
+        return sorted(predicate(unpack(row[0]))["pending"]["backups"]["stance"] for row in rows)
 
     await after(world, days=1)
     assert await stances() == ["none", "undeclared", "undeclared"]

@@ -21,6 +21,7 @@ from storage.identity import records
 from storage.identity.keyring import KeyStore
 from storage.identity.records import InvalidRecord
 from storage.rows.deletion import erasures, tombstones
+from storage.rows.deletion.packed_envelopes import unpack
 from storage.rows.mesh import peers
 from storage.signers import peer_keys
 from tests.postgres.erasure.test_mesh import drive_all, shared_agent
@@ -171,7 +172,7 @@ async def test_an_addendum_may_name_every_tier_but_not_be_padded(
     removed = dict.fromkeys(receipt.predicate["tiers"], (10**9, bytes(32)))
     change = addenda.LateChange(AddendumKind.SUPPLEMENT, "residue", removed)
     await peer.db.transact(addenda.add, peer.ctx, row, peer.ctx.node.keys.erasure_key(), change)
-    true = await peer.one("SELECT envelope FROM erasure_documents WHERE doc = 'addendum'")
+    true = unpack(await peer.one("SELECT envelope FROM erasure_documents WHERE doc = 'addendum'"))
     padded = changed(peer, true, padding=["x" * 500] * 64)
     verdicts = [await receipts.record_document(origin.ctx, peer.id, one) for one in (padded, true)]
     assert verdicts == ["refused:addendum_too_large", "accepted"]

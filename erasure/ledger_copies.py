@@ -13,9 +13,11 @@ from __future__ import annotations
 import logging
 import secrets
 from hashlib import sha256
+from itertools import dropwhile
 from typing import Any, Final
 
 import msgspec
+from msgspec import structs
 
 from erasure import journal, repeated, sealed_evidence
 from erasure.erasure_context import ErasureContext
@@ -30,6 +32,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures, ledger, ledger_copies
 from storage.rows.deletion.ledger import EntryRow
 from storage.rows.deletion.ledger_copies import CopiedEntry, Position
+from storage.rows.deletion.packed_envelopes import pack, unpack
 from storage.rows.mesh import outbox, peers
 from storage.rows.mesh.outbox import OutboxTopic
 
@@ -59,6 +62,16 @@ class Entries(msgspec.Struct, frozen=True, tag="entries"):
     back: bool
     entries: list[CopiedEntry]
     nonce: bytes
+
+
+class _PackedEntry(EntryRow, frozen=True):
+    """An entry with its documents, whose envelopes are packed.
+
+    Releases up to 0.6 seal a pair of the entry and its plain documents. That pair is still the
+    form, with an empty list, so that a node that goes back to such a release regains its ledger.
+    """
+
+    packed: list[Document] = msgspec.field(default_factory=list)
 
 
 _decoder: Final[msgspec.msgpack.Decoder[Want | Entries]] = msgspec.msgpack.Decoder(Want | Entries)
@@ -148,8 +161,12 @@ async def _sealed(tx: Tx, ctx: ErasureContext, row: EntryRow) -> CopiedEntry:
         own = {one.doc for one in chosen if one.node_id == ctx.node.node_id}
         if own & {"certificate", "receipt"}:
             chosen += [one for one in stored if one.ledger_seq is None and one.doc != "addendum"]
-        documents = [(entry["erasure_id"], one) for one in chosen]
-    return CopiedEntry(row.seq, row.leaf, sealed_evidence.seal(ctx.node, (row, documents)))
+        documents = [
+            (entry["erasure_id"], structs.replace(one, envelope=pack(one.envelope)))
+            for one in chosen
+        ]
+    packed = _PackedEntry(**structs.asdict(row), packed=documents)
+    return CopiedEntry(row.seq, row.leaf, sealed_evidence.seal(ctx.node, (packed, [])))
 
 
 async def _keep(tx: Tx, ctx: ErasureContext, peer: NodeId, entries: list[CopiedEntry]) -> None:
@@ -163,10 +180,21 @@ async def _keep(tx: Tx, ctx: ErasureContext, peer: NodeId, entries: list[CopiedE
     if await ledger_copies.size(tx, peer, first - 1) > MAX_BYTES:
         log.warning("the copy of a peer's ledger is full", extra={"data": {"peer": peer.hex()}})
         return
-    await ledger_copies.replace_tail(tx, peer, entries, ctx.access.current.nodes())
+    if new := await _not_yet_kept(tx, peer, entries):
+        await ledger_copies.replace_tail(tx, peer, new, ctx.access.current.nodes())
     last = await _last_if_outdated(tx, peer)
     if last is not None:
         await _send(tx, ctx, peer, Want(False, *last))
+
+
+async def _not_yet_kept(tx: Tx, peer: NodeId, entries: list[CopiedEntry]) -> list[CopiedEntry]:
+    """The entries from the first new one on. Answers overlap, since every head prompts a `Want`."""
+    first = entries[0].seq
+    if first == 1:  # the peer starts anew, as after a restore, so the rest of the copy must go
+        return entries
+    kept = await ledger_copies.page(tx, peer, first - 1, PAGE)
+    leaves = {each.seq: each.leaf for each in kept}
+    return list(dropwhile(lambda each: leaves.get(each.seq) == each.leaf, entries))
 
 
 async def _take_back(
@@ -190,11 +218,12 @@ async def _append(tx: Tx, ctx: ErasureContext, entries: list[CopiedEntry]) -> No
     state = LogState(end.last_leaf, hashes.Frontier(end.size, end.frontier)) if end else LogState()
     for each in entries:
         row, documents = sealed_evidence.unseal(
-            ctx.node, each.sealed, tuple[EntryRow, list[Document]]
+            ctx.node, each.sealed, tuple[_PackedEntry, list[Document]]
         )
         if row.seq > state.size:
             before = state
             state = replay([row.payload], state)
             await journal.insert(tx, row, before, state)
-        for erasure_id, document in documents:
+        for erasure_id, stored in (*documents, *row.packed):
+            document = structs.replace(stored, envelope=unpack(stored.envelope))
             await repeated.restore_document(tx, ctx.node, erasure_id, document)

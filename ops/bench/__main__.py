@@ -27,6 +27,7 @@ NAMES: Final = {
     "retention": "chats while a new TTL deletes half of all turns: [FOLDER] (30 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "backup": "encrypted backups, restores and erasures next to plain ones (30 minutes)",
+    "erasures": "the disk space that each of --size erasures keeps on two nodes (3 minutes)",
     "index": "graph next to scan, and the node's choice; FOLDER is a .npy of vectors (10 minutes)",
     "smoke": "each of these at its smallest size, to see that it runs: [NAME ...]",
 }
@@ -34,6 +35,7 @@ MODULES: Final = {
     "import": "import_growth",
     "ask": "ask_parts",
     "chat": "chat.measure",
+    "erasures": "erasure_size",
     "gossip": "gossip.parts",
     "interests": "interests.measure",
     "million": "million.growth",

@@ -50,6 +50,7 @@ SMALLEST: Final = {
     "retention": ["--size 2000"],
     "import": ["--size 20000"],
     "backup": ["--size 1000"],
+    "erasures": ["--size 2"],
     "index": ["--size 1000"],
 }
 

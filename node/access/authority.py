@@ -18,6 +18,7 @@ from node.access import tokens
 from node.access.open_watches import OpenWatches
 from node.access.rate_limits import RateLimiter
 from node.access.refusals import AccessDenied, Unauthenticated
+from node.access.token_uses import TokenUses
 from node.access.tokens import ALL, ROLES, Claims, Permission, TokenScope, TokenSecret
 from node.config.field_types import is_loopback
 from node.config.sections import AuthSection
@@ -155,6 +156,7 @@ class Authority:
         self._rates = RateLimiter(wall)
         self._watches = OpenWatches()
         self._revoked: frozenset[str] = frozenset()
+        self.uses = TokenUses(secret)
 
     @property
     def mode(self) -> str:
@@ -192,16 +194,18 @@ class Authority:
         return credential
 
     def check(self, credential: Credential) -> None:
-        """Raise Unauthenticated when a credential of an open connection is no longer valid."""
+        """Note the use of a credential, or raise Unauthenticated if it is no longer valid."""
         claims = credential.claims
         if claims is None:
             return
-        if self._wall().timestamp() >= claims.exp:
+        now = self._wall()
+        if now.timestamp() >= claims.exp:
             raise Unauthenticated("token expired")
         if claims.id in self._revoked:
             raise Unauthenticated("token revoked")
         if credential.secret != self._secret.current():
             raise Unauthenticated("invalid signature")
+        self.uses.notes[claims.id] = now, credential.secret
 
     def spend(
         self,

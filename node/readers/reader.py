@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 import msgspec
 import trio
 
+from node.access import token_uses
 from node.access.cluster_keys import open_shared
 from node.agentport import listener
 from node.asgi import server
@@ -177,10 +178,12 @@ async def serve_reader(
     application = partial(ReaderApplication, follower, is_beside=parent is not None)
     session = partial(ReaderSession, follower)
     settings = services.reloader.current.agent_port.settings()
+    store_uses = partial(services.authority.uses.store, services.db)
     work = {
         "access counts": (ACCESSES_S, accesses.send),
         "context log": (1.0, services.sessions.store_contexts),
         "embedder probe": (PROBE_INTERVAL_S, services.probe_embedders),
+        "token uses": (token_uses.STORE_INTERVAL_S, store_uses),
     }
     try:
         async with trio.open_nursery() as nursery:
@@ -210,7 +213,12 @@ async def serve_reader(
 
 
 async def _flush(services: Services, accesses: _AccessCounts) -> None:
-    for store in (accesses.store, services.recall_log.store, services.sessions.store_contexts):
+    for store in (
+        accesses.store,
+        services.recall_log.store,
+        services.sessions.store_contexts,
+        partial(services.authority.uses.store, services.db),
+    ):
         try:
             await store()
         except MnemeshError as error:

@@ -10,6 +10,7 @@ import trio
 
 from erasure import notices
 from erasure.tombstone import finish_unpurged
+from node.access import token_uses
 from node.access.cluster_keys import take_new_token_secret
 from node.admin import keyring_start
 from node.embed.embedder_health import PROBE_INTERVAL_S
@@ -92,6 +93,7 @@ def _jobs(services: Services) -> list[_Job]:
         _Job("cold index", 1.0, services.index.cold.tick, first_after_s=0.0),
         _Job("heap", heap_trim.INTERVAL_S, heap_trim.HeapTrim().tick),
         _Job("context log", 1.0, services.sessions.store_contexts),
+        _Job("token uses", token_uses.STORE_INTERVAL_S, partial(services.authority.uses.store, db)),
         # The turns that hooks have spooled must be stored before a session counts as idle.
         _Job("idle sessions", 60.0, services.sessions.end_idle, first_after_s=PEERS_S),
         _Job("shared items", outdated.REVIEW_S, partial(outdated.review, services.writing)),

@@ -315,6 +315,7 @@ async def _serve(
     if services.lifecycle.role is Role.ACTIVE:
         await services.workers.snapshots.last_write()
         await _save_clock_reserve(services.workers.clock_reserve)
+        await _save_token_uses(services)
 
 
 async def _resume(services: Services) -> int:
@@ -423,3 +424,11 @@ async def _save_clock_reserve(reserve: ClockReserveKeeper) -> None:
             await reserve.extend()
     except (MnemeshError, OSError) as error:
         log.warning("the clock reserve was not raised at the stop: %s", error)
+
+
+async def _save_token_uses(services: Services) -> None:
+    try:
+        with trio.move_on_after(1.0, shield=True):
+            await services.authority.uses.store(services.db)
+    except MnemeshError as error:
+        log.warning("the last uses of tokens were not stored at the stop: %s", error)

@@ -24,6 +24,7 @@ from node.monitoring.agreement_problems import catch_up_warnings
 from node.monitoring.mesh_problems import erasure_warnings, key_warnings
 from node.monitoring.problem_checks import check_problems
 from node.monitoring.sharing_hints import sharing_warnings
+from node.monitoring.token_expiry import token_warnings
 from node.process.roles import Role
 from node.telemetry.problem_list import NodeProblem
 from node.version import VERSION
@@ -298,6 +299,7 @@ async def _warnings(call: Call) -> list[NodeProblem]:
         *(catch_up_warnings(call.services.mesh) if is_active else ()),
         *key_warnings(call.services.mesh),
         *await sharing_warnings(call.services),
+        *await token_warnings(call.services, with_labels=call.credential.is_admin),
     ]
 
 

@@ -1718,6 +1718,9 @@ CREATE TABLE public.issued_tokens (
     expires_at timestamp with time zone NOT NULL,
     revoked_at timestamp with time zone,
     user_id text,
+    first_used_at timestamp with time zone,
+    last_used_at timestamp with time zone,
+    secret_digest bytea,
     CONSTRAINT issued_tokens_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
 ALTER TABLE ONLY public.issued_tokens ALTER COLUMN user_id SET STATISTICS 0;
@@ -2602,6 +2605,8 @@ CREATE INDEX holders_agent ON public.holders USING btree (agent_id, peer_id);
 CREATE INDEX holders_peer ON public.holders USING btree (peer_id);
 
 CREATE INDEX holders_project ON public.holders USING btree (project_id, peer_id);
+
+CREATE INDEX issued_tokens_lasting ON public.issued_tokens USING btree (expires_at) WHERE ((expires_at - created_at) > '1 day'::interval);
 
 CREATE INDEX issued_tokens_revoked ON public.issued_tokens USING btree (expires_at) WHERE (revoked_at IS NOT NULL);
 

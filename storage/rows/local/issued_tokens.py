@@ -29,6 +29,22 @@ class IssuedToken(msgspec.Struct, frozen=True):
     user_id: str | None = None
 
 
+class ExpiringToken(msgspec.Struct, frozen=True):
+    """A token that is in use and near its end."""
+
+    id: str
+    role: str
+    label: str
+    expires_at: datetime
+
+
+class Uses(msgspec.Struct, frozen=True):
+    """When some tokens were last accepted, by id, and a digest of the secret that signed them."""
+
+    times: dict[str, datetime]
+    secret_digest: bytes
+
+
 async def put(
     tx: Tx,
     token_id: str,
@@ -99,3 +115,25 @@ async def tokens(tx: Tx, limit: int) -> list[IssuedToken]:
         )
         for row in await tx.fetch(SQL.tokens, limit=limit)
     ]
+
+
+async def record_uses(tx: Tx, uses: Uses) -> None:
+    """Store the times; a token that was signed offline has no row, and is ignored."""
+    await tx.execute(
+        SQL.record_uses,
+        ids=list(uses.times),
+        times=list(uses.times.values()),
+        secret_digest=uses.secret_digest,
+    )
+
+
+async def expiring(tx: Tx, unstored: Uses, now: datetime) -> list[ExpiringToken]:
+    """The tokens whose expiry would soon lock a client out, the earliest first."""
+    rows = await tx.fetch(
+        SQL.expiring,
+        ids=list(unstored.times),
+        times=list(unstored.times.values()),
+        secret_digest=unstored.secret_digest,
+        now=now,
+    )
+    return [ExpiringToken(*row) for row in rows]

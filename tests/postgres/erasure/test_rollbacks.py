@@ -62,7 +62,8 @@ LOGGED = {
 """The tables and columns that protect something, and the kinds of step that repeat them."""
 OTHER_COLUMNS = {
     "agents": "agent_id name description delivered purged_number purged_at",
-    "issued_tokens": "token_id role scope_id label created_at expires_at user_id",
+    "issued_tokens": """token_id role scope_id label created_at expires_at user_id first_used_at
+        last_used_at secret_digest""",
     "memories": """id kind agent_id scope_label normalized_content content_hash
         hash_version type tags who importance pinned source_type source_id idempotency_key
         seen_count superseded_by expires_at announced_at created_at updated_at updated_by

@@ -43,5 +43,5 @@ VOLUME /data
 EXPOSE 3850 3851
 STOPSIGNAL SIGTERM
 HEALTHCHECK --start-period=60s --interval=10s --timeout=5s \
-    CMD ["python", "-c", "from urllib.request import urlopen; urlopen('http://127.0.0.1:3850/ready')"]
+    CMD ["python", "-m", "node.process.health_check"]
 CMD ["sh", "-c", "mnemesh init && exec mnemesh up"]

@@ -20,6 +20,7 @@ from storage.errors import StartRefused
 if TYPE_CHECKING:
     from node.asgi.application import Application
 
+LOOPBACK_OF_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 BACKLOG: Final = 512  # connections that wait to be accepted
 
 
@@ -48,12 +49,14 @@ async def serve(
     is_shared = make_application is not None or services.reloader.current.readers.count > 0
     listener = bind(network.address, network.port or former_port, is_shared=is_shared)
     with listener:
-        port = listener.getsockname()[1]
+        address, port = listener.getsockname()[:2]
         host = network.address if network.effective_mode == "localhost" else network.host
         scheme = "https" if tls else "http"
-        url = f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
+        url = _url(scheme, host, port)
+        own_host = LOOPBACK_OF_WILDCARD.get(address, address)
         announced = {
             workspace.credential: services.authority.local_credential,
+            workspace.bound_url_file: _url(scheme, own_host, port),
             workspace.url_file: url,
         }
         if certificate:
@@ -77,6 +80,10 @@ async def serve(
             finally:
                 for file in announced:
                     file.unlink(missing_ok=True)
+
+
+def _url(scheme: str, host: str, port: int) -> str:
+    return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
 
 def bind(address: str, port: int, *, is_shared: bool = False) -> socket.socket:

@@ -146,6 +146,11 @@ class Workspace(msgspec.Struct, frozen=True):
         return self.daemon / "http.crt"
 
     @property
+    def bound_url_file(self) -> Path:
+        """The URL of this very process, whatever `network.host` names; exists while it runs."""
+        return self.daemon / "http.bound"
+
+    @property
     def credential(self) -> Path:
         """The local credential, which authenticates this user over HTTP while the node runs."""
         return self.daemon / "credential"

@@ -5,9 +5,9 @@
 #   docker exec mnemesh mnemesh remember "Alice likes tea"
 #
 # The volume contains the keys and all memories. HTTP listens inside the container only; ops/compose.yaml
-# shows a mesh, and docs/security.md what other machines need.
+# shows a mesh, and docs/security.md what other machines need. docs/running.md has the build arguments.
 
-FROM python:3.11-slim-bookworm AS build
+FROM python:3.11-slim-trixie AS build
 # hnswlib has no wheels, and the kernels of the search are compiled too.
 # hadolint ignore=DL3008
 RUN apt-get update \
@@ -28,10 +28,26 @@ COPY erasure erasure
 COPY gossip gossip
 COPY mnemesh mnemesh
 COPY node node
+COPY ops/tools.txt ./
 ARG MNEMESH_COMMIT=
-RUN pip install --no-deps .
+# The extras of pyproject.toml, separated by commas. They get the versions that the tests use, but
+# without the hashes, with which pip would refuse to install a folder.
+ARG EXTRAS=onnx
+RUN grep --no-filename --only-matching '^[^ ]*==[^ ]*' constraints.txt tools.txt > versions.txt \
+    && pip install --constraint versions.txt ".${EXTRAS:+[$EXTRAS]}"
 
-FROM python:3.11-slim-bookworm
+FROM python:3.11-slim-trixie
+# The bundled pg_dump has no TLS, so backups of an external server need another one, which must be
+# no older than that server. Debian has version 17; others come from PostgreSQL's own repository.
+ARG PG_CLIENT=17
+# hadolint ignore=DL3008
+RUN apt-get update \
+    && if [ "$PG_CLIENT" != 17 ]; then \
+        apt-get install --yes --no-install-recommends postgresql-client-common \
+        && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; \
+    fi \
+    && apt-get install --yes --no-install-recommends "postgresql-client-$PG_CLIENT" \
+    && rm -rf /var/lib/apt/lists/*
 # PostgreSQL refuses root and a user id without a name.
 RUN useradd --uid 10001 --user-group --no-create-home --home-dir /data --shell /usr/sbin/nologin mnemesh \
     && install --directory --owner=mnemesh --group=mnemesh --mode=0700 /data

@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -139,11 +140,21 @@ def test_the_image_is_built_from_files_that_suffice(tmp_path: Path) -> None:
         if source.is_dir():
             shutil.copytree(source, tmp_path / name)
         else:
-            shutil.copy(source, tmp_path / name)
+            shutil.copy(source, tmp_path)
     built = tool("python", "-m", "hatchling", "build", "-t", "wheel", folder=tmp_path)
     assert built.returncode == 0, built.stderr
     (wheel,) = (tmp_path / "dist").iterdir()
     assert wheel.match(f"mnemesh-{VERSION}-cp3*-linux_*.whl")
+
+
+def test_the_manual_has_the_images_arguments_and_extras_that_exist() -> None:
+    defaults = dict(re.findall(r"^ARG (\w+)=(.+)", (OPS / "Dockerfile").read_text("utf-8"), re.M))
+    page = (ROOT / "docs" / "running.md").read_text("utf-8")
+    assert dict(re.findall(r"^\| `([A-Z_]+)` \| `(\w+)` \|", page, re.M)) == defaults
+    (row,) = re.findall(r"^\| `EXTRAS` (.*)", page, re.M)
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+    assert set(re.findall(r"`(\w+)`", row)) <= project["optional-dependencies"].keys()
+    assert "onnx" in defaults["EXTRAS"].split(",")
 
 
 @pytest.mark.slow

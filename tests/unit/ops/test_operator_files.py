@@ -103,6 +103,13 @@ def test_a_unit_is_valid(name: str, tmp_path: Path, optional_program) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
+@pytest.mark.parametrize("name", ["standby.conf", "reader.conf"])
+def test_a_unit_of_a_cluster_reloads_its_own_process_without_a_token(name: str) -> None:
+    reset, command = re.findall(r"^ExecReload=(.*)", (OPS / "ha" / name).read_text("utf-8"), re.M)
+    assert reset == ""
+    assert "kill -HUP ${MAINPID}" in command
+
+
 def test_the_backup_unit_gets_the_variables_of_the_node() -> None:
     node, backup = (
         re.findall(r"^Environment.*", each.read_text("utf-8"), re.M)

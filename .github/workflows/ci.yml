@@ -18,9 +18,10 @@ jobs:
     timeout-minutes: 90
     container:
       # Debian 12 with Node.js; .ci/run installs the rest. Its namespaces need the privileges,
-      # and the tests keep their databases in /dev/shm.
+      # and the tests keep their databases in /dev/shm. They also run programs there, which
+      # Docker's own mount of that folder forbids.
       image: node:20-bookworm
-      options: --privileged --init --shm-size 10g
+      options: --privileged --init --tmpfs /dev/shm:exec,size=10g,mode=1777
     steps:
       - uses: actions/checkout@v4
         with:

@@ -148,6 +148,14 @@ def test_the_default_tier_gets_its_dependencies_and_no_other_tools(dev: ModuleTy
     assert {"playwright", "mypy", "schemathesis"} <= slow - default
 
 
+def test_the_workflow_mounts_memory_that_the_tests_accept(dev: ModuleType) -> None:
+    workflow = (SCRIPT.parents[1] / ".github/workflows/ci.yml").read_text("utf-8")
+    mount = workflow.partition(f"--tmpfs {dev.MEMORY}:")[2].split()[0]
+    assert "exec" in mount.split(",")
+    size_gib = int(mount.partition("size=")[2].partition("g")[0])
+    assert size_gib << 30 > dev.ROOM
+
+
 def pin_of(name: str, file: Path) -> str:
     return f"{name}==1.0 --hash=sha256:{hashlib.sha256(file.read_bytes()).hexdigest()}\n"
 

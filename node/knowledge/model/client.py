@@ -236,7 +236,8 @@ def _completion(body: bytes) -> Completion:
     fault: UnclearFault | BadAnswer | None = None
     if reason == "length":
         fault = UnclearFault(
-            f"the language model's answer was cut off; raise {SECTION}.max_output_tokens"
+            f"the language model's answer was cut off; raise {SECTION}.max_output_tokens, "
+            "or the context length on its server"
         )
     elif has_declined or reason in ("content_filter", "refusal"):
         fault = BadAnswer(DECLINED)

@@ -54,7 +54,7 @@ FIRST_RELEASE_CHECKSUMS = (
     "d651a05faa8e279751945380fe51bcd658086955602c046b35ddb5277b6fc6e1",
 )
 
-SCHEMA_COMPAT = 83
+SCHEMA_COMPAT = 84
 """The oldest schema version whose code works on a database that this code migrated."""
 
 LOCK_KEY = 0x6D6E656D_65736800

@@ -401,7 +401,9 @@ class BlockingCalls(ABC):
     ) -> types.ErasureInfo:
         """Erase everything that this agent stores for a user, on all nodes.
 
-        The result's `state` is `closed` once every node has confirmed the erasure.
+        The result's `confirmed` says whether every node has confirmed the erasure. Its `state` also
+        becomes `closed` without a node that is overdue or revoked. `other_spellings` lists stored
+        ids such as `Ann` for `ann`, which are not erased.
 
         `user_id`: a client from `for_user` needs none.
         `basis`, `by`, `request_date`, `request_id`: the legal basis, such as `gdpr-17-1-a`, and the

@@ -1381,7 +1381,7 @@ class BlockingApi:
         )
 
     def erasure_closure(self, id: str) -> types.SignedDocument:
-        """The signed closure: the final status of every peer.
+        """The signed closure, which states for each peer whether it had answered.
 
         HTTP: `GET /api/erasures/{id}/closure`. Access: erase or audit.
         """

@@ -835,8 +835,14 @@ class ErasedBytes(Record, frozen=True, kw_only=True):
 class ErasureInfo(Record, frozen=True, kw_only=True):
     """The state of an erasure, with its documents once they exist. A dry run has only a `plan`.
 
+    `confirmed` says whether every node that was asked has signed that it erased its copies, also
+    for the `related` erasures. It is null without an erasure, and if another node took the request.
+    The state `closed` says less: an erasure also closes without a node that is overdue or revoked.
+
     A request for a user also gets `related`, the further erasures that it began, and
-    `other_agents`, whose data for the same user on this node it leaves.
+    `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
+    `other_spellings`, the ids on this node that differ only in letter case, Unicode form or unseen
+    characters. Only a caller who may list those users gets them.
     """
 
     erasure_id: str | None
@@ -857,6 +863,8 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     notice: str | None = None
     related: list[str] | None = None
     other_agents: list[str] | None = None
+    confirmed: bool | None = None
+    other_spellings: list[str] | None = None
 
 
 class ErasurePage(Record, frozen=True, kw_only=True):
@@ -882,6 +890,7 @@ class ErasureState(Record, frozen=True, kw_only=True):
     erasure_id: str | None
     state: str
     outcome: str | None = None
+    confirmed: bool | None = None
 
 
 class ErasureSummary(Record, frozen=True, kw_only=True):
@@ -902,6 +911,7 @@ class ErasureSummary(Record, frozen=True, kw_only=True):
     within: str | None = None
     outcome: str | None = None
     left: list[str] | None = None
+    confirmed: bool | None = None
 
 
 class ErrorBody(Record, frozen=True, kw_only=True):
@@ -934,6 +944,7 @@ class EvidenceReview(Record, frozen=True, kw_only=True):
     erasures: list[ReviewedErasure]
     node_id: str
     nodes: list[NamedNode]
+    confirmed: bool | None = None
 
 
 class ExpandedClaim(Record, frozen=True, kw_only=True):
@@ -2216,7 +2227,7 @@ class OwnFilters(TypedDict, total=False):
 
 
 class PastErasure(Record, frozen=True, kw_only=True):
-    """An erasure of the agent; it is `pending` until every peer has confirmed it."""
+    """An erasure of the agent; it is `pending` until it closes, even if not `confirmed`."""
 
     erasure_id: str
     state: str
@@ -2224,6 +2235,7 @@ class PastErasure(Record, frozen=True, kw_only=True):
     requested_at: datetime
     due_by: datetime
     outcome: str | None = None
+    confirmed: bool | None = None
 
 
 class PendingStep(Record, frozen=True, kw_only=True):

@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, structs
 
+from erasure import requests
 from erasure.erasure_context import State
 from erasure.progress import read_outcome
 from erasure.tier_registry import MEMORY_TIERS, check_catalog, has_rows, scope_counts
@@ -125,7 +126,7 @@ class Holdings(Result):
 
 
 class PastErasure(Result):
-    """An erasure of the agent; it is `pending` until every peer has confirmed it."""
+    """An erasure of the agent; it is `pending` until it closes, even if not `confirmed`."""
 
     erasure_id: str
     state: str
@@ -133,6 +134,7 @@ class PastErasure(Result):
     requested_at: Time
     due_by: Time
     outcome: Omittable[str] = UNSET  # in plain words, as in the list of erasures
+    confirmed: Omittable[bool | None] = UNSET  # by every node that was asked; null on a peer
 
 
 class AgentReport(Holdings):
@@ -202,6 +204,7 @@ async def past_erasures(call: Call, found: Sequence[AgentErasure]) -> list[PastE
             requested_at=iso_time(each.requested_at),
             due_by=iso_time(each.due_by),
             outcome=await read_outcome(call.services.erasure, each.erasure_id),
+            confirmed=(await requests.status(call.services.erasure, each.erasure_id)).confirmed,
         )
         for each in found
     ]

@@ -17,6 +17,7 @@ from storage.rows.knowledge import derived_memories, entity_links
 from storage.rows.knowledge.entity_links import SOURCE_DELETED
 from storage.rows.memory import history, memories
 from storage.rows.privacy import restrictions
+from storage.rows.search import cluster_rows
 
 
 async def soft_delete_rows(
@@ -56,6 +57,8 @@ async def hide_rows(
     """
     version = node.clock.now()
     shared = [replace(row, hlc=version) for row in rows if row.is_shared]
+    if len(shared) > 1:
+        await cluster_rows.mark_dirty_with(tx, [row.id for row in shared])
     deleted = await _soft_delete(tx, node, rows, actor, reason, version)
     await revision.withdraw(tx, node, shared)
     return deleted

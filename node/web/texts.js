@@ -500,6 +500,9 @@ export const T = {
     holds: "Legal holds",
     noHolds: "No legal holds.",
     covers: "Covers",
+    covered: ({ covers, name, memories }) => (name || !memories
+      ? `${covers} ${name || ""}`
+      : `${covers} (${memories} ${memories === 1 ? "memory" : "memories"})`),
     ground: "Ground",
     placed: "Placed by",
     rules: "Retention rules",

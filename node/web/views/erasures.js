@@ -27,7 +27,7 @@ function Registers() {
     ]} />`}<//>
     <h2>${E.holds}</h2>
     <${Answer} of=${holds}>${(found) => html`<${Table} name=${E.holds} rows=${found.holds} none=${E.noHolds} columns=${[
-      [E.covers, (row) => `${row.covers} ${row.name || row.memories || ""}`],
+      [E.covers, (row) => E.covered(row)],
       [E.ground, (row) => row.ground],
       [E.placed, (row) => row.placed_by],
     ]} />`}<//>

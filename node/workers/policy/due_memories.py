@@ -43,7 +43,19 @@ async def coverage(context: IndexContext, policy: Policy, now: datetime) -> dict
 async def delete_due(
     context: WriteContext, policy: Policy, now: datetime, is_current: Callable[[], bool]
 ) -> int:
-    """Delete what is due, for as long as the policy `is_current`; returns the number."""
+    """Delete what is due, for as long as the policy `is_current`; returns the number.
+
+    A pass skips the rows that are locked, such as those of a context that is being recorded.
+    """
+    total = 0
+    while count := await _one_pass(context, policy, now, is_current):
+        total += count
+    return total
+
+
+async def _one_pass(
+    context: WriteContext, policy: Policy, now: datetime, is_current: Callable[[], bool]
+) -> int:
     total = 0
     async with aclosing(_age_limits(context, policy, now)) as limits:
         async for rule, limit in limits:

@@ -27,6 +27,7 @@ from storage.rows.maintenance import cohorts
 from storage.rows.maintenance.cohorts import DeletedMemory
 from storage.rows.memory import memories
 from storage.rows.memory.sessions import SUMMARY
+from storage.rows.search import cluster_rows
 
 SLICE_ROWS: Final = 32
 REASON: Final = "the retention rules keep it now"
@@ -79,6 +80,7 @@ async def _recover_slice(
         rows = await _lock_recoverable(tx, context, ids)
         dependent = await cohorts.with_deleted_sources(tx, ids, ACTOR)
         dependent -= {row.id for row in rows if _outlasts_its_turns(policy, row)}
+        await cluster_rows.mark_dirty_with(tx, ids)
         restored = []
         for row in rows:
             if row.id in dependent:

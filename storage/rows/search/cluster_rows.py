@@ -136,6 +136,14 @@ async def drop(tx: Tx, ids: Collection[int]) -> None:
     await tx.execute(SQL.delete_clusters, ids=list(ids))
 
 
+async def mark_dirty_with(tx: Tx, memory_ids: Sequence[MemoryId]) -> None:
+    """Mark the clusters of memories that are about to change, locking them in their order.
+
+    A trigger does the same for each row. With many rows, it would deadlock with the consolidation.
+    """
+    await tx.execute(SQL.mark_dirty_with, ids=list(memory_ids))
+
+
 async def mark_dirty(tx: Tx, ids: Collection[int]) -> None:
     """Mark clusters and their ancestors dirty and delete their summaries."""
     await tx.execute(SQL.mark_dirty, ids=list(ids))

@@ -19,6 +19,11 @@ SELECT cluster_id, count(*) AS n FROM embeddings WHERE model = :model AND cluste
 -- Clusters of memories that are not shared, which earlier versions made to route searches.
 SELECT cluster_id FROM clusters WHERE project_id IS NULL ORDER BY cluster_id LIMIT :limit;
 
+-- name: mark_dirty_with
+-- Mark the clusters of these memories as dirty.
+SELECT mark_clusters_dirty(array_agg(DISTINCT cluster_id)) FROM embeddings
+WHERE memory_id = ANY ((SELECT :ids::bytea[])::bytea[]) AND cluster_id IS NOT NULL;
+
 -- name: lock_dirty
 -- The first dirty clusters, locked.
 SELECT cluster_id, level FROM clusters WHERE dirty ORDER BY cluster_id LIMIT :limit FOR NO KEY UPDATE;

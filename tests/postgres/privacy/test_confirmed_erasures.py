@@ -56,7 +56,10 @@ async def test_an_erasure_that_closes_without_a_member_is_not_confirmed(
 
     review = (await shop.get(f"/api/erasures/{alone}/review")).json()
     assert review["confirmed"] is False
+    asked_for = [{"user_id": ANN, "agent_id": name} for name in ("support", "sales")]
+    reports = [await ok(shop, "/api/users/report", each) for each in asked_for]
     for shown in (
+        [erasure for report in reports for erasure in report["erasures"]],
         [(await shop.get(f"/api/erasures/{one}")).json() for one in (alone, shared)],
         (await shop.get("/api/erasures")).json()["erasures"],
         (await shop.get("/api/requests/1")).json()["erasures"],

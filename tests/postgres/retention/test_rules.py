@@ -142,6 +142,20 @@ async def test_a_rule_that_is_taken_back_during_its_run_stops(world, monkeypatch
     assert await sweep(world) == 1
 
 
+async def test_a_run_returns_to_a_row_that_it_had_to_skip(world, monkeypatch):
+    lock_due = cohorts.lock_due
+
+    async def skip_first_row_once(*arguments):
+        monkeypatch.setattr(cohorts, "lock_due", lock_due)
+        rows, left = await lock_due(*arguments)
+        return rows[1:], left
+
+    monkeypatch.setattr(cohorts, "lock_due", skip_first_row_once)
+    await old_notes(world, "locked", "free")
+    configure(world, rules=ANNS_WEEK)
+    assert await sweep(world) == 2
+
+
 async def skip_all(*_):
     return [], []
 

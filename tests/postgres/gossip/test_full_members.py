@@ -9,6 +9,7 @@ from typing import NamedTuple
 import pytest
 import trio
 
+from gossip.service import Ticks
 from gossip.wire.hello import COMPARES, FEATURES, FULL_PROFILES
 from node.access.authority import TRUSTED_LOCAL
 from node.agents.operations.deliveries import ExplainInput, explain_delivery
@@ -19,6 +20,7 @@ from node.memory.modify import Changes, modify
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, ProjectId, ReadPolicy, Visibility
 from tests.support.mesh import FAST, MeshNode, Town, until, walks_only
+from tests.support.spies import reached, spy
 from tests.support.watching import read_all
 
 __all__ = ["walks_only"]
@@ -60,16 +62,20 @@ async def pair(town: Town, home: dict | None = None, **member) -> Pair:
 
 @pytest.mark.parametrize("route", ["walk", "pull", "comparison"])
 async def test_rules_corrections_and_subscribed_memories_arrive_by_every_route(
-    town: Town, route: str, request: pytest.FixtureRequest
+    town: Town, route: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if route == "walk":
         request.getfixturevalue("walks_only")
+    ticks = spy(monkeypatch, Ticks, "run")
     two = await pair(town)
     home, member, writer = two.home, two.member, two.writer
     earlier = await home.remember(writer, "ships before the watch", tags=("urgent",))
     original = await home.remember(writer, f"{ROSES} is dry")
     await two.arrives(original)
     member.skew = home.skew = timedelta(seconds=10)  # beyond the error of clocks
+    # The next tick of each node takes that for a jump, and stops its walks for a moment.
+    jumped_ms = home.now_ms()
+    await reached(lambda: len({id(x) for (x,) in ticks if x.last.wall_ms >= jumped_ms}) == 2)
     starts = [
         (await two.watch(None, **x)).after for x in ({"filters": URGENT}, {"about": ("tax",)})
     ]

@@ -279,7 +279,6 @@ async def _listable_spellings(call: Call, user_id: str, owner: Scope) -> list[st
     db = call.services.db
     if permissions.isdisjoint((Permission.ERASE, Permission.ALL_USERS)):
         return []
-    await store_waiting(call)
     if Permission.ERASE in permissions:
         return await other_spellings(db, user_id, None if bound is None else bound.id)
     found = await other_spellings(db, user_id, owner.id)

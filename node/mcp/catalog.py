@@ -220,14 +220,14 @@ TOOLS: Final = (
         "save_conversation",
         "Store chat messages verbatim; skips known ones unless only_new.",
         {
-            "session": _text("A name for this conversation"),
+            "session": _text("The chat's name"),
             "messages": _list(_texts("role", "content"), 500),
             "only_new": {"type": "boolean"},
             "ttl_days": {"type": "integer"},
             "summary": _text("Ends the session"),
             "scrub": {
                 "type": "boolean",
-                "description": "Remove credentials and text marked private",
+                "description": "Remove secrets and <private> text",
             },
         },
         ("session", "messages"),

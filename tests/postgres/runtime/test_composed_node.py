@@ -87,6 +87,8 @@ def other_value(key: str, default: Any) -> dict[str, Any]:
         others = (True,)
     elif key in ("language_model.agents", "language_model.entity_types"):
         others = (["walker"],)
+    elif key == "retention.rules":
+        others = ([{"type": "log", "ttl": "7d"}],)
     elif key == "search.index":
         others = ("prefer_graph",)
     elif key == "search.weights":

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 def test_the_example_has_exactly_the_variables_of_the_files() -> None:
     files = (each for each in FILES.iterdir() if each.name != "machine.env")
     used = {name for each in files for name in Template(each.read_text()).get_identifiers()}
-    assert used == set(example_values())
+    assert used - {"MAINPID"} == set(example_values())  # systemd sets that one
 
 
 def test_replication_is_strict_and_readers_outlast_a_failover() -> None:

@@ -243,14 +243,15 @@ class OwnDigests:
         if is_stale:
             return None
         signature = digest.sign(replica.node.identity.private_key, body)
+        expiries = [row.expires_at for row in rows if row.expires_at is not None]
         built = _Built(
-            DigestMsg(project, version, body, signature),
-            versions,
-            min((row.expires_at for row in rows if row.expires_at is not None), default=None),
-            started,
-            new,
-            absent,
-            has_copies or bool(new),
+            message=DigestMsg(project, version, body, signature),
+            versions=versions,
+            expires_at=min(expiries, default=None),
+            built_ms=started,
+            new=new,
+            absent=absent,
+            has_copies=has_copies or new > 0,  # a memory that arrived meanwhile may be a copy
         )
         self._built[project] = built
         return built

@@ -179,7 +179,10 @@ def rank(
     reader = QuestionReader(
         msgspec.structs.replace(prepared, question=question), lambda _, at: memories[at]
     )
-    query = reader.query(settings, len(memories), len(memories), 0, lambda *_: by_term)
+    # Every hit is ranked, and no row is searched. The terms have their weights in the whole mesh.
+    query = reader.query(
+        settings, limit=len(memories), depth=len(memories), rows=0, weigh=lambda *_: by_term
+    )
     part = _table_of_hits(merged, memories, context.residency.words.mean_words)
     scored = []
     for each in rank_given(Scope([part], 0), query).hits:

@@ -135,6 +135,7 @@ class KeyStore:
         self.folder = folder
         self.is_shared = shared is not None
         self._files = FolderKeys() if shared is None else SealedKeys(folder, shared)
+        self._agent_keys: dict[AgentId, Ed25519PrivateKey] = {}
 
     @property
     def is_moved(self) -> bool:
@@ -307,9 +308,18 @@ class KeyStore:
         return self._signing_key(path, create=False) if self._files.exists(path) else None
 
     def agent(self, agent_id: AgentId) -> Ed25519PrivateKey | None:
-        """The key of an agent; None when another node hosts it."""
+        """The key of an agent; None when another node hosts it.
+
+        Parsing a key takes longer than signing. An id has only one key, so it is parsed once.
+        """
         path = self._agent_path(agent_id)
-        return self._signing_key(path, create=False) if self._files.exists(path) else None
+        if not self._files.exists(path):
+            self._agent_keys.pop(agent_id, None)
+            return None
+        key = self._agent_keys.get(agent_id)
+        if key is None:
+            key = self._agent_keys[agent_id] = self._signing_key(path, create=False)
+        return key
 
     def agent_ids(self) -> list[AgentId]:
         """Ids of the agents with a key here, read from the file names."""
@@ -332,6 +342,7 @@ class KeyStore:
         names = [name for name in self.agent_files() if agent_id.hex() in name]
         for name in names:
             self._files.unlink(self.folder / "agents" / name)
+        self._agent_keys.pop(agent_id, None)
         return bool(names)
 
     def create_project(self, project_id: ProjectId) -> Ed25519PrivateKey:
@@ -420,7 +431,7 @@ class KeyStore:
         return self._files.unlink(self._leaf_key_path(erasure_id))
 
     def _agent_path(self, agent_id: AgentId) -> Path:
-        return self.folder / "agents" / f"{agent_id.hex()}.key"
+        return self.folder / f"agents/{agent_id.hex()}.key"
 
     def _moving_path(self, agent_id: AgentId) -> Path:
         return self._agent_path(agent_id).with_suffix(".left")

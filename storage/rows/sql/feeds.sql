@@ -18,10 +18,10 @@ SELECT agent_id AS id FROM of_agents UNION ALL SELECT id FROM of_subscriptions;
 
 -- name: append
 -- Append deliveries with the next numbers of their feeds. A memory that a feed has had is left out,
--- unless that was before `again_if_before`.
+-- unless that was before `again_if_before`. The sub-selects let the planner keep one generic plan.
 WITH given AS MATERIALIZED (
-    SELECT * FROM unnest(:feeds::bytea[], :diff_ids::bytea[], :memory_ids::bytea[], :project_ids::bytea[],
-                         :again_if_before::timestamptz[])
+    SELECT * FROM unnest((SELECT :feeds::bytea[]), (SELECT :diff_ids::bytea[]), (SELECT :memory_ids::bytea[]),
+                         (SELECT :project_ids::bytea[]), (SELECT :again_if_before::timestamptz[]))
         WITH ORDINALITY AS g (feed, diff_id, memory_id, project_id, again_if_before, place)
 ), had AS MATERIALIZED (
     SELECT d.* FROM (SELECT DISTINCT memory_id FROM given) g, LATERAL (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Any
 
 import trio
 
@@ -15,6 +16,7 @@ from gossip.hooks import MeshHooks
 from gossip.members import mono_ms
 from gossip.settings import AskSettings, GossipSettings
 from storage.activity import REST_S
+from storage.group_commit import GroupCommit
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Database
@@ -37,6 +39,7 @@ class Replica:
     diff_grace_h: int = 24  # hours that an expired diff is kept
     tombstones_kept_d: int = 90  # days after which tombstones may be collected
     profiles: KnownProfiles = field(default_factory=KnownProfiles)  # of peers and of this node
+    copy_commits: GroupCommit[Any, Any] = field(default_factory=GroupCommit)  # of all links
     quarantines: Quarantines = field(init=False)
     scores: PeerScores = field(init=False)
 
@@ -62,6 +65,10 @@ class Replica:
     def own_profile(self, project: ProjectId) -> Profile | None:
         """The newest profile that this node has published in a project."""
         return self.profiles.get(self.node.node_id, project)
+
+    def deletions_version(self) -> int | None:
+        """A number that changes with each tombstone and withdrawal; None while one is written."""
+        return self.db.changes.settled_version("tombstones", "withdrawals")
 
     def quarantined(self) -> bool:
         """True while any project is in quarantine."""

@@ -231,7 +231,7 @@ class PeerSession:
 
     async def _fetch(self, ids: Sequence[bytes]) -> int:
         self.fetching.start(ids)
-        with self.fetched.expecting():
+        with self.fetched.expecting(), self.copies.collecting():
             await self.channel.send(Fetch(tuple(ids)))
             await self.fetched.get()
         stored = await self.fetching.wait(FETCH_S)

@@ -6,6 +6,8 @@ deadline of a frame starts at its first byte, so a peer cannot extend it by tric
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import trio
 
 from gossip.wire.codec import EmptyFrame, FrameTooLarge, WireError
@@ -57,7 +59,7 @@ class FrameReader:
         """
         if self._began is None:
             with trio.move_on_after(idle_s):
-                self._header += await self._receive(1)
+                self._header += await self._receive(HEADER_BYTES)
             if not self._header:
                 raise StreamIdle()
             self._began = trio.current_time()
@@ -99,13 +101,26 @@ async def write_frame(
     Raises EmptyFrame and FrameTooLarge before the first byte; FrameTimeout and StreamEnded. Close
     the stream after the latter two and after a cancellation.
     """
-    if not body:
-        raise EmptyFrame()
-    if len(body) > max_bytes:
-        raise FrameTooLarge(f"a frame of {len(body)} bytes, {max_bytes} are allowed")
+    await write_frames(stream, [body], timeout_s, max_bytes)
+
+
+async def write_frames(
+    stream: trio.abc.SendStream,
+    bodies: Sequence[bytes],
+    timeout_s: float,
+    max_bytes: int = MAX_FRAME,
+) -> None:
+    """As `write_frame`, for several frames in one write."""
+    data = bytearray()
+    for body in bodies:
+        if not body:
+            raise EmptyFrame()
+        if len(body) > max_bytes:
+            raise FrameTooLarge(f"a frame of {len(body)} bytes, {max_bytes} are allowed")
+        data += len(body).to_bytes(HEADER_BYTES, "big") + body
     try:
         with trio.fail_after(timeout_s):
-            await stream.send_all(len(body).to_bytes(HEADER_BYTES, "big") + body)
+            await stream.send_all(data)
     except trio.TooSlowError:
         raise FrameTimeout() from None
     except (trio.BrokenResourceError, trio.ClosedResourceError) as error:

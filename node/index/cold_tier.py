@@ -53,6 +53,9 @@ IMPORT_WAIT_S: Final = 0.5
 """The longest that a batch of an import waits for the index."""
 POLL_S: Final = 5.0
 """Seconds after which the database is asked for changes although this process made none."""
+TRICKLE_ROWS: Final = 100
+TRICKLE_S: Final = 5.0
+"""Fewer new residents than this wait so many seconds for the index."""
 SAVE_S: Final = 60.0
 """Seconds after which any change is saved, and the recall of a search is measured."""
 DROP_S: Final = 3_600.0
@@ -96,6 +99,9 @@ class ColdTier:
         self._polled_at = -math.inf
         self._damage: Exception | None = None
         self._has_news = False
+        self._has_removals = False
+        """Whether deleted rows wait for a `tick` to overwrite them in the files."""
+        self._followed_at = -math.inf
         self._saved_at = self._dropped_at = time.monotonic()
         self._recalls: deque[float] = deque(maxlen=AVERAGED_TESTS)
         self._rng = random.Random()
@@ -157,12 +163,15 @@ class ColdTier:
 
     def _count_needed(self, only_cold: bool) -> int:
         """How many of the pending rows must be indexed before a search; notes the others."""
-        if only_cold and self._pending and self._residency is not None:
-            is_resident = self._residency.graph.searcher.is_resident
-            if all(map(is_resident, self._pending)):
-                self._skipped_until = self._done + len(self._pending)
-                return 0
+        if only_cold and self._pending and self._are_pending_resident():
+            self._skipped_until = self._done + len(self._pending)
+            return 0
         return len(self._pending)
+
+    def _are_pending_resident(self) -> bool:
+        if self._residency is None:
+            return False
+        return all(map(self._residency.graph.searcher.is_resident, self._pending))
 
     def skipped_residents(self) -> list[MemoryId]:
         """The memories that `catch_up` has not indexed, because they were in the hot graph."""
@@ -215,6 +224,21 @@ class ColdTier:
     def report_damage(self, error: Exception) -> None:
         """Stop searching the index; the next `tick` starts to rebuild it."""
         self._damage = error
+
+    async def follow(self) -> None:
+        """`tick`, unless the only news is a few rows that searches find in the hot graph.
+
+        Indexing one row takes nearly as long as indexing twenty, so these wait for more.
+        """
+        is_recent = time.monotonic() - self._followed_at < TRICKLE_S
+        if is_recent and self.is_built and self.index.unsaved < 1:
+            await self._step(self._poll, lambda: self._polled_writes < self._db.writes)
+            is_trickle = 0 < len(self._pending) < TRICKLE_ROWS and not self._has_removals
+            if is_trickle and self._are_pending_resident():
+                return
+        self._followed_at = time.monotonic()
+        self._has_removals = False
+        await self.tick()
 
     async def tick(self) -> None:
         """Index all that is missing, then save and merge what is due. Raises OSError."""
@@ -294,6 +318,7 @@ class ColdTier:
         if not found.is_complete:
             raise Damaged("the database was restored or replaced")
         if len(found.deleted):
+            self._has_removals = True
             await self._apply(found.deleted, ())
         self._pending.extend(found.written)
         self._seen = structs.replace(

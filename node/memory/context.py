@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
 from gossip.cores.traits import Traits
+from gossip.drivers.copies.walk_driver import PlannedWalks
 from node.agents.registry import AgentRegistry
 from node.index.context import IndexContext
 from node.memory.clusters import Clusters
 from node.memory.delivery.local import LocalDelivery
 from node.memory.delivery.subscriptions import Subscriptions
 from node.memory.settings import WriteSettings
-from node.memory.writing.group_commit import GroupCommit
 from node.memory.writing.quotas import Usages
 from node.process.fair_queue import PAUSE_FACTOR, FairQueue
+from storage.group_commit import GroupCommit
 from storage.model import MemoryId, ProjectId
 from storage.rows.deletion.scopes import OpenEpochs, ScopeKey
+from storage.rows.mesh.diffs import DiffRow
 from storage.rows.mesh.repair import Whereabouts
 
 
@@ -38,6 +41,8 @@ class WriteContext(IndexContext):
 
     Thread-safe.
     """
+    start_walks: Callable[[Sequence[DiffRow]], AbstractContextManager[PlannedWalks]]
+    """Surrounds the commit of new memories; those whose walks it starts need no `notify_mesh`."""
     notify_mesh: Callable[[], None]
     """Called after the commit of memory versions or tombstones to gossip; never blocks."""
     walk_tombstones: Callable[[Mapping[MemoryId, bytes], Mapping[MemoryId, Whereabouts]], None]

@@ -432,6 +432,7 @@ class _Parts:
             deliveries=self.deliveries,
             subscriptions=self.subscriptions,
             walk_energy=self.mesh.audience.walk_energy,
+            start_walks=self.mesh.walk_starts.starting,
             notify_mesh=self.mesh.wake,
             walk_tombstones=self.mesh.tombstone_walks.start,
             epochs=self.epochs,

@@ -90,7 +90,7 @@ def _jobs(services: Services) -> list[_Job]:
         _Job("statements", statement_scan.INTERVAL_S, scan_statements, first_after_s=0.0),
         _Job("words", 1.0, residency.keep_words, first_after_s=0.0),
         _Job("cold memories", 1.0, partial(residency.load_wanted, db), idle_interval_s=RECHECK_S),
-        _Job("cold index", 1.0, services.index.cold.tick, first_after_s=0.0),
+        _Job("cold index", 1.0, services.index.cold.follow, first_after_s=0.0),
         _Job("heap", heap_trim.INTERVAL_S, heap_trim.HeapTrim().tick),
         _Job("context log", 1.0, services.sessions.store_contexts),
         _Job("token uses", token_uses.STORE_INTERVAL_S, partial(services.authority.uses.store, db)),

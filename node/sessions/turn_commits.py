@@ -10,11 +10,11 @@ from node.memory.context import WriteContext
 from node.memory.settings import Quotas
 from node.memory.writing import writer
 from node.memory.writing.drafts import Draft, PreparedDraft, prepare
-from node.memory.writing.group_commit import CommitItem, GroupCommit
 from node.memory.writing.late_writes import marks_of
 from node.memory.writing.remember import has_long, long_text_lock, merged_results
 from node.memory.writing.writer import CommittedBatch, Outcome
 from node.sessions.endings import Guess
+from storage.group_commit import CommitItem, GroupCommit
 from storage.model import Memory
 from storage.postgres.pool import Tx
 from storage.rows.memory import sessions

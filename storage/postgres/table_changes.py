@@ -54,6 +54,12 @@ class TableChanges:
         """A number that grows whenever a transaction that wrote one of the tables has ended."""
         return sum(self._finished[table] for table in tables)
 
+    def settled_version(self, *tables: str) -> int | None:
+        """As `version`, but None while a transaction writes one, since it may have committed."""
+        if any(table in written for written in self._running.values() for table in tables):
+            return None
+        return self.version(*tables)
+
     async def wait_for_writers(self, table: str) -> None:
         """Wait for the transactions that have written to a table so far."""
         for ended in [ended for ended, written in self._running.items() if table in written]:

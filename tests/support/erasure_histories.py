@@ -22,7 +22,7 @@ from erasure import driver, legal_holds, requests
 from erasure.erasure_context import NotEntitled, State, reached
 from erasure.offline.signed_json import Envelope
 from erasure.requests import EraseRequest
-from gossip.drivers.copies import content_fetch, repair
+from gossip.drivers.copies import content_fetch, copy_store
 from gossip.drivers.copies.inbound import Inbound, trusted_diff
 from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
@@ -337,16 +337,15 @@ class History:
     async def copy(self, n: int) -> None:
         """Any diff that was ever signed reaches the peer."""
         note, mesh = pick(self.notes.values(), n), self.peer.services.mesh
+        copy = copy_store.Incoming(note.diff, note.row.content, self.home.node.node_id)
         try:
-            stored = await mesh.replica.db.transact(
-                repair._store, mesh.replica, note.diff, note.row.content, self.home.node.node_id
-            )
+            if not await copy_store.store_new(mesh.replica, [copy]):
+                await copy_store.store_alone(mesh.replica, copy)
         except (ScopeErased, Tombstoned):
             assert note.row.id in self.fenced, "I27"
             return
         assert note.row.id not in self.fenced, "I6"
         self.copied.add(note.row.id)
-        await mesh.replica.hooks.stored([stored] if stored else [])
 
     async def deliver(self, n: int) -> None:
         """Any frame of the outbox reaches the peer; its acknowledgement is lost."""

@@ -8,7 +8,8 @@ and repair. It pauses after copies that this node did not store, which no honest
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 import msgspec
 import trio
@@ -75,6 +76,7 @@ class CopyExchange:
         self._bursts: deque[_Read] = deque()
         self._repaired: deque[repair.Received] = deque()
         self._inbox_changed = Notifier()
+        self._is_collecting = False
 
     async def take(
         self, message: Copy | Copies | Keep | Ack | Acks, is_admitted: bool, nursery: trio.Nursery
@@ -232,7 +234,18 @@ class CopyExchange:
             nursery.start_soon(self._repair_long, inbound, must_keep)
         else:
             self._repaired.append(repair.Received(inbound, record.content, must_keep))
-            await self._await_room()
+            if not (asked and self._is_collecting) or len(self._repaired) >= IDS_PER_FETCH:
+                await self._await_room()
+
+    @contextmanager
+    def collecting(self) -> Iterator[None]:
+        """Surround a fetch, whose copies are then stored together."""
+        self._is_collecting = True
+        try:
+            yield
+        finally:
+            self._is_collecting = False
+            self._inbox_changed.notify()
 
     def _must_keep(self, copy: Copy | Keep, inbound: Inbound, *, asked: bool) -> bool:
         """Whether to store a copy without consulting this node's profile.

@@ -2,7 +2,8 @@
 
 A window of unanswered copies is the back-pressure: the peer answers a copy when it has committed
 it. The window also bounds what a tombstone finds ahead of it on the link. Single memories have room
-beyond it, so they never wait for a burst. Each copy is checked again just before it leaves.
+beyond it, so they never wait for a burst. If anything was deleted since its commit, a copy is
+checked again just before it leaves.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import trio
 from msgspec import structs
 
 from gossip.cores.fanout import is_leaf
+from gossip.cores.limits import TokenBucket
 from gossip.cores.walk_events import SendCopy
 from gossip.drivers.copies.copy_queue import QueuedCopy
 from gossip.drivers.copies.inbound import trusted_diff
@@ -35,6 +37,10 @@ UNBATCHED_WINDOW = 16
 """The same for a peer that stores each copy before it reads on."""
 ANSWER_MS = 10_000
 """Time after which an unanswered copy no longer counts against the window."""
+SMALL_BATCH = 16
+SMALL_BATCHES_PER_S, SMALL_BATCHES_BURST = 5, 20
+"""A frame and its commit cost the peer more than the copy in them. So in a steady stream of single
+memories, fewer than SMALL_BATCH copies wait about 0.2 s for more. Occasional ones leave at once."""
 BLOCKED_POLL_S = 0.1
 HEADER_BYTES = 128
 """Upper bound on a `WalkCopy` without its body and its lists of members."""
@@ -52,6 +58,9 @@ class CopySender:
         self._queue = walks.queue(channel.peer_id)
         self._takes_batches = takes_batches(channel.own, channel.hello)
         self._unanswered: dict[bytes, tuple[SendCopy, int]] = {}  # with monotonic send times
+        self._small_batches = TokenBucket(
+            SMALL_BATCHES_PER_S, SMALL_BATCHES_BURST, walks.replica.mono_ms()
+        )
         self._sent_cards: set[int] = set()  # hashes, so that no erased agent's name stays here
 
     def cards_sent(self, message: Cards) -> None:
@@ -87,6 +96,8 @@ class CopySender:
         if not self._takes_batches:
             window = UNBATCHED_WINDOW
             limit = queue.pace.available(mono)
+        elif 0 < len(queue) < SMALL_BATCH and not self._small_batches.available(mono):
+            return []
         if len(self._unanswered) >= window:
             late = mono - ANSWER_MS
             self._unanswered = {
@@ -97,6 +108,8 @@ class CopySender:
         batch += queue.bursts.take(min(limit, room) - len(batch))
         if not self._takes_batches:
             queue.pace.charge(len(batch), mono)
+        elif 0 < len(batch) < SMALL_BATCH:
+            self._small_batches.take(1, mono)
         return batch
 
     async def _send(self, batch: Sequence[QueuedCopy]) -> None:
@@ -139,7 +152,10 @@ class CopySender:
         """The copies that may still be sent, by diff id, with the time in the queue as age."""
         replica = self._replica
         cached = self._cached(batch)
-        deleted = await replica.db.read_committed(_deleted, [diff for _, diff in cached])
+        version = replica.deletions_version()
+        deleted: set[bytes] = set()
+        if any(version is None or diff.checked_at != version for _, diff in cached):
+            deleted = await replica.db.read_committed(_deleted, [diff for _, diff in cached])
         mono = replica.now().mono_ms
         channel = self._channel
         projects = {

@@ -28,8 +28,8 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.memory import memories
 from storage.rows.memory.memories import StoredMemory
-from storage.rows.mesh import diffs
-from storage.rows.mesh.diffs import DiffRow, SeenRow
+from storage.rows.mesh import diffs, walk_steps
+from storage.rows.mesh.diffs import DiffRow
 
 PAGE = 250
 """Memories that are read per batch."""
@@ -231,11 +231,7 @@ async def sign_again(
         )
         for row in await not_erased(tx, replica, rows)
     ]
-    walks = [
-        (SeenRow(each.diff_id, each.hlc, 0, 0, 0, (), (), REVIVED), each.drop_after)
-        for each in signed
-    ]
-    await diffs.save_walks(tx, walks)
+    await walk_steps.save(tx, [walk_steps.ended(each, REVIVED, now) for each in signed])
     await diffs.purge_other_models(tx, [each.memory_id for each in signed], replica.model)
     await diffs.insert_all(tx, signed)
     return len(signed)

@@ -1,7 +1,7 @@
 """Diffs and withdrawals of peers: parse, verify, check for deletions, store.
 
-A peer's memory is stored here, or in a batch by `walk_rows.py`; the transaction refuses one that
-was forgotten or erased. The version with the highest timestamp wins, in any order of arrival.
+`copy_store.py` has the transactions, which refuse a memory that was forgotten or erased. The
+version with the highest timestamp wins, in any order of arrival.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from erasure import tombstone
 from gossip.cores.affinity import Quantised, quantise_wire
 from gossip.cores.limits import PeerEvent
 from gossip.cores.traits import Traits
-from gossip.cores.walk_events import Refusal, SeenWalk, WalkDiff
+from gossip.cores.walk_events import Refusal, WalkDiff
 from gossip.drivers.copies import revision
 from gossip.hooks import Announced
 from gossip.replica import Replica
@@ -48,6 +48,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
+from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge import derived_memories
 from storage.rows.memory import corrections, history, memories, revisions
@@ -98,6 +99,19 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
     def traits(self) -> Traits:
         """What decides, besides `q`, whether a node wants it."""
         return Traits.of_diff(self.record)
+
+    def as_earlier_row(self) -> EarlierRow:
+        """What decides whether a deletion covers it."""
+        record = self.record
+        return EarlierRow.of_member(
+            record.memory,
+            self.hlc,
+            agent_id=record.agent,
+            agent_epoch=record.agent_epoch,
+            project_id=record.project,
+            project_epoch=record.project_epoch,
+            user_id=records.or_none(record.meta.user_id),
+        )
 
     def for_walk(self) -> WalkDiff:
         """The fields that `Walk` reads."""
@@ -538,33 +552,3 @@ def _check_storable(record: DiffBody) -> None:
         raise InvalidInput("epochs start at 1")
     if meta.created_ms > clock.millis(clock.from_bytes(record.hlc)) + CREATED_AHEAD_MS:
         raise InvalidInput("created_ms is later than the diff")
-
-
-def seen_from_row(seen: diffs.SeenRow, expires_ms: int) -> SeenWalk:
-    """Convert a row of the table `seen` to a `SeenWalk`."""
-    return SeenWalk(
-        diff_id=seen.diff_id,
-        first_hlc=seen.first_hlc,
-        expires_ms=expires_ms,
-        energy_in=seen.energy_in,
-        energy_out=seen.energy_out,
-        sent=seen.sent,
-        senders=seen.senders,
-        outcome=seen.outcome,
-    )
-
-
-def seen_row(seen: SeenWalk) -> tuple[diffs.SeenRow, datetime]:
-    """The row of a `SeenWalk`, and when it may be deleted."""
-    expires_at = datetime.fromtimestamp(seen.expires_ms / 1000, UTC)
-    row = diffs.SeenRow(
-        diff_id=seen.diff_id,
-        first_hlc=seen.first_hlc,
-        energy_in=seen.energy_in,
-        energy_out=seen.energy_out,
-        fanout=seen.fanout,
-        sent=seen.sent,
-        senders=seen.senders,
-        outcome=seen.outcome,
-    )
-    return row, expires_at + timedelta(hours=24)

@@ -25,6 +25,7 @@ class RelayedDiff:
     body: bytes
     sig: bytes  # Ed25519, 64 bytes
     user_id: str | None = None
+    checked_at: int | None = None  # the version of the deletions that its commit has checked
 
 
 class RelayCache:
@@ -38,6 +39,9 @@ class RelayCache:
 
     def __len__(self) -> int:
         return len(self._diffs)
+
+    def __contains__(self, diff_id: bytes) -> bool:
+        return diff_id in self._diffs
 
     def put(self, diff: RelayedDiff, mono_ms: int) -> None:
         """Add a diff; evicts the oldest ones if a limit is exceeded."""

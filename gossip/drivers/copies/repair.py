@@ -16,17 +16,17 @@ import msgspec
 from gossip.cores.affinity import from_q8, quantise_stored
 from gossip.cores.traits import Traits
 from gossip.cores.walk_events import Refusal
+from gossip.drivers.copies import copy_store
+from gossip.drivers.copies.copy_store import Incoming
 from gossip.drivers.copies.inbound import (
     Inbound,
     Outdated,
     classify_refusal,
+    diff_row,
     home_of,
-    lock_and_check,
     normal_text,
     not_erased,
-    store_diff,
 )
-from gossip.drivers.copies.walk_rows import Committed, store_new
 from gossip.drivers.links.channel import PeerChannel
 from gossip.replica import Replica
 from gossip.wire.hello import KNOWS_USERS, compares
@@ -40,13 +40,11 @@ from gossip.wire.messages import (
 )
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
-from storage.model import Memory, MemoryId, NodeId, OutboxItem, Scope, ScopeKind
+from storage.model import Memory, NodeId, OutboxItem, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.memory import memories
-from storage.rows.memory.memories import StoredMemory
-from storage.rows.mesh import deliveries, diffs, outbox, withdrawals
-from storage.rows.mesh.deliveries import PeerDelivery
+from storage.rows.mesh import deliveries, diffs, outbox, walk_steps, withdrawals
 from storage.rows.mesh.diffs import SignedDiff
 
 log = logging.getLogger(__name__)
@@ -74,11 +72,10 @@ async def serve_fetch(
     Each memory is checked again before it is sent; a deleted one is reported as missing. The
     peer's profile must want the diffs, unless a comparison has `offered` them.
     """
-    ready = await replica.db.transact(_record_served, replica, channel, request.ids, offered)
-    sent: set[bytes] = set()
-    for signed in await replica.db.read_committed(_still_shared, replica, ready):
-        await channel.send(Copy(signed.body, signed.sig, REPAIR_HOP, True))
-        sent.add(signed.diff_id)
+    ready = await _prepare(replica, channel, request.ids, offered)
+    sent = {each.diff_id for each in ready}
+    copies = [Copy(each.body, each.sig, REPAIR_HOP, repair=True) for each in ready]
+    await channel.send_all(copies)
     await channel.send(
         FetchDone(len(sent), tuple(each for each in request.ids if each not in sent))
     )
@@ -86,9 +83,16 @@ async def serve_fetch(
 
 async def ask_to_keep(replica: Replica, channel: PeerChannel, ids: Sequence[bytes]) -> None:
     """As `serve_fetch`, for diffs that the peer is to store whatever its interests."""
-    ready = await replica.db.transact(_record_served, replica, channel, ids, ids)
-    for signed in await replica.db.read_committed(_still_shared, replica, ready):
-        await channel.send(Keep(signed.body, signed.sig))
+    ready = await _prepare(replica, channel, ids, offered=ids)
+    await channel.send_all([Keep(each.body, each.sig) for each in ready])
+
+
+async def _prepare(
+    replica: Replica, channel: PeerChannel, ids: Sequence[bytes], offered: Collection[bytes]
+) -> list[SignedDiff]:
+    """Record the peer as a holder; returns the diffs that may be sent right now."""
+    ready = await replica.db.transact(_record_served, replica, channel, ids, offered)
+    return await replica.db.read_committed(_still_shared, replica, ready)
 
 
 async def send_revision(replica: Replica, channel: PeerChannel, item: OutboxItem) -> None:
@@ -99,9 +103,8 @@ async def send_revision(replica: Replica, channel: PeerChannel, item: OutboxItem
     """
     diff_id = await replica.db.read(diffs.of_version, item.subject, clock.from_bytes(item.body))
     if diff_id is None:
-        await replica.db.transact(
-            outbox.mark_revised, channel.peer_id, item.subject, item.body, replica.node.wall()
-        )
+        gone = [(channel.peer_id, item.subject, item.body)]
+        await replica.db.transact(outbox.mark_revised, gone, replica.node.wall())
         return
     for signed in await replica.db.transact(_record_served, replica, channel, [diff_id]):
         await channel.send(Copy(signed.body, signed.sig, REPAIR_HOP, True))
@@ -147,35 +150,24 @@ async def embedded(replica: Replica, copies: Sequence[Received]) -> list[Receive
 async def store_copies(
     replica: Replica, peer: NodeId, copies: Sequence[Received]
 ) -> list[tuple[AckStatus, str]]:
-    """`store_copy` for each, with one transaction for all memories that are new here."""
-    plain: dict[MemoryId, Received] = {}
-    for each in copies:
-        inbound = each.inbound
-        if each.content is None:
-            continue
-        if inbound.record.model != replica.model:  # a batch has one model for diffs and vectors
-            continue
-        if each.must_keep or await wants(replica, inbound):
-            plain.setdefault(inbound.record.memory, each)
-    committed = Committed()
-    if len(plain) > 1:
-        replica.db.check_space()
-        texts = [(each.inbound, each.content) for each in plain.values()]
-        try:
-            committed = await replica.db.transact(store_new, replica, texts)
-        except MnemeshError as error:  # unless it is temporary, each copy is tried alone
-            if error.retryable:
-                raise
-    if committed.stored:
-        await replica.hooks.stored(committed.stored)
-        replica.hooks.count("repair_items_total", "diffs", len(committed.stored))
-    done = {plain[each] for each in committed.ids}
-    return [
-        (AckStatus.STORED, "")
-        if each in done
-        else await store_copy(replica, peer, each.inbound, each.content, must_keep=each.must_keep)
+    """Store the wanted diffs that came outside a walk; returns each ack's status and reason."""
+    wanted = {
+        each: Incoming(each.inbound, each.content, peer)
         for each in copies
-    ]
+        if each.content is not None and (each.must_keep or await wants(replica, each.inbound))
+    }
+    done = await copy_store.store_new(replica, [*wanted.values()])
+    if done:
+        replica.hooks.count("repair_items_total", "diffs", len(done))
+    answers = []
+    for each in copies:
+        if each not in wanted:
+            answers.append((AckStatus.RELAYED, ""))  # received, but not stored
+        elif wanted[each] in done:
+            answers.append((AckStatus.STORED, ""))
+        else:
+            answers.append(await _store_alone(replica, wanted[each]))
+    return answers
 
 
 def is_too_old(replica: Replica, channel: PeerChannel, inbound: Inbound, *, asked: bool) -> bool:
@@ -189,23 +181,10 @@ def is_too_old(replica: Replica, channel: PeerChannel, inbound: Inbound, *, aske
     return age_ms > replica.tombstones_kept_d * DAY_MS
 
 
-async def store_copy(
-    replica: Replica,
-    peer: NodeId,
-    inbound: Inbound,
-    content: str | None,
-    *,
-    must_keep: bool = False,
-) -> tuple[AckStatus, str]:
-    """Store a diff received outside a walk; returns the ack's status and reason.
-
-    `content` is None if this node does not want the memory.
-    """
-    if content is None or not (must_keep or await wants(replica, inbound)):
-        return AckStatus.RELAYED, ""  # received, but not stored
-    replica.db.check_space()
+async def _store_alone(replica: Replica, copy: Incoming) -> tuple[AckStatus, str]:
+    inbound = copy.inbound
     try:
-        stored = await replica.db.transact(_store, replica, inbound, content, peer)
+        stored = await copy_store.store_alone(replica, copy)
     except Outdated:
         # Remembered, so that it is not fetched again. G4 is the metric's label for repair.
         await replica.db.transact(_refuse_permanently, replica, inbound)
@@ -214,7 +193,9 @@ async def store_copy(
         return AckStatus.DUP, ""
     except (ScopeErased, Tombstoned) as error:  # its agent or project is erased, or it is deleted
         replica.hooks.count("resurrection_blocked_total", "G4")
-        return AckStatus.REFUSED, (await classify_refusal(replica, peer, inbound, error)).value
+        return AckStatus.REFUSED, (
+            await classify_refusal(replica, copy.sender, inbound, error)
+        ).value
     except MnemeshError as error:
         if error.retryable:
             raise
@@ -222,29 +203,14 @@ async def store_copy(
         return AckStatus.REFUSED, Refusal.MALFORMED.value
     if stored is None:
         return AckStatus.DUP, ""
-    await replica.hooks.stored([stored])
     replica.hooks.count("repair_items_total", "diffs")
     return AckStatus.STORED, ""
 
 
-async def _store(
-    tx: Tx, replica: Replica, inbound: Inbound, content: str, peer: NodeId
-) -> StoredMemory | None:
-    await lock_and_check(tx, replica, inbound)
-    stored = await store_diff(tx, replica, inbound, content, sender=peer)
-    record = inbound.record
-    if stored is not None and stored.memory.origin_node == replica.node.node_id:
-        # A restored home has lost its record of the copy, which a deletion must reach.
-        await deliveries.put_holder(
-            tx, record.memory, peer, record.project, record.agent, state="stored"
-        )
-    return stored
-
-
 async def _refuse_permanently(tx: Tx, replica: Replica, inbound: Inbound) -> None:
-    outcome = f"refused:{Refusal.OUTDATED.value}"
-    seen = diffs.SeenRow(inbound.diff_id, inbound.hlc, 0, 0, 0, (), (), outcome)
-    await diffs.save_seen(tx, seen, replica.node.wall() + SEEN_FOR)
+    now = replica.node.wall()
+    step = walk_steps.ended(diff_row(replica, inbound, now), f"refused:{Refusal.OUTDATED}", now)
+    await walk_steps.save(tx, [step._replace(drop_after=now + SEEN_FOR)])
 
 
 async def _record_served(
@@ -280,12 +246,7 @@ async def _record_served(
             due.append((signed, row))
     kept = {row.id for row in await not_erased(tx, replica, [row for _, row in due])}
     ready = await _not_deleted(tx, replica, [signed for signed, row in due if row.id in kept])
-    served = [
-        (PeerDelivery(each.diff_id, each.memory_id, each.project_id, peer, "served"), each.agent_id)
-        for each in ready
-    ]
-    await deliveries.record_for_peers(tx, [delivery for delivery, _ in served], replica.node.wall())
-    await deliveries.put_possible_holders(tx, served)
+    await deliveries.record_served(tx, peer, ready, replica.node.wall())
     return ready
 
 

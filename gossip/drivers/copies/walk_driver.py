@@ -1,7 +1,10 @@
 """Runs the walk state machine on batches of diffs: commit, queue the copies, time their acks.
 
-A diff is locked from reading its state to the commit. When its commit is refused its other effects
-are dropped, so no copy is sent without a delivery row (who was sent which diff).
+A diff is locked from its plan to the commit. When its commit is refused its other effects are
+dropped, so no copy is sent without a delivery row (who was sent which diff).
+
+Nearly every diff is new here, so a batch is planned without reading the state of its walks. The
+commit leaves out each diff for which that was wrong, and those are planned again one by one.
 """
 
 from __future__ import annotations
@@ -9,11 +12,18 @@ from __future__ import annotations
 import heapq
 import random
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import replace
 from functools import cache
-from typing import TypeAlias
 
 import msgspec
 
@@ -44,29 +54,28 @@ from gossip.cores.walk_events import (
     TimerExpired,
     WalkContext,
 )
-from gossip.drivers.copies import walk_rows
+from gossip.drivers.copies import copy_store, walk_rows
 from gossip.drivers.copies.copy_queue import CopyQueue, QueuedCopy
+from gossip.drivers.copies.copy_store import Incoming
 from gossip.drivers.copies.inbound import (
     Inbound,
     classify_refusal,
-    seen_from_row,
     trusted_diff,
 )
+from gossip.drivers.copies.outcome_log import OutcomeLog
 from gossip.drivers.copies.relay_cache import RelayCache, RelayedDiff
-from gossip.drivers.copies.walk_rows import Committed, Step
-from gossip.drivers.links.busy_database import is_busy
 from gossip.members import Members
 from gossip.replica import Replica
-from gossip.wire.field_limits import ACKS_PER_FRAME
 from gossip.wire.hello import BATCHES
 from gossip.wire.messages import AckStatus, Hop
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
 from storage.identity.records import or_none
 from storage.local_node import Notifier
-from storage.model import NodeId, ProjectId, Scope, ScopeKind
-from storage.rows.memory.memories import StoredMemory
+from storage.model import MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from storage.rows.mesh import deliveries, diffs
+from storage.rows.mesh.diffs import SeenRow
+from storage.rows.mesh.walk_steps import WalkStep
 
 BATCH = 128
 """Maximum number of diffs in one transaction."""
@@ -76,8 +85,6 @@ MAX_BURST_MS = 60_000
 """Longest time for which the bursts of peers postpone repair."""
 MAX_OWED = 200_000
 """Most copies for one peer that are counted after they were left to repair."""
-MAX_UNRECORDED = 50_000
-"""Most outcomes of copies that wait for a busy database."""
 
 
 class Arrival(msgspec.Struct, frozen=True, eq=False):
@@ -97,7 +104,36 @@ class _Job(msgspec.Struct, frozen=True, eq=False):
     content: str | None = None
 
 
-_Plan: TypeAlias = tuple[_Job, list[OutEvent]]
+class _Plan(msgspec.Struct, frozen=True, eq=False):
+    """What a job commits, and the effects that follow the commit."""
+
+    job: _Job
+    persist: Persist
+    step: WalkStep
+    effects: list[OutEvent]
+    is_own: bool  # this node signed the diff and sends it out
+
+    def as_copy(self) -> Incoming:
+        text = self.job.content if self.persist.storage is CopyStorage.STORE else None
+        return Incoming(self.job.inbound, text, self.persist.sender, self.step)
+
+
+class PlannedWalks:
+    """Steps that wait for a commit. The caller reports that commit with `committed`."""
+
+    def __init__(self) -> None:
+        self.plans: dict[MemoryId, _Plan] = {}
+        self.done: set[MemoryId] = set()
+        self.effects: list[OutEvent] = []  # those that took place
+
+    @property
+    def steps(self) -> list[WalkStep]:
+        """The rows to commit."""
+        return [plan.step for plan in self.plans.values()]
+
+    def committed(self, ids: Iterable[MemoryId]) -> None:
+        """Note the memories whose steps are committed, so that their copies are sent."""
+        self.done |= self.plans.keys() & ids
 
 
 class WalkDriver:
@@ -114,13 +150,13 @@ class WalkDriver:
         self.core = Walk(replica.node.node_id, replica.settings, rng)
         self.replica = replica
         self.relay = relay
+        self.outcomes = OutcomeLog(replica)
         self._members = members
         self._audience = audience
         self._queues: defaultdict[NodeId, CopyQueue] = defaultdict(CopyQueue)
         self._locked: set[bytes] = set()
         self._unlocked = Notifier()
         self._timers: list[tuple[int, bytes, NodeId]] = []
-        self._unrecorded: list[RecordDelivery] = []  # for the next `run_timers`
         # the projects of the diffs that each peer still has to fetch by repair
         self._owed: defaultdict[NodeId, dict[bytes, ProjectId]] = defaultdict(dict)
         # the copies that each peer has read, but neither committed nor refused yet
@@ -140,9 +176,9 @@ class WalkDriver:
         return Counter({peer: len(owed) for peer, owed in self._owed.items() if owed})
 
     def unanswered(self) -> int:
-        """The number of copies that have left, and whose outcome is not known yet."""
+        """The number of copies that have left, and whose outcome is not recorded yet."""
         sent = max(0, self.core.unacked - self.backlog().total())
-        return sent + sum(map(len, self._uncommitted.values()))
+        return sent + sum(map(len, self._uncommitted.values())) + len(self.outcomes)
 
     def link_ended(self, peer: NodeId, unanswered: Collection[SendCopy]) -> None:
         """Queue a link's unanswered copies for the next link, which may be open already.
@@ -160,9 +196,10 @@ class WalkDriver:
 
     def _retry(self, events: Sequence[CopyLost | TimerExpired]) -> None:
         """Queue copies again, and leave those without a retry left to repair."""
-        for late in _outcomes(self._run(self._handle(events))):
+        timeouts = _outcomes(self._run(self._handle(events)))
+        for late in timeouts:
             self._owe(late.peer, [late.diff_id])
-            self._unrecorded.append(late)
+        self.outcomes.add_timeouts(timeouts)
 
     def repaired(self, peer: NodeId, project: ProjectId) -> None:
         """Record that a peer's repair has found nothing more to fetch."""
@@ -193,19 +230,22 @@ class WalkDriver:
 
     # Events
 
+    def starting(self, own: Sequence[tuple[Inbound, int]]) -> AbstractContextManager[PlannedWalks]:
+        """As `start`, around the commit that stores new memories and the steps of their walks."""
+        return self._planned([_start_job(inbound, energy) for inbound, energy in own])
+
     async def start(self, own: Sequence[tuple[Inbound, int]], *, bulk: bool) -> set[NodeId]:
         """Start walks for diffs of this node, each with its energy; returns the recipients."""
         revised = [each.record.memory for each, _ in own if each.record.kind == "revise"]
         holders = await self.replica.db.read(deliveries.holders_of, revised) if revised else []
 
         def job(inbound: Inbound, energy: int) -> _Job:
-            diff = replace(inbound.for_walk(), e0_milli=energy)
             served = tuple(
                 each.peer_id
                 for each in holders
-                if each.memory_id == diff.memory_id and each.state != "none"
+                if each.memory_id == inbound.record.memory and each.state != "none"
             )
-            return _Job(inbound, lambda facts: StartWalk(diff, facts, served, bulk))
+            return _start_job(inbound, energy, served, bulk=bulk)
 
         effects = await self._advance([job(*each) for each in own])
         return {effect.peer for effect in effects if isinstance(effect, SendCopy)}
@@ -239,19 +279,17 @@ class WalkDriver:
                 self._owed[ack.peer].pop(ack.diff_id, None)
             elif self.core.awaits(ack.peer, ack.diff_id) and len(read) < MAX_OWED:
                 read.add(ack.diff_id)
-        effects = self._handle(acks)
-        if 0 < len(self._unrecorded) < MAX_UNRECORDED:
-            self._unrecorded += _outcomes(effects)
-        else:
-            await self._record(effects)
+        if answers := _outcomes(self._handle(acks)):
+            await self.outcomes.add_answers(answers)
 
     def leave(self, peer: NodeId, diff_ids: Iterable[bytes]) -> None:
         """Start the timers of copies that were taken from a peer's queue."""
         self._run(self._handle([CopyLeft(peer, each) for each in diff_ids]))
 
     def give_up(self, peer: NodeId, diff_ids: Iterable[bytes]) -> None:
-        """Stop sending copies; the next `run_timers` records it."""
-        self._unrecorded += _outcomes(self._handle([CopyDropped(peer, each) for each in diff_ids]))
+        """Stop sending copies."""
+        effects = self._handle([CopyDropped(peer, each) for each in diff_ids])
+        self.outcomes.add_timeouts(_outcomes(effects))
 
     def leave_to_repair(self, peer: NodeId, diff_ids: Sequence[bytes]) -> None:
         """Give up copies that the peer still needs."""
@@ -275,9 +313,6 @@ class WalkDriver:
             _, diff_id, peer = heapq.heappop(self._timers)
             expired.append(TimerExpired(peer, diff_id))
         self._retry(expired)
-        waiting = self._unrecorded
-        self._unrecorded = []
-        await self._record(waiting)
         ack = self.core.settings.ack
         for peer, queue in list(self._queues.items()):
             if not queue or self._members.channel(peer) is not None:
@@ -304,7 +339,8 @@ class WalkDriver:
                 part = diff_ids[start : start + BATCH]
                 branches = [each for each in part if self.core.can_reroute(peer, each)]
                 cached = [self.relay.get(each, replica.now().mono_ms) for each in branches]
-                await self._record(await self._advance([job(each) for each in cached if each]))
+                effects = await self._advance([job(each) for each in cached if each])
+                self.outcomes.add_timeouts(_outcomes(effects))
         finally:
             self.give_up(peer, [each for each in diff_ids if self.core.awaits(peer, each)])
 
@@ -318,26 +354,77 @@ class WalkDriver:
             batch = [job for job in jobs if first[job.inbound.record.memory] is job]
             jobs = [job for job in jobs if first[job.inbound.record.memory] is not job]
             async with self._lock({job.inbound.diff_id for job in batch}):
-                done += await self._commit(await self._plan(batch))
+                done += await self._advance_locked(batch)
         return done
 
-    async def _plan(self, jobs: Sequence[_Job]) -> list[_Plan]:
-        replica = self.replica
-        rows = await replica.db.read_committed(
-            diffs.load_seen, [job.inbound.diff_id for job in jobs]
-        )
-        now = replica.now()
+    async def _advance_locked(self, jobs: Sequence[_Job]) -> list[OutEvent]:
+        new = [job for job in jobs if job.inbound.diff_id not in self.relay]
+        rest = [job for job in jobs if job.inbound.diff_id in self.relay]
+        with self._planned(new) as planned:
+            planned.committed(await self._commit_new([*planned.plans.values()]))
+        rest += [plan.job for key, plan in planned.plans.items() if key not in planned.done]
+        done = planned.effects
+        if rest:
+            ids = [job.inbound.diff_id for job in rest]
+            seen = await self.replica.db.read_committed(diffs.load_seen, ids)
+            for job in rest:
+                done += await self._advance_alone(job, seen)
+        return done
+
+    async def _advance_alone(self, job: _Job, seen: Mapping[bytes, SeenRow]) -> list[OutEvent]:
+        refused: list[InEvent] = []
+        with self._planned([job], seen) as planned:
+            for memory_id, plan in planned.plans.items():
+                if (refusal := await self._commit_alone(plan)) is None:
+                    planned.committed([memory_id])
+                else:
+                    refused.append(PersistRefused(plan.persist, refusal))
+        return planned.effects + self._run(self._handle(refused))
+
+    @contextmanager
+    def _planned(
+        self, jobs: Sequence[_Job], seen: Mapping[bytes, SeenRow] | None = None
+    ) -> Iterator[PlannedWalks]:
+        """Plan jobs for a commit in the body; without `seen`, as walks that are new here.
+
+        Afterwards the committed plans take effect, and the others are taken back without an ack.
+        """
+        planned = self._plan(jobs, seen or {})
+        plans = planned.plans
+        # Only the commit of new walks checks all that a sender must check.
+        checked_at = self.replica.deletions_version() if seen is None else None
+        self._cache([plan.job.inbound for plan in plans.values()], checked_at)
+        try:
+            yield planned
+        finally:
+            left = [plan.persist for key, plan in plans.items() if key not in planned.done]
+            self._handle([PersistRefused(each, Refusal.RATE) for each in left])
+            self.relay.drop([each.diff_id for each in left])
+            planned.effects += self._finish([plans[key] for key in plans if key in planned.done])
+
+    def _plan(self, jobs: Sequence[_Job], seen: Mapping[bytes, SeenRow]) -> PlannedWalks:
+        """Handle the events of jobs; those with nothing to commit take effect at once."""
+        node = self.replica.node
+        now = self.replica.now()
+        wall = node.wall()
         facts_of = cache(self._facts)
-        plans = []
+        planned = PlannedWalks()
         for job in jobs:
             inbound = job.inbound
-            record = job.inbound.record
+            record = inbound.record
             facts = facts_of(record.project, or_none(record.meta.user_id) is not None)
-            if (row := rows.get(inbound.diff_id)) is not None:
-                seen = seen_from_row(row, clock.millis(inbound.hlc) + record.ttl_ms)
-                facts = msgspec.structs.replace(facts, seen=seen)
-            plans.append((job, self.core.handle(job.event(facts), now)))
-        return plans
+            if (row := seen.get(inbound.diff_id)) is not None:
+                state = walk_rows.seen_from_row(row, clock.millis(inbound.hlc) + record.ttl_ms)
+                facts = msgspec.structs.replace(facts, seen=state)
+            effects = self.core.handle(job.event(facts), now)
+            persist = next((each for each in effects if isinstance(each, Persist)), None)
+            if persist is None:
+                planned.effects += self._run(effects)
+                continue
+            step = walk_rows.step_row(inbound, persist, wall)
+            is_own = persist.sender is None and record.origin == node.node_id
+            planned.plans[record.memory] = _Plan(job, persist, step, effects, is_own)
+        return planned
 
     def _facts(self, project: ProjectId, of_user: bool) -> WalkContext:
         replica = self.replica
@@ -358,86 +445,42 @@ class WalkDriver:
             may_send=replica.quarantines.may_send_content(project),
         )
 
-    async def _commit(self, plans: Sequence[_Plan]) -> list[OutEvent]:
-        """Commit the plans and run their effects: all that can be at once, then one by one."""
+    async def _commit_new(self, plans: Sequence[_Plan]) -> set[MemoryId]:
+        """Commit the plans about which nothing special is known; returns their memories."""
         replica = self.replica
-        own_id = self.replica.node.node_id
-        waiting: dict[Step, list[OutEvent]] = {}
-        ready: list[OutEvent] = []
-        for job, effects in plans:
-            persist = next((each for each in effects if isinstance(each, Persist)), None)
-            if persist is None:
-                ready += effects
-                continue
-            is_own = persist.sender is None and job.inbound.record.origin == own_id
-            waiting[Step(job.inbound, persist, job.content, is_own)] = effects
-        self._cache([step.inbound for step in waiting])
-        done = self._run(ready)
-        try:
-            committed = await self._persist_batch(list(waiting))
-            steps = [step for step in waiting if step.persist.memory_id in committed.ids]
-            done += self._finish(steps, [each for step in steps for each in waiting.pop(step)])
-            if committed.stored:
-                await replica.hooks.stored(committed.stored)
-            for step in list(waiting):
-                outcome = await self._persist_one(step)
-                effects = waiting.pop(step)
-                if isinstance(outcome, Refusal):
-                    done += self._undo(step, outcome)
-                    continue
-                done += self._finish([step], effects)
-                if outcome is not None:
-                    await replica.hooks.stored([outcome])
-        finally:
-            for step in waiting:  # interrupted; the sender or the next scan brings them again
-                self.core.handle(PersistRefused(step.persist, Refusal.RATE), replica.now())
-                self.relay.drop([step.inbound.diff_id])
-        return done
+        if own := {plan.job.inbound: plan.step for plan in plans if plan.is_own}:
+            return await replica.db.transact(walk_rows.save_first_steps, replica, own)
+        stored = await copy_store.store_new(replica, [plan.as_copy() for plan in plans])
+        return {each.inbound.record.memory for each in stored}
 
-    async def _persist_batch(self, steps: Sequence[Step]) -> Committed:
-        """Commit what needs no special care; one step that the database rejects leaves all out."""
+    async def _commit_alone(self, plan: _Plan) -> Refusal | None:
         replica = self.replica
-        own = [step for step in steps if step.is_own]
-        if own:
-            return await replica.db.transact(walk_rows.persist_own, replica, own)
-        if not steps:
-            return Committed()
-        replica.db.check_space()
+        inbound = plan.job.inbound
+        sender = plan.persist.sender
         try:
-            return await replica.db.transact(walk_rows.persist_new, replica, steps)
-        except MnemeshError as error:
-            if error.retryable:
-                raise
-            return Committed()
-
-    async def _persist_one(self, step: Step) -> StoredMemory | Refusal | None:
-        replica = self.replica
-        sender = step.persist.sender
-        try:
-            return await replica.db.transact(walk_rows.persist_one, replica, step)
+            if plan.is_own:
+                await replica.db.transact(walk_rows.save_own_step, replica, inbound, plan.step)
+            else:
+                await copy_store.store_alone(replica, plan.as_copy())
         except (ScopeErased, Tombstoned) as error:
             replica.hooks.count("resurrection_blocked_total", "G1")  # G1: blocked during a walk
-            return await classify_refusal(replica, sender, step.inbound, error)
+            return await classify_refusal(replica, sender, inbound, error)
         except MnemeshError as error:
             if error.retryable or sender is None:
                 raise
             return Refusal.MALFORMED
+        return None
 
-    def _finish(self, steps: Sequence[Step], effects: list[OutEvent]) -> list[OutEvent]:
-        """Run the effects of committed steps; a new version evicts the older ones."""
+    def _finish(self, plans: Sequence[_Plan]) -> list[OutEvent]:
+        """Run the effects of committed plans; a new version evicts the older ones."""
         relay = self.relay
-        revised = [step.inbound for step in steps if step.inbound.record.kind == "revise"]
+        revised = [plan.job.inbound for plan in plans if plan.job.inbound.record.kind == "revise"]
         if revised:
             known = relay.ids_of_memories([each.record.memory for each in revised])
             relay.drop(set(known) - {each.diff_id for each in revised})
-        return self._run(effects)
+        return self._run([effect for plan in plans for effect in plan.effects])
 
-    def _undo(self, step: Step, refusal: Refusal) -> list[OutEvent]:
-        """After a refused commit, drop the cached diff and report the refusal to the walk."""
-        self.relay.drop([step.inbound.diff_id])
-        return self._run(self._handle([PersistRefused(step.persist, refusal)]))
-
-    def _cache(self, inbounds: Sequence[Inbound]) -> None:
+    def _cache(self, inbounds: Sequence[Inbound], checked_at: int | None) -> None:
         """Put diffs into the relay cache before their commit, so that no deletion misses them."""
         replica = self.replica
         mono = self.replica.now().mono_ms
@@ -453,6 +496,7 @@ class WalkDriver:
                 body=each.body,
                 sig=each.sig,
                 user_id=or_none(record.meta.user_id),
+                checked_at=checked_at,
             )
             self.relay.put(relayed, mono)
 
@@ -517,20 +561,12 @@ class WalkDriver:
         replica.hooks.count("send_failed_total", reason)
         self.leave_to_repair(send.peer, [send.diff_id])
 
-    async def _record(self, effects: Sequence[OutEvent]) -> None:
-        replica = self.replica
-        outcomes = _outcomes(effects)
-        for start in range(0, len(outcomes), ACKS_PER_FRAME):
-            part = outcomes[start : start + ACKS_PER_FRAME]
-            try:
-                changed = await replica.db.transact(walk_rows.record_outcomes, replica.node, part)
-            except MnemeshError as error:
-                if not is_busy(error) or len(self._unrecorded) >= MAX_UNRECORDED:
-                    raise
-                self._unrecorded[:0] = outcomes[start:]
-                return
-            for status, n in Counter(changed).items():
-                replica.hooks.count("deliveries_total", status, n)
+
+def _start_job(
+    inbound: Inbound, energy: int, holders: tuple[NodeId, ...] = (), *, bulk: bool = False
+) -> _Job:
+    diff = replace(inbound.for_walk(), e0_milli=energy)
+    return _Job(inbound, lambda facts: StartWalk(diff, facts, holders, bulk))
 
 
 def _outcomes(effects: Sequence[OutEvent]) -> list[RecordDelivery]:

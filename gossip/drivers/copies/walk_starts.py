@@ -1,4 +1,7 @@
-"""Finds the diffs of this node whose walk has not started, and starts them in batches.
+"""Starts the walks of this node's diffs.
+
+The walk of a single new memory is planned before the memory is stored, and shares its commit. The
+other diffs are found in the database: those of bursts and edits, and those that had to wait.
 
 Agents take turns, and single memories alternate with whole batches of bursts. A burst is a commit
 of more than 8 diffs of one agent. It is held back while all of its recipients have a long queue, so
@@ -12,19 +15,21 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from gossip.cores.lanes import Lanes
 from gossip.cores.limits import AgentLimits
 from gossip.drivers.copies.inbound import Inbound, trusted_diff
-from gossip.drivers.copies.walk_driver import BATCH, WalkDriver
+from gossip.drivers.copies.walk_driver import BATCH, PlannedWalks, WalkDriver
 from gossip.replica import Replica
 from gossip.settings import LimitSettings
 from storage.identity import clock
 from storage.local_node import Notifier
 from storage.model import AgentId, Hlc, NodeId, ProjectId
 from storage.rows.mesh import diffs
+from storage.rows.mesh.diffs import DiffRow
 
 MAX_SINGLES = 8
 """Most diffs of an agent in one commit that are no burst."""
@@ -76,6 +81,7 @@ class WalkStarts:
         self._limited_ms: dict[AgentId, int] = {}  # until when
         self._due = Notifier()
         self._is_due = False
+        self._is_running = False
         self._since: Hlc = 0  # where the next search of the newest diffs begins
         self._searched_writes: int | None = None  # the version of `diffs` at the last full search
         self._full_search_ms = 0  # when the next one may run
@@ -90,8 +96,37 @@ class WalkStarts:
         self._is_due = True
         self._due.notify()
 
+    def starting(self, signed: Sequence[DiffRow]) -> AbstractContextManager[PlannedWalks]:
+        """Surround the commit of new memories, and plan those of their walks that need not wait."""
+        mono = self._mono_ms()
+        counts = Counter((each.agent_id, each.project_id) for each in signed)
+        ready = {each for each, n in counts.items() if n <= MAX_SINGLES and self._is_ready(each)}
+        granted = []
+        for each in signed:
+            if (each.agent_id, each.project_id) in ready:
+                inbound = trusted_diff(each.body, each.sig)
+                energy = self.limits.grant(each.agent_id, inbound.record.e0_milli, mono)
+                if energy is not None:
+                    granted.append((inbound, energy))
+        return self._walks.starting(granted)
+
+    def _is_ready(self, author: Author) -> bool:
+        """Whether an author's next diff can leave at once, and peers can verify it."""
+        agent, project_id = author
+        project = self._replica.access.current.projects.get(project_id)
+        has_card = project is not None and project.has_home(agent)
+        is_next = author not in self._singles
+        return self._is_running and has_card and is_next and self._may_start(author)
+
     async def run(self, issue_cards: IssueCards) -> None:
         """Start walks until cancelled."""
+        self._is_running = True
+        try:
+            await self._start_found(issue_cards)
+        finally:
+            self._is_running = False
+
+    async def _start_found(self, issue_cards: IssueCards) -> None:
         while True:
             due = self._due.event
             started = 0

@@ -138,7 +138,7 @@ class OutboxSender:
                 seen = version
                 retry_at = None
                 if self._channel.peer_id in await shared.waiting.get():
-                    rows, retry_at = await shared.db.read(self._read, now)
+                    rows, retry_at = await shared.db.read_committed(self._read, now)
                     if rows:
                         await self._send_batch(rows, is_backlog=not was_idle)
                         was_idle = False
@@ -193,7 +193,10 @@ class OutboxSender:
         """Send rows, and wait for the answers to their records, so that none is sent twice."""
         now = trio.current_time()
         self._awaited = {key: until for key, until in self._awaited.items() if until > now}
-        await self._shared.db.transact(self._mark_sent, rows)
+        # Tombstones are mostly acknowledged at once, and then need no time for a retry.
+        is_marked = any(row.topic != OutboxTopic.TOMBSTONE for row in rows)
+        if is_marked:
+            await self._shared.db.transact(self._mark_sent, rows)
         self._in_flight.clear()
         self.offered = {}
         for topic, group in groupby(rows, key=lambda row: row.topic):
@@ -208,6 +211,10 @@ class OutboxSender:
         with trio.move_on_after(min(REPLY_S, self._shared.settings.retry_max_s)):
             while self._in_flight:
                 await self._answered.event.wait()
+        unacknowledged = {subject for subject, _ in self._sent.subjects.values()}
+        has_retry = self._in_flight or any(row.subject in unacknowledged for row in rows)
+        if has_retry and not is_marked:
+            await self._shared.db.transact(self._mark_sent, rows)
 
     async def _send_records(
         self, rows: Sequence[tuple[OutboxItem, bytes]], is_backlog: bool
@@ -285,6 +292,5 @@ async def _mark_acked(
     forgotten = [subject for subject, version in acked if version is None]
     if forgotten:
         await outbox.mark_done(tx, OutboxTopic.TOMBSTONE, peer, forgotten, now)
-    for memory_id, version in acked:
-        if version is not None:
-            await outbox.mark_revised(tx, peer, memory_id, version, now)
+    withdrawn = [(peer, subject, version) for subject, version in acked if version is not None]
+    await outbox.mark_revised(tx, withdrawn, now)

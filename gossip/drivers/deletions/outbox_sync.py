@@ -131,9 +131,10 @@ class Deletions:
         for of_one_agent in withdrawn.values():
             refused |= await self._apply_withdrawals(peer, of_one_agent)
         if received:
-            known = await self.replica.db.read(tombstones.known, [each.key for each, _ in received])
-            new = [each for each in received if each[0].key not in known]
-            refused |= await self._apply_tombstones(peer, new)
+            keys = [each.key for each, _ in received]
+            known = await self.replica.db.read_committed(tombstones.known, keys)
+            if new := [each for each in received if each[0].key not in known]:
+                refused |= await self._apply_tombstones(peer, new)
         self._note_refused(peer, wires, refused)
         return refused
 

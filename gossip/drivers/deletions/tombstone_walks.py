@@ -66,7 +66,8 @@ class TombstoneWalks:
         """
         if not message.energy:
             return
-        stored = await self._db.read(repair.stored_records, [*map(record_id, message.records)])
+        ids = [*map(record_id, message.records)]
+        stored = await self._db.read_committed(repair.stored_records, ids)
         wires = self._first_visits(
             [
                 wire

@@ -6,13 +6,14 @@ invalid message or a Bye closes the link. Only Hello, Accepted and Bye are inter
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 import trio
 
 from gossip.wire.codec import WireError, decode, encode
-from gossip.wire.frames import FrameReader, StreamEnded, write_frame
+from gossip.wire.field_limits import MAX_FRAME
+from gossip.wire.frames import FrameReader, StreamEnded, write_frame, write_frames
 from gossip.wire.hello import checks_tombstones, has_content, shared_projects
 from gossip.wire.messages import Accepted, Bye, Hello, Message
 from storage.errors import MnemeshError
@@ -167,16 +168,33 @@ class PeerChannel:
         senders wait or 15 s pass, LinkClosed. A send that is cancelled within its frame closes the
         link.
         """
-        if self.tombstones_only and has_content(message):
-            raise ContentNotAllowed(type(message).__name__)
-        frame = encode(message)
+        await self.send_all([message])
+
+    async def send_all(self, messages: Sequence[Message]) -> None:
+        """As `send`, in few writes. Other senders wait no longer than for one large frame."""
+        frames: list[bytes] = []
+        size = 0
+        for message in messages:
+            if self.tombstones_only and has_content(message):
+                raise ContentNotAllowed(type(message).__name__)
+            frame = encode(message)
+            if size + len(frame) > MAX_FRAME:
+                await self._send_frames(frames)
+                frames = []
+                size = 0
+            frames.append(frame)
+            size += len(frame)
+        if frames:
+            await self._send_frames(frames)
+
+    async def _send_frames(self, frames: Sequence[bytes]) -> None:
         self._check_open()
         if self._writing.statistics().tasks_waiting >= self._limits.waiting_senders:
             raise LinkBusy("senders")
         with trio.move_on_after(self._limits.send_s) as scope:
             async with self._writing:
                 self._check_open()
-                await self._write(frame)
+                await self._write(frames)
         if scope.cancelled_caught:
             self._check_open()
             raise LinkBusy("turn")
@@ -229,10 +247,10 @@ class PeerChannel:
             except WireError:
                 self._end(reason)
 
-    async def _write(self, frame: bytes) -> None:
+    async def _write(self, frames: Sequence[bytes]) -> None:
         whole = False
         try:
-            await write_frame(self._stream, frame, self._limits.send_s)
+            await write_frames(self._stream, frames, self._limits.send_s)
             whole = True
         except WireError as error:
             self._end(error.code)

@@ -58,10 +58,10 @@ class LocalDelivery:
             return None
         return Announced(memory, None, quantise_stored(vector).raw, has_new_text)
 
-    def has_recipients(self, new: NewMemory) -> bool:
-        """Whether any feed wants a new memory that corrects nothing."""
-        announced = self.announced(new.memory, new.vector, new.diff)
-        return announced is not None and bool(self._recipients(self.listeners, announced, set()))
+    def with_recipients(self, new: Iterable[NewMemory]) -> list[Announced]:
+        """Those that any feed wants, of new memories that correct nothing."""
+        announced = [self.announced(each.memory, each.vector, each.diff) for each in new]
+        return [one for one in announced if one and self._recipients(self.listeners, one, set())]
 
     async def deliver(self, tx: Tx, batch: Sequence[Announced]) -> set[FeedId]:
         """Write delivery rows for memories stored in this transaction; returns the recipients.

@@ -76,7 +76,7 @@ def _seen_by_mark(context: WriteContext, batch: Sequence[PreparedDraft]) -> dict
 
 
 def suspicious_marks(context: WriteContext, batch: Sequence[PreparedDraft]) -> dict[bytes, Hlc]:
-    """For `insert_autocommit`: the marks that call for the checks below, each from its time on."""
+    """For `insert_and_commit`: the marks that call for the checks below, each from its time on."""
     return _seen_by_mark(context, batch) | dict.fromkeys(_key_marks(context, batch).values(), 0)
 
 

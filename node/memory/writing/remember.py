@@ -32,7 +32,6 @@ from node.memory.writing.drafts import (
     pop_suppressed,
     prepare,
 )
-from node.memory.writing.group_commit import CommitItem, GroupCommit
 from node.memory.writing.quotas import Usages
 from node.memory.writing.writer import (
     MAX_CONFLICTS,
@@ -46,6 +45,7 @@ from node.memory.writing.writer import (
 from node.process.fair_queue import LONG_TEXT
 from storage.content import normal_label
 from storage.errors import InvalidInput, LateWrite, MnemeshError
+from storage.group_commit import CommitItem, GroupCommit
 from storage.metadata import have_conflict, includes, metadata_object, metadata_text
 from storage.model import ID_BYTES, Memory, MemoryId, id_text
 from storage.rows.memory import memories, new_memories

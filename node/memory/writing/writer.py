@@ -1,6 +1,6 @@
 """Writes new memories: row, vector, history, announcement and deliveries in one commit.
 
-There are two paths. Independent drafts (unsaved memories) are inserted by one autocommit statement,
+There are two paths. Independent drafts (unsaved memories) are inserted by one guarded statement,
 and conflicts fall back to a multi-statement transaction. A batch always uses that transaction.
 `publish` then updates the in-memory index (`residency`), peers and subscribers; a crash before
 it loses nothing, since all three recover from the rows.
@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import partial
 from typing import TypeAlias, TypeGuard
 
 import msgspec
@@ -99,12 +100,23 @@ class CommittedBatch:
     """Memories whose text was stated again as a correction, which made a new version."""
     recipients: set[AgentId] = field(default_factory=set)
     """Local agents with new delivery rows."""
+    walking: set[MemoryId] = field(default_factory=set)
+    """Inserted memories whose walks have started with the commit."""
+
+
+@dataclass(slots=True)
+class _Inserted:
+    """What one statement has stored, by position; the other fields are as in `CommittedBatch`."""
+
+    rows: dict[int, Memory] = field(default_factory=dict)
+    recipients: set[AgentId] = field(default_factory=set)
+    walking: set[MemoryId] = field(default_factory=set)
 
 
 async def write_group(context: WriteContext, batch: Sequence[PreparedDraft]) -> CommittedBatch:
     """Store drafts of independent callers.
 
-    Rows of the autocommit statement stay if the fallback transaction fails; its error becomes the
+    Rows of the single statement stay if the fallback transaction fails; its error becomes the
     outcome of the remaining drafts. Raises NoSpace, and CommitUnknown or DatabaseUnavailable if no
     row is known to be stored.
     """
@@ -114,9 +126,9 @@ async def write_group(context: WriteContext, batch: Sequence[PreparedDraft]) -> 
     except CommitUnknown:
         context.residency.state.mark_cold()  # rows may be missing from the in-memory index
         raise
-    if not inserted:
+    if not inserted.rows:
         return await write_batch(context, batch)
-    others = [position for position in range(len(batch)) if position not in inserted]
+    others = [position for position in range(len(batch)) if position not in inserted.rows]
     written = CommittedBatch([])
     if others:
         with trio.CancelScope(shield=True):
@@ -128,11 +140,13 @@ async def write_group(context: WriteContext, batch: Sequence[PreparedDraft]) -> 
                 context.residency.state.mark_cold()  # what is inserted never reaches `publish`
                 raise
     outcomes: dict[int, Outcome] = dict(zip(others, written.outcomes, strict=True))
-    for position, memory in inserted.items():
+    for position, memory in inserted.rows.items():
         outcomes[position] = RememberResult(memory, deduped=False)
         if (vector := batch[position].vector) is not None:
             written.inserted.append((memory, vector))
     written.outcomes = [outcomes[position] for position in range(len(batch))]
+    written.recipients |= inserted.recipients
+    written.walking = inserted.walking
     return written
 
 
@@ -180,8 +194,8 @@ async def publish(
     if changed := [each for each in touched if each in hot]:
         with trio.CancelScope(shield=True):
             await context.residency.refresh(context.db, changed)
-    is_announced = any(memory.announced_at for memory, _ in written.inserted)
-    if is_announced or written.replaced or written.revised:
+    announced = {memory.id for memory, _ in written.inserted if memory.announced_at}
+    if announced - written.walking or written.replaced or written.revised:
         context.notify_mesh()
     context.residency.corrections.stored(written.revised)
     context.residency.corrections.changed(written.replaced)
@@ -195,17 +209,18 @@ async def publish(
 
 async def _insert_without_conflicts(
     context: WriteContext, batch: Sequence[PreparedDraft]
-) -> dict[int, Memory]:
-    """Insert with a single statement; returns the stored rows by position.
+) -> _Inserted:
+    """Insert with a single statement, which also records the first step of each walk.
 
-    Nothing is stored when there are quotas, when an epoch (erasure generation) is unknown or has
-    changed, or when a draft has recipients: usages and delivery rows need the transaction. So do
-    drafts of agents with a knowledge graph, which are left out, since their texts are linked to
-    entities, drafts that replace other memories, and drafts that have waited. The transaction also
-    decides about drafts that may repeat a removed memory.
+    Nothing is stored when there are quotas, or when an epoch (erasure generation) is unknown or has
+    changed: usages and epochs need the transaction. So do drafts of agents with a knowledge graph,
+    which are left out, since their texts are linked to entities, drafts that replace other
+    memories, and drafts that have waited. The transaction also decides about drafts that may repeat
+    a removed memory.
     """
+    inserted = _Inserted()
     if context.settings.quotas != Quotas():
-        return {}
+        return inserted
     now = context.now()
     admitted: dict[int, Memory] = {}
     expected: set[ExpectedEpoch] = set()
@@ -216,24 +231,37 @@ async def _insert_without_conflicts(
             continue
         epochs = context.epochs.get(draft.scope)  # scope: its agent and project
         if epochs is None:
-            return {}
+            return inserted
         admitted[position] = new_memory(context, draft, epochs.written, now)
         expected.update(epochs.expected)
     new = _with_announcements(context, batch, admitted, now)
-    if not new or any(context.deliveries.has_recipients(made) for made in new.values()):
-        return {}
-    model = context.embedder.model_id
-    ordered = [new[position] for position in _lock_order(batch) if position in new]
-    unless_marked = late_writes.suspicious_marks(context, [batch[position] for position in new])
-    added = await new_memories.insert_autocommit(
+    if not new:
+        return inserted
+    heard = context.deliveries.with_recipients(new.values())
+
+    async def deliver(tx: Tx, added: set[MemoryId]) -> None:
+        stored = [each for each in heard if each.memory.id in added]
+        inserted.recipients = await context.deliveries.deliver(tx, stored)
+
+    insert = partial(
+        new_memories.insert_and_commit,
         context.db,
-        model,
-        ordered,
+        context.embedder.model_id,
+        [new[position] for position in _lock_order(batch) if position in new],
         expected,
-        unless_marked,
+        late_writes.suspicious_marks(context, [batch[position] for position in new]),
+        before_commit=deliver if heard else None,
         is_importing=context.residency.is_importing,
     )
-    return {at: made.memory for at, made in new.items() if made.memory.id in added}
+    if signed := [made.diff for made in new.values() if made.diff is not None]:
+        with context.start_walks(signed) as walks:
+            added = await insert(steps=walks.steps)
+            walks.committed(added)
+        inserted.walking = walks.done
+    else:
+        added = await insert()
+    inserted.rows = {at: made.memory for at, made in new.items() if made.memory.id in added}
+    return inserted
 
 
 async def _transaction(

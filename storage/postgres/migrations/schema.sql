@@ -13,6 +13,15 @@ CREATE DOMAIN public.id16 AS bytea
 CREATE DOMAIN public.memory_id AS bytea
 	CONSTRAINT memory_id_check CHECK ((octet_length(VALUE) = 16));
 
+CREATE TYPE public.memory_scope AS (
+	memory_id bytea,
+	hlc bigint,
+	kind text,
+	ext_id bytea,
+	handle bytea,
+	epoch integer
+);
+
 CREATE TYPE public.new_memory AS (
 	id bytea,
 	kind text,
@@ -64,6 +73,23 @@ CREATE TYPE public.new_memory AS (
 	superseded_at timestamp with time zone,
 	user_id text,
 	corrects bytea[]
+);
+
+CREATE TYPE public.walk_step AS (
+	memory_id bytea,
+	project_id bytea,
+	agent_id bytea,
+	recipients bytea[],
+	at timestamp with time zone,
+	drop_after timestamp with time zone,
+	diff_id bytea,
+	first_hlc bigint,
+	energy_in bigint,
+	energy_out bigint,
+	fanout smallint,
+	sent bytea[],
+	senders bytea[],
+	outcome text
 );
 
 CREATE FUNCTION public.aggregates_deleted() RETURNS trigger
@@ -1020,6 +1046,52 @@ CREATE FUNCTION public.true_at(created_at timestamp with time zone, superseded_a
                              AND (superseded_at IS NULL OR superseded_at >= as_of + interval '1 ms'))
 $$;
 
+CREATE FUNCTION public.undeleted_memories(given public.memory_scope[]) RETURNS bytea[]
+    LANGUAGE plpgsql
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+DECLARE
+    wanted record;
+BEGIN
+    FOR wanted IN SELECT DISTINCT kind, ext_id, handle FROM unnest(given) WHERE ext_id IS NOT NULL ORDER BY 1, 2 LOOP
+        PERFORM FROM scopes WHERE kind = wanted.kind AND handle = wanted.handle FOR SHARE;
+        CONTINUE WHEN FOUND;
+        INSERT INTO scopes (kind, ext_id, handle, open_epoch) VALUES (wanted.kind, wanted.ext_id, wanted.handle, 1)
+        ON CONFLICT DO NOTHING;
+        PERFORM FROM scopes WHERE kind = wanted.kind AND handle = wanted.handle FOR SHARE;
+        IF NOT FOUND THEN
+            RETURN '{}';
+        END IF;
+    END LOOP;
+    RETURN ARRAY(
+        SELECT g.memory_id FROM unnest(given) g GROUP BY g.memory_id
+        HAVING NOT bool_or(
+            EXISTS (SELECT FROM scopes s WHERE s.kind = g.kind AND s.handle = g.handle AND s.closed_epoch >= g.epoch)
+            OR EXISTS (SELECT FROM fences f WHERE f.scope_kind = g.kind AND f.scope_handle = g.handle
+                         AND (f.epoch_floor >= g.epoch OR f.hlc_floor >= g.hlc)))
+           AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = g.memory_id OFFSET 0));
+END
+$$;
+
+CREATE FUNCTION public.unknown_memories(ids bytea[]) RETURNS bytea[]
+    LANGUAGE plpgsql
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock_shared(776115);
+    RETURN ARRAY(
+        SELECT g.id FROM unnest(ids) AS g (id)
+        WHERE NOT EXISTS (SELECT FROM memories m WHERE m.id = g.id OFFSET 0)
+          AND NOT EXISTS (SELECT FROM diffs d WHERE d.memory_id = g.id OFFSET 0)
+          AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = g.id OFFSET 0)
+          AND NOT EXISTS (SELECT FROM withdrawals w WHERE w.memory_id = g.id OFFSET 0));
+END
+$$;
+
 CREATE FUNCTION public.user_digest(user_id text) RETURNS bytea
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN substr(sha256(decode(replace(user_id, '\'::text, '\\'::text), 'escape'::text)), 1, 16);
@@ -1042,6 +1114,17 @@ BEGIN
 EXCEPTION WHEN OTHERS THEN
     RETURN NULL;
 END $$;
+
+CREATE FUNCTION public.walked_memories(steps public.walk_step[]) RETURNS bytea[]
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    RETURN ARRAY(SELECT w.memory_id FROM unnest(steps) w WHERE EXISTS (SELECT FROM seen s WHERE s.diff_id = w.diff_id OFFSET 0));
+END
+$$;
 
 CREATE FUNCTION public.witnessed_forward() RETURNS trigger
     LANGUAGE plpgsql

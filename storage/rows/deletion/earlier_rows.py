@@ -3,12 +3,17 @@
 A row may have waited in a file, in a queue or on another node while its agent, project or user was
 erased, or while the memory itself was deleted. Every way in for such rows describes them as
 `EarlierRow` and calls `refusals`; `tests/unit/erasure/test_ways_in.py` fails for one that does not.
+
+Gossip is too frequent for these queries, so it passes `memory_scopes` to the SQL function
+`undeleted_memories` in the statement that stores. That function lets nothing pass that `refusals`
+would refuse, and `refusals` decides about the rest.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
+from functools import cache
 from typing import NamedTuple, Self
 
 import msgspec
@@ -41,12 +46,45 @@ class EarlierRow(msgspec.Struct, frozen=True, kw_only=True):
     """Its ids, each with the agent and project that a tombstone must name to be valid."""
 
     @classmethod
+    def of_member(
+        cls,
+        memory_id: MemoryId,
+        made: Hlc,
+        *,
+        agent_id: AgentId,
+        agent_epoch: int,
+        project_id: ProjectId,
+        project_epoch: int,
+        user_id: str | None,
+    ) -> Self:
+        """A version of a shared memory, which its home has accepted."""
+        agent, project = owners(agent_id, project_id)
+        return cls(
+            epochs=[(agent, agent_epoch), (project, project_epoch)],
+            made=made,
+            scopes=[agent, project, *scopes_of_user(agent_id, project_id, user_id)],
+            is_of_member=True,
+            memories=[(memory_id, [agent, project])],
+        )
+
+    @classmethod
     def captured(
         cls, agent_id: AgentId, project_id: ProjectId | None, user_id: str | None, at: datetime
     ) -> Self:
         """Data that was collected at a time, such as a turn or a query, and is not stored yet."""
         scopes = [*owners(agent_id, project_id), *scopes_of_user(agent_id, project_id, user_id)]
         return cls(made=clock.from_millis(max(to_ms(at), 0)), scopes=scopes, by_name=True)
+
+
+class MemoryScope(NamedTuple):
+    """The SQL type `memory_scope`: an agent, project or user that a memory's version belongs to."""
+
+    memory_id: MemoryId
+    hlc: Hlc
+    kind: str
+    ext_id: bytes | None  # None for a user, like the epoch
+    handle: Handle
+    epoch: int | None
 
 
 class _Erased(NamedTuple):
@@ -69,6 +107,20 @@ def owners(agent_id: AgentId, project_id: ProjectId | None) -> list[Scope]:
     """The scope of an agent, and that of its project if it has one."""
     agent = Scope(ScopeKind.AGENT, agent_id)
     return [agent] if project_id is None else [agent, Scope(ScopeKind.PROJECT, project_id)]
+
+
+def memory_scopes(mesh_key: bytes, rows: Iterable[EarlierRow]) -> list[MemoryScope]:
+    """The argument of `undeleted_memories`, for rows that were made by `EarlierRow.of_member`."""
+    handle = cache(lambda scope: scope.handle(mesh_key))
+    found = []
+    for row in rows:
+        ((memory_id, _),) = row.memories
+        epochs = dict(row.epochs)
+        for scope in row.scopes:
+            epoch = epochs.get(scope)
+            raw_id = None if epoch is None else scope.id
+            found.append(MemoryScope(memory_id, row.made, scope.kind, raw_id, handle(scope), epoch))
+    return found
 
 
 async def refusals(

@@ -37,7 +37,7 @@ from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query, compile_query, load
 from storage.rows.deletion import earlier_rows, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
-from storage.user_scope import UserScope, scopes_of_user
+from storage.user_scope import UserScope
 
 SQL = load("scopes")
 SCOPE_COLUMNS = (
@@ -156,12 +156,14 @@ class Scopes(msgspec.Struct, frozen=True):
         owners = earlier_rows.owners(agent_id, project_id)
         for scope in owners:  # an erasure of either waits for the commit
             await self._share(tx, scope.kind, scope.id, scope.handle(self.handle_key))
-        row = EarlierRow(
-            epochs=list(zip(owners, (epochs.agent, epochs.project), strict=True)),
-            made=hlc,
-            scopes=[*owners, *scopes_of_user(agent_id, project_id, user_id)],
-            is_of_member=True,
-            memories=[(memory_id, owners)],
+        row = EarlierRow.of_member(
+            memory_id,
+            hlc,
+            agent_id=agent_id,
+            agent_epoch=epochs.agent,
+            project_id=project_id,
+            project_epoch=epochs.project,
+            user_id=user_id,
         )
         await earlier_rows.check(tx, self.handle_key, row)
 

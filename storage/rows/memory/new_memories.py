@@ -11,7 +11,7 @@ A text that was stored in parts is a group of memories of source type `chunk`, w
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -25,14 +25,18 @@ from storage.postgres.database_errors import DatabaseError
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
 from storage.postgres.vector_types import encode_halfvecs
+from storage.rows.deletion.earlier_rows import MemoryScope
 from storage.rows.deletion.scopes import ExpectedEpoch
 from storage.rows.mesh.diffs import DiffRow
+from storage.rows.mesh.walk_steps import WalkStep
 from storage.text.standing import weight_of
 from storage.text.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
 SQL = load("new_memories")
 MARKED: Final = "MN001"
 """The SQLSTATE of `check_not_removed`."""
+BULK_COPIES: Final = 32
+"""A batch of so many copies is part of a burst or of catching up, and is indexed like an import."""
 CHUNK: Final = "chunk"
 """The source type of the parts of a text that was split."""
 
@@ -90,49 +94,81 @@ async def insert(
     return {row["id"] for row in rows}
 
 
-async def insert_autocommit(
+async def insert_and_commit(
     db: Database,
     model: str,
     memories: Sequence[NewMemory],
     expected: Collection[ExpectedEpoch],
     marks: Mapping[bytes, Hlc],
     *,
+    steps: Sequence[WalkStep] = (),
+    before_commit: Callable[[Tx, set[MemoryId]], Awaitable[None]] | None = None,
     is_importing: bool = False,
 ) -> set[MemoryId]:
-    """`insert` as a transaction of its own, committed when it returns. Called from trio.
+    """`insert` as a transaction of its own, with the first `steps` of the walks. Called from trio.
 
+    It is one round trip, unless `before_commit` has more to write for the inserted memories.
     Inserts nothing when a scope is not in its expected epoch, or when a removal has left one of the
-    `marks` since the time given for it. Raises as `Database.autocommit`.
+    `marks` since the time given for it. Raises as `Database.transact`.
     """
     if are_short(memories):
         arguments = statement_arguments(model, memories, expected)
     else:
         arguments = await trio.to_thread.run_sync(statement_arguments, model, memories, expected)
-    arguments |= {"marks": list(marks), "seen": list(marks.values())}
+    arguments |= {
+        "marks": list(marks),
+        "seen": list(marks.values()),
+        "as_variants": False,
+        "is_importing": is_importing,
+        "with_events": True,
+    }
+    query = SQL.insert_memories
+    if steps:
+        query = SQL.insert_with_walks
+        arguments["steps"] = steps
     try:
-        rows = await db.autocommit(
-            SQL.insert_memories,
-            as_variants=False,
-            is_importing=is_importing,
-            with_events=True,
-            **arguments,
-        )
+        if before_commit is None:
+            return {row["id"] for row in await db.autocommit(query, **arguments)}
+
+        async def work(tx: Tx) -> set[MemoryId]:
+            added = {row["id"] for row in await tx.fetch(query, **arguments)}
+            await before_commit(tx, added)
+            return added
+
+        return await db.transact(work)
     except DatabaseError as error:
         if error.sqlstate != MARKED:
             raise
         return set()
-    return {row["id"] for row in rows}
 
 
-async def insert_copies(tx: Tx, model: str, memories: Sequence[NewMemory]) -> set[MemoryId]:
-    """`insert` for the memories of peers, which have no history here and no content hash."""
+async def insert_copies(
+    tx: Tx,
+    model: str,
+    memories: Sequence[NewMemory],
+    scopes: Sequence[MemoryScope],
+    steps: Sequence[WalkStep] = (),
+) -> set[MemoryId]:
+    """Check and insert the memories of peers, with the steps of their walks, in one statement.
+
+    `scopes` and `steps` may also name memories that are only forwarded. Returns the ids of all that
+    were neither deleted nor known here. Copies have no history and no content hash.
+    """
     ordered = sorted(memories, key=lambda new: new.memory.id)  # so that two batches cannot deadlock
     if are_short(ordered):
-        arguments = statement_arguments(model, ordered, ())
+        arguments = _row_arguments(model, ordered)
     else:
-        arguments = await asyncio.to_thread(statement_arguments, model, ordered, ())
+        arguments = await asyncio.to_thread(_row_arguments, model, ordered)
+    forwarded = {each.memory_id for each in steps} - {each.memory.id for each in memories}
     rows = await tx.fetch(
-        SQL.insert_memories, as_variants=True, is_importing=False, with_events=False, **arguments
+        SQL.insert_copies,
+        scopes=scopes,
+        steps=steps,
+        forwarded=list(forwarded),
+        as_variants=True,
+        is_importing=len(memories) >= BULK_COPIES,
+        with_events=False,
+        **arguments,
     )
     return {row["id"] for row in rows}
 
@@ -187,6 +223,17 @@ def statement_arguments(
     model: str, memories: Sequence[NewMemory], expected: Collection[ExpectedEpoch]
 ) -> dict[str, Any]:
     """The parameters that describe the memories and their scopes; of equal texts, the first."""
+    return {
+        **_row_arguments(model, memories),
+        "kinds": [each.kind for each in expected],
+        "handles": [each.handle for each in expected],  # pseudonyms of the scopes
+        "epochs": [each.epoch for each in expected],
+        "marks": (),
+        "seen": (),
+    }
+
+
+def _row_arguments(model: str, memories: Sequence[NewMemory]) -> dict[str, Any]:
     first = _first_of_each_text(memories)
     vectors = iter(encode_halfvecs([new.vector for new in first if new.vector is not None]))
     weights = {
@@ -200,11 +247,6 @@ def statement_arguments(
         "memories": [
             _columns(new, model, None if new.vector is None else next(vectors)) for new in first
         ],
-        "kinds": [each.kind for each in expected],
-        "handles": [each.handle for each in expected],  # pseudonyms of the scopes
-        "epochs": [each.epoch for each in expected],
-        "marks": (),
-        "seen": (),
     }
 
 

@@ -7,14 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from typing import TypeAlias
 
 import msgspec
 
 from storage.model import AgentId, Hlc, Holder, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.mesh.diffs import SignedDiff
 
 SQL = load("deliveries")
+
+HolderStates: TypeAlias = Mapping[tuple[MemoryId, NodeId], str]
 
 
 class RecordedDelivery(msgspec.Struct, frozen=True):
@@ -37,20 +41,34 @@ class PeerDelivery(msgspec.Struct, frozen=True):
     status: str
 
 
-async def record_for_peers(tx: Tx, rows: Sequence[PeerDelivery], now: datetime) -> None:
-    """Append deliveries in order, except a second `intent` of a diff for a peer.
-
-    The status `intent` is written before a copy is sent.
-    """
-    if rows:
+async def record_served(tx: Tx, peer: NodeId, served: Sequence[SignedDiff], now: datetime) -> None:
+    """Record deliveries and a possible holder, before diffs are sent outside a walk."""
+    if served:
         await tx.execute(
-            SQL.insert_for_peers,
-            diff_ids=[row.diff_id for row in rows],
-            memory_ids=[row.memory_id for row in rows],
-            project_ids=[row.project_id for row in rows],
-            peers=[row.peer for row in rows],
-            statuses=[row.status for row in rows],
+            SQL.record_served,
+            diff_ids=[each.diff_id for each in served],
+            memory_ids=[each.memory_id for each in served],
+            project_ids=[each.project_id for each in served],
+            agent_ids=[each.agent_id for each in served],
+            peer=peer,
             at=now,
+        )
+
+
+async def record_answers(
+    tx: Tx, answers: Sequence[PeerDelivery], states: HolderStates, now: datetime
+) -> None:
+    """Append the answers of peers in order, and set the states of copies that follow from them."""
+    if answers:
+        await tx.execute(
+            SQL.record_answers,
+            diff_ids=[each.diff_id for each in answers],
+            answered_ids=[each.memory_id for each in answers],
+            project_ids=[each.project_id for each in answers],
+            senders=[each.peer for each in answers],
+            statuses=[each.status for each in answers],
+            at=now,
+            **_state_arguments(states),
         )
 
 
@@ -90,27 +108,18 @@ async def put_holder(
     )
 
 
-async def put_possible_holders(tx: Tx, sent: Sequence[tuple[PeerDelivery, AgentId]]) -> None:
-    """`put_holder` with the state `possible`, for deliveries of these agents' memories."""
-    if sent:
-        await tx.execute(
-            SQL.upsert_possible_holders,
-            memory_ids=[row.memory_id for row, _ in sent],
-            peers=[row.peer for row, _ in sent],
-            project_ids=[row.project_id for row, _ in sent],
-            agent_ids=[agent_id for _, agent_id in sent],
-        )
-
-
-async def set_holder_states(tx: Tx, states: Mapping[tuple[MemoryId, NodeId], str]) -> None:
+async def set_holder_states(tx: Tx, states: HolderStates) -> None:
     """Set the states of copies as their peers reported them."""
     if states:
-        await tx.execute(
-            SQL.set_holder_states,
-            memory_ids=[memory_id for memory_id, _ in states],
-            peers=[peer for _, peer in states],
-            states=list(states.values()),
-        )
+        await tx.execute(SQL.set_holder_states, **_state_arguments(states))
+
+
+def _state_arguments(states: HolderStates) -> dict[str, Sequence[object]]:
+    return {
+        "memory_ids": [memory_id for memory_id, _ in states],
+        "peers": [peer for _, peer in states],
+        "states": list(states.values()),
+    }
 
 
 async def holders_of(tx: Tx, ids: Sequence[MemoryId]) -> list[Holder]:

@@ -198,11 +198,6 @@ async def lock_versions(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, Hlc]:
     return {row["id"]: row["hlc"] for row in await tx.fetch(SQL.lock_versions, ids=list(ids))}
 
 
-async def unknown_memories(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
-    """Those of `ids` without a row, diff, tombstone or withdrawal."""
-    return {row["id"] for row in await tx.fetch(SQL.unknown_memories, ids=list(ids))}
-
-
 async def purge_of_memories(tx: Tx, ids: Sequence[MemoryId]) -> int:
     """Delete the diffs of memories; returns their number."""
     return len(await tx.fetch(SQL.purge_of_memories, ids=list(ids)))
@@ -235,28 +230,6 @@ async def load_seen(tx: Tx, ids: Sequence[bytes]) -> dict[bytes, SeenRow]:
         )
         for row in await tx.fetch(SQL.seen, ids=list(ids))
     }
-
-
-async def save_seen(tx: Tx, seen: SeenRow, drop_after: datetime) -> None:
-    """Insert or replace the state of a walk; retention deletes it after `drop_after`."""
-    await save_walks(tx, [(seen, drop_after)])
-
-
-async def save_walks(tx: Tx, walks: Sequence[tuple[SeenRow, datetime]]) -> None:
-    """`save_seen` for several diffs."""
-    if walks:
-        await tx.execute(
-            SQL.upsert_seen,
-            ids=[seen.diff_id for seen, _ in walks],
-            first_hlcs=[seen.first_hlc for seen, _ in walks],
-            drop_afters=[drop_after for _, drop_after in walks],
-            energies_in=[seen.energy_in for seen, _ in walks],
-            energies_out=[seen.energy_out for seen, _ in walks],
-            fanouts=[seen.fanout for seen, _ in walks],
-            sent=[b"".join(seen.sent) for seen, _ in walks],
-            senders=[b"".join(seen.senders) for seen, _ in walks],
-            outcomes=[seen.outcome for seen, _ in walks],
-        )
 
 
 async def senders_of(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, set[NodeId]]:

@@ -126,10 +126,14 @@ async def mark_done(
 
 
 async def mark_revised(
-    tx: Tx, peer: NodeId, memory_id: MemoryId, version: bytes, now: datetime
+    tx: Tx, known: Sequence[tuple[NodeId, MemoryId, bytes]], now: datetime
 ) -> None:
-    """Record that a peer has this version of a memory; a frame of a newer one stays pending."""
-    await tx.execute(SQL.mark_revised, peer=peer, memory_id=memory_id, version=version, now=now)
+    """Record that peers have these versions of memories; a frame of a newer one stays pending."""
+    if known:
+        peers, memory_ids, versions = map(list, zip(*known, strict=True))
+        await tx.execute(
+            SQL.mark_revised, peers=peers, memory_ids=memory_ids, versions=versions, now=now
+        )
 
 
 async def drop_other_heads(tx: Tx, peer: NodeId, kept: Sequence[bytes]) -> None:

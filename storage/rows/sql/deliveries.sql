@@ -1,13 +1,28 @@
 -- Deliveries record memories sent to peers and local agents; holders are peers with a copy. A diff
 -- is one signed version of a memory.
 
--- name: insert_for_peers
--- Append deliveries to peers; no row for a second `intent` of the same diff and recipient.
-INSERT INTO deliveries (diff_id, memory_id, project_id, recipient_kind, recipient, status, at)
-SELECT diff_id, memory_id, project_id, 'peer', peer, status, :at
-FROM unnest(:diff_ids::bytea[], :memory_ids::bytea[], :project_ids::bytea[], :peers::bytea[], :statuses::text[])
-    AS g (diff_id, memory_id, project_id, peer, status)
-ON CONFLICT (diff_id, recipient_kind, recipient) WHERE status = 'intent' DO NOTHING;
+-- name: record_served
+-- Record that a peer is about to be sent diffs outside a walk, and may then hold their memories.
+WITH served AS MATERIALIZED (
+    SELECT * FROM unnest((SELECT :diff_ids::bytea[]), (SELECT :memory_ids::bytea[]), (SELECT :project_ids::bytea[]),
+                         (SELECT :agent_ids::bytea[])) AS g (diff_id, memory_id, project_id, agent_id)
+), delivered AS (
+    INSERT INTO deliveries (diff_id, memory_id, project_id, recipient_kind, recipient, status, at)
+    SELECT diff_id, memory_id, project_id, 'peer', :peer::bytea, 'served', :at FROM served
+)
+INSERT INTO holders (memory_id, peer_id, project_id, agent_id, state)
+SELECT DISTINCT ON (memory_id) memory_id, :peer::bytea, project_id, agent_id, 'possible' FROM served
+ON CONFLICT (memory_id, peer_id) DO UPDATE SET state = 'possible' WHERE holders.state <> 'stored';
+
+-- name: record_answers
+-- Append the answers of peers, and set the states of their copies.
+WITH answers AS (
+    INSERT INTO deliveries (diff_id, memory_id, project_id, recipient_kind, recipient, status, at)
+    SELECT diff_id, memory_id, project_id, 'peer', peer, status, :at
+    FROM unnest((SELECT :diff_ids::bytea[]), (SELECT :answered_ids::bytea[]), (SELECT :project_ids::bytea[]),
+                (SELECT :senders::bytea[]), (SELECT :statuses::text[])) AS g (diff_id, memory_id, project_id, peer, status)
+)
+{set_holder_states};
 
 -- name: last_to_peers
 -- The newest delivery of each given diff to its peer, with the version of a diff that was served.
@@ -26,21 +41,9 @@ ON CONFLICT (memory_id, peer_id) DO UPDATE
     SET state = CASE WHEN holders.state = 'stored' AND excluded.state = 'possible' THEN holders.state
                      ELSE excluded.state END;
 
--- name: upsert_possible_holders
--- Record that peers may have copies; `stored` is not lowered.
-INSERT INTO holders (memory_id, peer_id, project_id, agent_id, state)
-SELECT DISTINCT ON (memory_id, peer_id) memory_id, peer_id, project_id, agent_id, 'possible'
-FROM unnest(:memory_ids::bytea[], :peers::bytea[], :project_ids::bytea[], :agent_ids::bytea[])
-    AS g (memory_id, peer_id, project_id, agent_id)
-ON CONFLICT (memory_id, peer_id) DO UPDATE SET state = 'possible' WHERE holders.state <> 'stored';
-
 -- name: set_holder_states
--- Set the states of copies as their peers reported them. `none` does not replace `stored`: a peer
--- that refused a new version still has the old one.
-UPDATE holders h SET state = g.state
-FROM unnest(:memory_ids::bytea[], :peers::bytea[], :states::text[]) AS g (memory_id, peer_id, state)
-WHERE h.memory_id = ANY (:memory_ids::bytea[]) AND h.memory_id = g.memory_id AND h.peer_id = g.peer_id
-  AND (g.state <> 'none' OR h.state <> 'stored');
+-- Set the states of copies as their peers reported them.
+{set_holder_states};
 
 -- name: holders_of
 -- Peers that have or may have copies of these memories.

@@ -80,14 +80,6 @@ ORDER BY d.hlc LIMIT :limit;
 -- The versions of memories, locked in id order.
 SELECT id, hlc FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR UPDATE;
 
--- name: unknown_memories
--- Those of the given memories that have no row, diff, tombstone or withdrawal.
-SELECT g.id FROM unnest((SELECT :ids::bytea[])) AS g (id)
-WHERE NOT EXISTS (SELECT FROM memories m WHERE m.id = g.id OFFSET 0)
-  AND NOT EXISTS (SELECT FROM diffs d WHERE d.memory_id = g.id OFFSET 0)
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = g.id OFFSET 0)
-  AND NOT EXISTS (SELECT FROM withdrawals w WHERE w.memory_id = g.id OFFSET 0);
-
 -- name: purge_of_memories
 -- Delete the diffs of memories; a diff contains the text.
 DELETE FROM diffs WHERE memory_id = ANY (:ids::bytea[]) RETURNING diff_id;
@@ -101,19 +93,6 @@ WHERE d.memory_id = ended.memory_id AND s.kind = 'agent' AND s.handle = ended.ag
 -- name: purge_older
 -- Delete the diffs of versions of a memory before a timestamp.
 DELETE FROM diffs WHERE memory_id = :memory_id AND hlc < :version;
-
--- name: upsert_seen
--- Insert or replace the states of walks. Each list of peers comes as its 16-byte ids, joined.
-INSERT INTO seen (diff_id, first_hlc, drop_after, energy_in, energy_out, fanout, sent, senders, outcome)
-SELECT diff_id, first_hlc, drop_after, energy_in, energy_out, fanout,
-       ARRAY(SELECT substr(sent, at, 16) FROM generate_series(1, length(sent), 16) AS at),
-       ARRAY(SELECT substr(senders, at, 16) FROM generate_series(1, length(senders), 16) AS at), outcome
-FROM unnest(:ids::bytea[], :first_hlcs::bigint[], :drop_afters::timestamptz[], :energies_in::bigint[],
-            :energies_out::bigint[], :fanouts::smallint[], :sent::bytea[], :senders::bytea[], :outcomes::text[])
-    AS g (diff_id, first_hlc, drop_after, energy_in, energy_out, fanout, sent, senders, outcome)
-ON CONFLICT (diff_id) DO UPDATE SET
-    energy_in = excluded.energy_in, energy_out = excluded.energy_out, fanout = excluded.fanout,
-    sent = excluded.sent, senders = excluded.senders, outcome = excluded.outcome;
 
 -- name: seen
 -- The states of walks.

@@ -10,76 +10,27 @@
 -- row. While `is_importing`, words enter their GIN index 2,500 rows at a time, which saves a quarter
 -- of the server's time and WAL. `standing` has the ids of the memories with standing statements, and
 -- `weights` their weights. It fails if a removal has left one of `marks` since its time in `seen`.
-WITH open_scopes AS MATERIALIZED (
-    SELECT s.scope_id FROM scopes s
-    JOIN unnest((SELECT :kinds::text[]), (SELECT :handles::bytea[]), (SELECT :epochs::integer[]))
-        AS e (kind, handle, epoch)
-        ON s.kind = e.kind AND s.handle = e.handle AND s.open_epoch = e.epoch AND s.moved_to IS NULL
-    ORDER BY s.scope_id
-    FOR SHARE OF s
+WITH {given_in_open_scopes}, {store_given}
+{added_unless_removed};
+
+-- name: insert_with_walks
+-- As `insert_memories`, with the first steps of the walks of those that are inserted.
+WITH {given_in_open_scopes}, {store_given}, walking AS (SELECT id FROM added), {save_steps}
+{added_unless_removed};
+
+-- name: insert_copies
+-- Insert the memories of peers, and the steps of their walks, unless they are deleted or have left
+-- a trace here. `scopes` also has the memories that are only forwarded. Returns all that passed.
+WITH admitted AS MATERIALIZED (
+    SELECT unnest(unknown_memories(undeleted_memories(:scopes::memory_scope[]))) AS id
+    EXCEPT SELECT unnest(walked_memories((SELECT :steps::walk_step[])))
 ), given AS MATERIALIZED (
     SELECT b.* FROM unnest((SELECT :memories::new_memory[])) AS b
-    WHERE (SELECT count(*) FROM open_scopes) = cardinality(:handles::bytea[])
-      AND (SELECT CASE WHEN :is_importing::boolean
-                       THEN set_config('gin_pending_list_limit', '1MB', true) IS NOT NULL ELSE true END)
-      -- Twenty turns of a chat fill the usual pending list of the index of words, and emptying it
-      -- that often is a third of their cost. A small table keeps the short list, since the planner
-      -- would rather read all its rows than a long one.
-      AND (b.sequence IS NULL OR (
-          SELECT CASE WHEN NOT :is_importing::boolean AND (SELECT relpages FROM pg_class WHERE oid = 'memories'::regclass) > 512
-                      THEN set_config('gin_pending_list_limit', '256kB', true) IS NOT NULL ELSE true END))
-      AND (b.user_id IS NULL OR NOT EXISTS (  -- as `user_scopes.check_writable`
-          SELECT FROM scopes u WHERE u.user_digest = user_digest(b.user_id) AND u.owner_id IN (b.agent_id, b.project_id)
-            AND (u.open_epoch IS NULL OR u.restricted) OFFSET 0))
-), added AS (
-    INSERT INTO memories (
-        id, kind, agent_id, project_id, scope_label, content, normalized_content, content_hash,
-        hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
-        idempotency_key, expires_at, announced_at, created_at, updated_at, updated_by, origin_node,
-        agent_epoch, project_epoch, hlc, first_hlc, words, indexed_chars, request_digest,
-        original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id,
-        corrects, standing
-    )
-    SELECT id, kind, agent_id, project_id, scope_label, content, normalized_content, content_hash,
-           hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
-           idempotency_key, expires_at, announced_at, created_at, updated_at, updated_by, origin_node,
-           agent_epoch, project_epoch, hlc, hlc, words::tsvector, indexed_chars, request_digest,
-           original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id,
-           corrects, (:weights::smallint[])[array_position(:standing::bytea[], g.id::bytea)]
-    FROM given g
-    WHERE :as_variants::boolean OR g.source_id IS NOT NULL OR NOT EXISTS (
-        -- IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.
-        SELECT FROM memories m
-        WHERE m.content_hash = g.content_hash AND coalesce(m.scope_label, '') = coalesce(g.scope_label, '')
-          AND user_key(m.user_id) = user_key(g.user_id)
-          AND m.kind = 'cell' AND m.source_id IS NULL AND m.deleted_at IS NULL AND m.visibility <> 'archived'
-          AND (m.dated OR m.superseded_by IS NULL)
-          AND m.agent_id IS NOT DISTINCT FROM g.agent_id AND m.who IS NOT DISTINCT FROM g.who
-          AND m.dated = g.dated AND (NOT m.dated OR m.created_at = g.created_at)
-        OFFSET 0)
-    ON CONFLICT DO NOTHING
-    RETURNING id
-), inserted AS MATERIALIZED (
-    SELECT g.* FROM given g JOIN added a ON a.id = g.id
-), vectors AS (
-    INSERT INTO embeddings (memory_id, agent_id, project_id, model, vector, cluster_id)
-    SELECT id, agent_id, project_id, model, vector,
-           (SELECT c.cluster_id FROM clusters c WHERE c.cluster_id = inserted.cluster_id FOR KEY SHARE)
-    FROM inserted WHERE vector IS NOT NULL
-), events AS (
-    INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, new_content, changed_by, created_at)
-    SELECT id, agent_id, project_id, user_id, 'created', coalesce(original, content), updated_by, updated_at
-    FROM inserted WHERE :with_events::boolean
-), announced AS (
-    INSERT INTO diffs (diff_id, kind, project_id, agent_id, agent_epoch, project_epoch, memory_id,
-                       origin_node, hlc, model, q8, body, sig, expires_at, drop_after)
-    SELECT diff_id, diff_kind, project_id, agent_id, agent_epoch, project_epoch, id,
-           origin_node, hlc, model, q8, body, sig, diff_expires_at, drop_after
-    FROM inserted WHERE diff_id IS NOT NULL
-    ON CONFLICT (diff_id) DO NOTHING
-)
-SELECT id FROM added
-WHERE cardinality(:marks::bytea[]) = 0 OR (SELECT check_not_removed(:marks, :seen::bigint[], count(*)) FROM added);
+    WHERE b.id = ANY (ARRAY(SELECT id FROM admitted)) AND {may_be_stored}
+), {store_given}, walking AS MATERIALIZED (
+    SELECT id::bytea FROM added UNION ALL SELECT id FROM admitted WHERE id = ANY (:forwarded::bytea[])
+), {save_steps}
+SELECT id FROM walking;
 
 -- name: request_digest
 -- The digest of the request that stored a row under its idempotency key.

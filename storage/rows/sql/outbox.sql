@@ -60,9 +60,11 @@ WHERE topic = :topic AND peer = :peer AND subject = ANY (:subjects::bytea[]) AND
 RETURNING id;
 
 -- name: mark_revised
--- Record that the peer knows a version of a memory, unless a newer one is to be sent.
-UPDATE outbox SET state = 'done', done_at = :now
-WHERE topic = 'gossip.revision' AND peer = :peer AND subject = :memory_id AND body <= :version AND state <> 'done';
+-- Record that peers know versions of memories, unless newer ones are to be sent.
+UPDATE outbox o SET state = 'done', done_at = :now
+FROM unnest(:peers::bytea[], :memory_ids::bytea[], :versions::bytea[]) AS g (peer, memory_id, version)
+WHERE o.topic = 'gossip.revision' AND o.subject = ANY (:memory_ids::bytea[]) AND o.subject = g.memory_id
+  AND o.peer = g.peer AND o.body <= g.version AND o.state <> 'done';
 
 -- name: delete_other_heads
 -- Delete the ledger heads for a peer, except those about the given subjects.

@@ -28,7 +28,7 @@ from mnemesh.client import (
 )
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
-from node.memory.writing.group_commit import CommitItem
+from storage.group_commit import CommitItem
 from storage.identity.keyring import fingerprint_of
 from storage.model import id_text
 from tests.support.port import Port, Raw, port

@@ -69,7 +69,7 @@ from erasure import (
     tree_heads,
     verification,
 )
-from gossip.drivers.copies import content_fetch, inbound, repair
+from gossip.drivers.copies import content_fetch, copy_store, inbound
 from node.index.snapshot_schedule import Snapshots
 from node.memory import agent_moves as moving
 from node.memory.imports.exported_memory import find_copies
@@ -254,7 +254,14 @@ class Mutant(NamedTuple):
 MUTANTS = {
     "remember erase_agent deliver copy": [
         Mutant("G1", "I6", inbound.lock_and_check, "await check_not_deleted", ""),
-        Mutant("G4", "I6", repair._store, "await lock_and_check", ""),
+        Mutant("G4", "I6", copy_store._check_and_store, "await lock_and_check", ""),
+        Mutant(
+            "G4",
+            "I6",
+            (new_memories.SQL, "insert_copies"),
+            "undeleted_memories($1::memory_scope[])",
+            "ARRAY(SELECT memory_id FROM unnest($1::memory_scope[]))",
+        ),
     ],
     "remember erase_unhidden remember import_ fetch reembed advance:1 insert_late": [
         Mutant("G2", "I7", (new_memories.SQL, "insert_memories"), "s.open_epoch = e.epoch", "true"),

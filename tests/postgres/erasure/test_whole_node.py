@@ -62,9 +62,8 @@ async def test_a_copy_is_refused_and_counted_after_a_deletion_by_any_entry_point
         one = note.row.id
         assert await a.rows(f"SELECT FROM {marked_in} WHERE memory_id = {lit(one)}")
         counted.clear()
-        await repair.store_copy(
-            a.services.mesh.replica, b.node.node_id, note.diff, note.row.content
-        )
+        copy = repair.Received(note.diff, note.row.content)
+        await repair.store_copies(a.services.mesh.replica, b.node.node_id, [copy])
         assert counted.of("resurrection_blocked_total", None) == 1
         assert not await a.rows(f"SELECT FROM memories WHERE id = {lit(one)}")
         assert one not in a.graph
@@ -96,14 +95,14 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
 ) -> None:
     """Their difference is the erased vector. Peers get that of an agent as its interest."""
     sent: list[bytes] = []
-    send, publish_profiles = PeerChannel.send, ProfileExchange.publish
+    send, publish_profiles = PeerChannel.send_all, ProfileExchange.publish
 
-    async def record(channel: PeerChannel, message: Message) -> None:
-        sent.append(msgspec.msgpack.encode(message))
-        await send(channel, message)
+    async def record(channel: PeerChannel, messages: list[Message]) -> None:
+        sent.extend(map(msgspec.msgpack.encode, messages))
+        await send(channel, messages)
 
     caplog.set_level("DEBUG")
-    monkeypatch.setattr(PeerChannel, "send", record)
+    monkeypatch.setattr(PeerChannel, "send_all", record)
     monkeypatch.setattr(ProfileExchange, "publish", AsyncMock())  # only the test publishes
     a, b = [await town.node(name) for name in "ab"]
     team, ctx = await town.join("p", a, b), a.services.erasure

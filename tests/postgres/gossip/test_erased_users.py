@@ -96,9 +96,8 @@ async def test_copies_from_a_node_that_missed_the_fence_do_not_survive(
     async def push(row: Memory) -> None:
         diff_id = await b.services.db.read(diffs.of_version, row.id, row.hlc)
         (signed,) = await b.services.db.read(diffs.by_ids, [diff_id or b""])
-        await repair.store_copy(
-            a.mesh.replica, b.id, trusted_diff(signed.body, signed.sig), row.content
-        )
+        copy = repair.Received(trusted_diff(signed.body, signed.sig), row.content)
+        await repair.store_copies(a.mesh.replica, b.id, [copy])
 
     await push(await share(f"Ann asked for {CANARY}"))
     await b.stop()

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from gossip import views
-from gossip.drivers.copies import repair, walk_rows
+from gossip.drivers.copies import copy_store, outcome_log, repair
 from gossip.settings import AckSettings
 from storage.postgres.database_errors import LOCK_TIMEOUT, DatabaseUnavailable
 from tests.postgres.gossip.test_keep_all import holds
@@ -33,18 +33,18 @@ async def test_a_lock_timeout_closes_no_link_and_what_is_given_up_stays_in_the_b
     a, b, writer = await pair(town)
     link = a.mesh.members.channel(b.id)
 
-    def times_out_twice(name: str) -> None:
-        work, errors = getattr(walk_rows, name), [DatabaseUnavailable(sqlstate=LOCK_TIMEOUT)] * 2
+    def times_out_twice(module: Any, name: str) -> None:
+        work, errors = getattr(module, name), [DatabaseUnavailable(sqlstate=LOCK_TIMEOUT)] * 2
 
         async def attempt(*args: Any) -> Any:
             if errors:
                 raise errors.pop()
             return await work(*args)
 
-        monkeypatch.setattr(walk_rows, name, attempt)
+        monkeypatch.setattr(module, name, attempt)
 
-    times_out_twice("persist_new")
-    times_out_twice("record_outcomes")
+    times_out_twice(copy_store, "_insert")
+    times_out_twice(outcome_log, "record_outcomes")
     ids = await a.remember_many(writer, [f"{SHIPS} {n}" for n in range(20)])
     await holds(b, *ids)
 

@@ -245,7 +245,8 @@ async def receive(node: MeshNode, sender: MeshNode, frame: tuple[str, bytes, byt
         assert await node.mesh.deletions.apply(sender.id, [body]) == {}
         return
     inbound = verify_copy(node.mesh.replica, body, sig, sender.id)
-    await repair.store_copy(node.mesh.replica, sender.id, inbound, inbound.record.content)
+    copy = repair.Received(inbound, inbound.record.content)
+    await repair.store_copies(node.mesh.replica, sender.id, [copy])
 
 
 async def step(rng: random.Random, node: MeshNode, writer: AgentProfile, memory: Memory) -> None:

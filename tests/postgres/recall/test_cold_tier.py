@@ -369,7 +369,7 @@ async def test_imports_and_turns_in_a_large_table_let_words_wait_longer_for_thei
     async def fill(tx: Tx) -> None:
         wide = replace(stored, normalized_content="x" * 1_500, content_hash=None)
         copies = [NewMemory(replace(wide, id=(n + 1).to_bytes(16)), None) for n in range(rows)]
-        await new_memories.insert_copies(tx, "model", copies)
+        await new_memories.insert(tx, "model", copies, as_variants=True)
 
     async def setting(tx: Tx) -> object:
         return await tx.fetchval(statement("SHOW gin_pending_list_limit"))
@@ -401,3 +401,20 @@ async def test_idle_memories_stay_cold_over_a_restart_until_they_are_recalled(wo
     with trio.fail_after(30):
         await world.context.residency.load_wanted(world.db)
     assert old.id in world.graph
+
+
+async def test_a_few_new_residents_wait_for_the_index_unless_a_row_is_deleted(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cold_tier, "TRICKLE_S", 600)
+    agent, cold = await world.agent("a1"), world.context.cold
+    doomed, *_ = await notes(world, agent, 3)
+    await cold.follow()
+    await cold.save()
+    new = await world.store(agent, "a note that can wait")
+    await cold.follow()
+    assert not cold.index.holds([new.id])
+    await forget.forget(world.context, agent, [doomed.id])
+    await cold.follow()
+    assert cold.index.holds([new.id])
+    assert in_files(world, doomed.id) == [False]

@@ -14,8 +14,11 @@ from pathlib import Path
 
 import pytest
 
+from storage.postgres.queries import load
+
 ROOT = Path(__file__).parents[3]
 INSERT = re.compile(r"INSERT INTO (memories|sessions|recall_log|a2a_tasks)\b")
+CHECKS = {"earlier_rows.refusals", "earlier_rows.check", "earlier_rows.memory_scopes"}
 
 OF_PEER = (
     "gossip.drivers.copies.inbound:check_not_deleted storage.rows.deletion.scopes:check_not_deleted"
@@ -27,8 +30,7 @@ CHECKED = {
     "gossip.drivers.copies.inbound:store_diff": (
         f"gossip.drivers.copies.inbound:lock_and_check {OF_PEER}"
     ),
-    "gossip.drivers.copies.walk_rows:store_new": "gossip.drivers.copies.walk_rows:store_new "
-    f"gossip.drivers.copies.walk_rows:in_open_scopes {OF_PEER}",
+    "gossip.drivers.copies.copy_store:_insert": "gossip.drivers.copies.copy_store:_insert",
     "node.a2a.operations.tasks:_insert": "node.a2a.operations.tasks:_insert",
     "node.memory.agent_moves:_store": OF_MOVE,
     "node.memory.agent_moves:_replace": OF_MOVE,
@@ -88,10 +90,10 @@ def mentioned(function: ast.AST) -> set[str]:
 def inserting() -> set[str]:
     """The functions of `storage.rows` that run such an INSERT, as their callers name them."""
     queries = {
-        (path.stem, f"SQL.{text.split()[0]}")
+        (path.stem, f"SQL.{query.name}")
         for path in (ROOT / "storage/rows/sql").glob("*.sql")
-        for text in path.read_text().split("-- name: ")[1:]
-        if INSERT.search(text)
+        for query in load(path.stem)
+        if INSERT.search(query.text)
     }
     return {
         name.rpartition(".")[2].replace(":", ".")
@@ -116,4 +118,4 @@ def test_a_way_for_earlier_rows_leads_to_the_check(way: str) -> None:
     calls = CHECKED[way].split()
     for caller, callee in pairwise(calls):
         assert callee.partition(":")[2] in known[caller], f"{caller} does not call {callee}"
-    assert known[calls[-1]] & {"earlier_rows.refusals", "earlier_rows.check"}
+    assert known[calls[-1]] & CHECKS

@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from node.memory.writing.group_commit import MAX_COMMIT_ITEMS, CommitItem, GroupCommit
+from storage.group_commit import MAX_COMMIT_ITEMS, CommitItem, GroupCommit
 
 
 class Disk:

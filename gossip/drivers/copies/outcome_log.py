@@ -1,0 +1,141 @@
+"""Collects what became of the copies sent to all peers, and writes the outcomes together.
+
+Until its outcome is written, a recipient counts as a possible holder, so deletions reach it. A
+crash that loses outcomes therefore costs only a repeat: the memory lacks a confirmed holder, and
+`SecondCopies` asks again.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+import msgspec
+import trio
+
+from gossip.cores.walk_events import RecordDelivery, Refusal
+from gossip.drivers.links.busy_database import is_busy
+from gossip.replica import Replica
+from storage.errors import MnemeshError
+from storage.identity import clock
+from storage.local_node import Notifier
+from storage.postgres.pool import Tx
+from storage.rows.mesh import deliveries, outbox
+from storage.rows.mesh.deliveries import PeerDelivery
+
+COLLECT_S: Final = 0.25
+"""How long the first outcome waits for others."""
+PAGE: Final = 1_024
+"""Outcomes in one transaction."""
+MAX_WAITING: Final = 50_000
+"""Number of unwritten outcomes at which links are no longer read, and timeouts are left out."""
+
+KEPT: Final = frozenset({"stored", "dup"})
+"""The statuses which say that the peer has the memory."""
+ANSWERS: Final = KEPT | {"relayed", "refused"}
+SUCCESSORS: Final = {
+    "intent": ANSWERS | {"timeout"},  # a walk has sent the copy
+    "served": ANSWERS,  # it was sent outside a walk
+    "timeout": ANSWERS,  # an answer counts however late it is
+    "relayed": KEPT,  # the peer has only forwarded it
+    "refused": KEPT,  # for example a second copy, while the text of the first was being fetched
+    "stored": frozenset(),
+    "dup": frozenset(),
+}
+"""The statuses that may follow each status of a delivery."""
+FINAL_REFUSALS: Final = frozenset({Refusal.TOMBSTONED, Refusal.SERVED_TOMBSTONED, Refusal.FENCED})
+"""Refusals after which no new version is sent again; FENCED: its agent or project was erased."""
+
+
+class OutcomeLog:
+    """The outcomes that are not written yet, in their order."""
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+        self._waiting: list[RecordDelivery] = []
+        self._added = Notifier()
+        self._writing = trio.Lock()
+        self._is_database_busy = False
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def add_timeouts(self, timeouts: Sequence[RecordDelivery]) -> None:
+        """Note copies that were given up. A timeout changes no holder, so it may be left out."""
+        if timeouts and len(self._waiting) < MAX_WAITING:
+            self._waiting += timeouts
+            self._added.notify()
+
+    async def add_answers(self, answers: Sequence[RecordDelivery]) -> None:
+        """Note a peer's answers, for the reader of its link.
+
+        The answer that a copy was not kept is written at once. The peer may fetch that copy next,
+        and a late entry would be taken for the answer to the second copy.
+        """
+        if len(self._waiting) >= MAX_WAITING:
+            await self.flush()
+        self._waiting += answers
+        self._added.notify()
+        if self._is_database_busy or all(each.status in KEPT for each in answers):
+            return
+        await self._flush_unless_busy()
+
+    async def run(self) -> None:
+        """Write until cancelled."""
+        while True:
+            while not self._waiting:
+                await self._added.event.wait()
+            await trio.sleep(COLLECT_S)
+            with self._replica.node.health.attempt("gossip.outcomes"):
+                await self._flush_unless_busy()
+
+    async def flush(self) -> None:
+        """Write the outcomes that wait now; after an error they go on waiting."""
+        replica = self._replica
+        async with self._writing:
+            for _ in range(0, len(self._waiting), PAGE):
+                page = self._waiting[:PAGE]
+                changed = await replica.db.transact(record_outcomes, page, replica.node.wall())
+                del self._waiting[: len(page)]
+                self._is_database_busy = False
+                for status, n in Counter(changed).items():
+                    replica.hooks.count("deliveries_total", status, n)
+
+    async def _flush_unless_busy(self) -> None:
+        try:
+            await self.flush()
+        except MnemeshError as error:
+            if not is_busy(error):
+                raise
+            self._is_database_busy = True  # `run` tries again
+
+
+async def record_outcomes(tx: Tx, outcomes: Sequence[RecordDelivery], now: datetime) -> list[str]:
+    """Append delivery rows and update the holders; returns the statuses that changed something."""
+    last = await deliveries.last_to_peers(tx, [(each.diff_id, each.peer) for each in outcomes])
+    rows: list[PeerDelivery] = []
+    states = {}
+    known_versions = []
+    for outcome in outcomes:
+        key = (outcome.diff_id, outcome.peer)
+        status = outcome.status
+        if key not in last:
+            continue
+        before, version = last[key]
+        if status not in SUCCESSORS[before.status]:
+            continue
+        rows.append(msgspec.structs.replace(before, status=status))
+        last[key] = rows[-1], version
+        was_served = before.status == "served"
+        if status in KEPT:
+            states[before.memory_id, outcome.peer] = "stored"
+        elif status == "refused" or (status == "relayed" and was_served):
+            states.setdefault((before.memory_id, outcome.peer), "none")
+        is_final = status != "refused" or outcome.reason in FINAL_REFUSALS
+        if was_served and version is not None and is_final:
+            known_versions.append((outcome.peer, before.memory_id, clock.to_bytes(version)))
+    await outbox.mark_revised(tx, known_versions, now)
+    await deliveries.record_answers(tx, rows, states, now)
+    return [row.status for row in rows]

@@ -61,6 +61,10 @@ gossip:
   min_copies: 2
   # Both also cover the memories of end users that were stored as `global`.
   keep_users: true
+  # What one peer may send in a second.
+  limits:
+    peer_bytes_per_s: 8388608
+    tombstones_per_s: 5000
   # Address that peers connect to. Without it, this node only makes outgoing connections.
   # listen: 0.0.0.0:3851
   # advertise: host.example:3851

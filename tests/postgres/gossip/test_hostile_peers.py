@@ -243,6 +243,7 @@ async def test_acks_with_another_nonce_settle_nothing(link: HostileLink) -> None
     await channel.send(TombOfferAck(offer.ids, (), wrong))
     await channel.send(Ack(bytes(32), AckStatus.STORED, "", wrong))
     await link.alive()
+    assert await link.heard(TombOffer) == offer
     assert await a.outbox(bytes(16)) == {link.m.id: "sent"}
     assert a.count("refused_total", "nonce") == 1
 

@@ -92,7 +92,8 @@ MODELS: Final[dict[str, NamedModel]] = {
         "multilingual",
         "multilingual-MiniLM-L12-v2@384#7cd1660423e971eb",
         {
-            "model.onnx": Path(__file__).with_name("multilingual.onnx"),  # from ops/bert_graph.py
+            # ops/tooling/bert_graph.py writes this file.
+            "model.onnx": Path(__file__).with_name("multilingual.onnx"),
             "model.safetensors": PinnedFile(
                 *_MULTILINGUAL,
                 "model.safetensors",

@@ -29,8 +29,8 @@ from ops.bench.releases import LAST_RELEASE, export
 from ops.bench.result import Result, Timing, Turns
 from ops.bench.text_tasks import TextTask, changed_words, docstrings, ndcg, rank_of
 from ops.bench.users.population import User, questions
-from ops.corpus import real_texts
 from ops.mesh.nodes import ROOT, Node
+from ops.tooling.corpus import real_texts
 
 SIZE: Final = 1_784
 MOST_TIME: Final = 1.1

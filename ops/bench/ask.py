@@ -40,7 +40,7 @@ from ops.bench.text_tasks import (
     rank_of,
     within,
 )
-from ops.corpus import load_default, question
+from ops.tooling.corpus import load_default, question
 
 SIZES: Final = (12, 50, 200)
 QUESTIONS: Final = 300

@@ -19,11 +19,11 @@ from rich.console import Console
 from ops.bench.bench_node import START_S, start
 from ops.bench.new_members import join_team, new_node
 from ops.bench.result import Result
-from ops.corpus import Document, load_default, question
 from ops.mesh import evidence
 from ops.mesh.api import BATCH
 from ops.mesh.mesh_run import OWN_AGENT, PROJECT, mesh_of, wait_until
 from ops.mesh.nodes import Node, await_exit
+from ops.tooling.corpus import Document, load_default, question
 
 FACTS: Final = 300
 OWN_FACTS: Final = 10

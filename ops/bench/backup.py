@@ -22,8 +22,8 @@ from ops.bench.result import Result
 from ops.bench.users import bulk_load
 from ops.bench.users.measure import await_loaded, erase_user, stopped
 from ops.bench.users.population import Population, User
-from ops.corpus import real_texts
 from ops.mesh.nodes import COMMAND, Node, NodeFailed
+from ops.tooling.corpus import real_texts
 
 ROWS: Final = 1_000_000
 ERASURES: Final = 20

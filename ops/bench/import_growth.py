@@ -22,7 +22,7 @@ from rich.table import Table
 
 from node.importing.sources import ImportItem, read_items
 from ops.bench.result import Result
-from ops.samples import WRITERS, Texts
+from ops.tooling.samples import WRITERS, Texts
 
 SIZE: Final = 1_000_000  # bytes of the smaller file
 FACTOR: Final = 10

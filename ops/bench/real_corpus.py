@@ -17,7 +17,7 @@ import trio
 
 from node.embed.embedder import BundledEmbedder, load_bundled
 from ops.bench.synthetic import Vectors
-from ops.corpus import real_texts
+from ops.tooling.corpus import real_texts
 
 TOP: Final = 10
 ASKED: Final = 1_000

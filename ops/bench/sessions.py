@@ -16,8 +16,8 @@ from ops.bench import session_tokens
 from ops.bench.bench_node import on_a_node
 from ops.bench.releases import LAST_RELEASE
 from ops.bench.result import Result
-from ops.conversations import make_conversations
 from ops.mesh.nodes import Node
+from ops.tooling.conversations import make_conversations
 
 SIZE: Final = 10_000
 BATCH: Final = 100

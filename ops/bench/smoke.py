@@ -22,9 +22,9 @@ from rich.console import Console
 
 from ops.bench.interests import subjects
 from ops.bench.quality_tasks import Asked, Corpus, Turn
-from ops.conversations import START, make_conversations
-from ops.corpus import load_default
 from ops.mesh.nodes import ROOT
+from ops.tooling.conversations import START, make_conversations
+from ops.tooling.corpus import load_default
 
 DATA: Final = "DATA"
 """Stands for a folder with a generated data set."""

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ops.conversations import make_conversations
-from ops.corpus import load_default
+from ops.tooling.conversations import make_conversations
+from ops.tooling.corpus import load_default
 
 QUESTIONS: Final = 500
 LONGEST: Final = 600  # maximum characters of a text

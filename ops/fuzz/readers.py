@@ -11,7 +11,7 @@ from typing import Final
 
 from node.importing.parsers.formats import FORMATS
 from node.importing.sources import ImportItem, read_items
-from ops.samples import WRITERS, sample
+from ops.tooling.samples import WRITERS, sample
 
 NAMES: Final = tuple(WRITERS)
 _ROOT: Final = Path(__file__).parents[2]

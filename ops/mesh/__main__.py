@@ -14,7 +14,6 @@ from pathlib import Path
 
 from rich.console import Console
 
-from ops.corpus import CorpusError, Document, load_default, load_folder
 from ops.mesh import (
     ask_checks,
     erasure_check,
@@ -31,6 +30,7 @@ from ops.mesh.evidence import EvidenceFault
 from ops.mesh.mesh_run import PROJECT, MeshRun, NotInTime
 from ops.mesh.nodes import NodeFailed, await_exit, create_nodes
 from ops.mesh.writers import ALL_NAMES, NAMES, FeedError, Writer, assign
+from ops.tooling.corpus import CorpusError, Document, load_default, load_folder
 
 CEILING = 800  # maximum memories in a node's in-memory index, so that some are evicted
 INTERRUPTED = "interrupted"

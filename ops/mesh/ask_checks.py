@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
-from ops.corpus import question
 from ops.mesh.api import BATCH
 from ops.mesh.findings import share
 from ops.mesh.forget_checks import reload_config
 from ops.mesh.mesh_run import OWN_AGENT, MeshRun
 from ops.mesh.nodes import Node, create_nodes
 from ops.mesh.writers import Written
+from ops.tooling.corpus import question
 
 QUESTIONS: Final = 90
 TOP: Final = 5

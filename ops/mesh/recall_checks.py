@@ -10,13 +10,13 @@ from typing import Final
 
 from rich.markup import escape
 
-from ops.corpus import question
 from ops.mesh import evidence
 from ops.mesh.evidence import Spread
 from ops.mesh.findings import share
 from ops.mesh.mesh_run import OWN_AGENT, MeshRun, mesh_of, samples
 from ops.mesh.nodes import Node
 from ops.mesh.writers import Written
+from ops.tooling.corpus import question
 
 SETTLE_S: Final = 90.0
 PER_AGENT: Final = 12  # recalls

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from string import ascii_uppercase
 from typing import Final
 
-from ops.corpus import Document, by_subject, for_agent, with_repeats
 from ops.mesh.api import BATCH, ApiError, Unreachable
 from ops.mesh.nodes import Node
-from ops.subjects import ASSIGNMENT, SUBJECTS, Agent
+from ops.tooling.corpus import Document, by_subject, for_agent, with_repeats
+from ops.tooling.subjects import ASSIGNMENT, SUBJECTS, Agent
 
 NAMES: Final = "ABC"
 AGENTS: Final = (

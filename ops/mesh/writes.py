@@ -9,12 +9,12 @@ from typing import Final
 
 from rich.progress import Progress, TaskID
 
-from ops.corpus import Document
 from ops.mesh.api import BATCH
 from ops.mesh.mesh_run import PROJECT, MeshRun
 from ops.mesh.nodes import Node
 from ops.mesh.setup import LINK_S, linked
 from ops.mesh.writers import Writer, missing_memories, write_batches, write_until_killed
+from ops.tooling.corpus import Document
 
 FIRST: Final = 30
 """Texts that each agent writes first; enough to establish its interests for gossip."""

@@ -12,8 +12,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from mnemesh.client import Client
-from ops.chat_texts import ChatTexts
 from ops.soak.expected import Lost, Returned, Turn, User
+from ops.tooling.chat_texts import ChatTexts
 
 TURNS_PER_USER: Final = 20  # on average
 MOST_EXCHANGES: Final = 6  # of a visit

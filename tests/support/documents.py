@@ -11,7 +11,7 @@ import click
 from node.cli.main import cli
 from node.config.load import Config
 from node.config.reload import flatten
-from ops.reference import metrics
+from ops.tooling.reference import metrics
 
 CALL = re.compile(r"(?:^|[\s`(/])mnemesh(?= [a-z])(?P<rest>[^`\n|;&#)]*)", re.M)
 KEY = re.compile(r"`([a-z0-9_]+(?:\.[a-z0-9_]+)+)`")

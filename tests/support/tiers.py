@@ -89,5 +89,5 @@ def optional_program(pytestconfig: pytest.Config) -> Callable[[str], str]:
 
 @pytest.fixture(scope="session")
 def with_chromium(optional_program: Callable[[str], str]) -> None:
-    """For tests that open `ops.browser`."""
+    """For tests that open `ops.tooling.browser`."""
     optional_program("chromium")

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from ops.bench.quality_tasks import Turn, read_corpora
-from ops.chat_texts import ChatTexts
+from ops.tooling.chat_texts import ChatTexts
 
 DATA_FILE: Final = "longmemeval.json.gz"
 USERS: Final = tuple(f"user-{number}" for number in range(20))

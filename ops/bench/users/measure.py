@@ -31,9 +31,9 @@ from ops.bench.result import Result, Timing, Turns
 from ops.bench.synthetic import Vectors
 from ops.bench.users import bulk_load, pgvector_users
 from ops.bench.users.population import ERASED_SIZE, Population, User, questions
-from ops.corpus import real_texts
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import Node
+from ops.tooling.corpus import real_texts
 from storage.model import parse_id
 
 ROWS: Final = 1_000_000

@@ -24,10 +24,10 @@ from click.testing import CliRunner, Result
 from mnemesh import BlockingClient
 from mnemesh.versions import VERSION
 from node.cli.main import cli
-from ops.corpus import Document
 from ops.mesh.mesh_run import counter, wait_until
 from ops.mesh.nodes import COMMAND, ROOT, Node, await_exit
 from ops.mesh.writers import AcknowledgedWrites, Writer, missing_memories, write_until_killed
+from ops.tooling.corpus import Document
 from tests.e2e.programs import programs, say
 
 pytestmark = pytest.mark.e2e

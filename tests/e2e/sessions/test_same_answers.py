@@ -17,8 +17,8 @@ import pytest
 
 from mnemesh import BlockingClient
 from mnemesh.client import filters
-from ops.chat_texts import WORDS, ChatTexts
 from ops.mesh.mesh_run import wait_until
+from ops.tooling.chat_texts import WORDS, ChatTexts
 from tests.e2e.programs import programs
 from tests.support.seeds import each_seed
 

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import expect
 
-from ops.corpus import load_default
 from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node
-from ops.pictures import AGENT, VIEWS, fill
+from ops.tooling.corpus import load_default
+from ops.tooling.pictures import AGENT, VIEWS, fill
 from tests.e2e.gossip.test_two_nodes import ARRIVAL_S, join
 from tests.e2e.programs import programs, say
 from tests.postgres.web.test_browser_page import (

@@ -18,7 +18,7 @@ from click.testing import CliRunner, Result
 
 from node.cli.knowledge.changes import CHANGE_COMMANDS
 from node.cli.main import cli
-from ops.reference import commands
+from ops.tooling.reference import commands
 from tests.support.commands import done
 from tests.support.memory import other_identity
 from tests.support.services import Edge, edge, served, write_config

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from node.sessions import store
-from ops.chat_texts import ChatTexts
+from ops.tooling.chat_texts import ChatTexts
 from storage.rows.search import cold_rows
 from tests.postgres.sessions.test_context import post
 from tests.postgres.sessions.test_conversations import DAYS, pad, text

@@ -13,8 +13,8 @@ from axe_playwright_python.base import AXE_SCRIPT
 from playwright.sync_api import ConsoleMessage, Error, Locator, Page, expect
 
 from node.http.browser_page import PREFIX
-from ops.browser import chromium, loaded_bytes
 from ops.mesh.mesh_run import wait_until
+from ops.tooling.browser import chromium, loaded_bytes
 from storage.model import ReadPolicy
 from tests.postgres.admin.test_status_problems import quarantine
 from tests.support.services import Edge, edge, served

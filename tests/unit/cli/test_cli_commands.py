@@ -16,7 +16,7 @@ from node.admin.restore import Restored
 from node.cli.main import cli
 from node.cli.terminal import age, safe
 from node.process.workspace import Workspace
-from ops.reference import commands
+from ops.tooling.reference import commands
 
 FIXTURES = Path(__file__).resolve().parents[1] / "erasure"
 COMMANDS = commands(cli)

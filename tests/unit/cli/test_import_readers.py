@@ -23,7 +23,7 @@ import pytest
 from node.importing.parsers import exports, markdown
 from node.importing.parsers.splitter import MAX_BLOCK_CHARS
 from node.importing.sources import Findings, ImportItem, ReadOptions, read_items
-from ops import samples
+from ops.tooling import samples
 
 
 @pytest.fixture(autouse=True)

@@ -22,7 +22,7 @@ from ops.bench.real_corpus import RealCorpus
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Result, Timing, Turns
 from ops.bench.text_tasks import changed_words, ndcg, rank_of
-from ops.conversations import make_conversations
+from ops.tooling.conversations import make_conversations
 from tests.support.ask_cores import sentences, vector
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ops.corpus import (
+from ops.tooling.corpus import (
     ASSIGNMENT,
     MAX_CHARS,
     MIN_CHARS,
@@ -22,7 +22,7 @@ from ops.corpus import (
     question,
     with_repeats,
 )
-from ops.subjects import SUBJECTS
+from ops.tooling.subjects import SUBJECTS
 from storage.content import normalize
 
 pytestmark = pytest.mark.slow

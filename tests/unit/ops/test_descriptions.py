@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from node.config.load import Config
-from ops.declared_errors import Description, catalogue, classes_by_code
-from ops.declared_settings import Setting, declared
+from ops.tooling.declared_errors import Description, catalogue, classes_by_code
+from ops.tooling.declared_settings import Setting, declared
 from tests.support.documents import code_of, unknown_commands, unknown_keys
 
 ROOT = Path(__file__).parents[3]
@@ -84,7 +84,7 @@ def test_each_public_error_has_one_sentence_and_says_what_to_do() -> None:
 
 @pytest.mark.slow
 def test_each_error_code_is_either_described_or_internal() -> None:
-    """A new code needs an entry in `ops/error_codes.toml`."""
+    """A new code needs an entry in `ops/tooling/error_codes.toml`."""
     listed = [code for group in catalogue().public.values() for code in group]
     listed += catalogue().internal
     assert sorted(listed) == sorted([*classes_by_code(), *CODES_WITHOUT_A_CLASS])

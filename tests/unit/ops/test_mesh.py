@@ -13,7 +13,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.config.load import parse_config
-from ops.corpus import Document, load_default
 from ops.mesh.__main__ import ceiling_for, parse
 from ops.mesh.evidence import Spread, in_base64
 from ops.mesh.findings import Check, Findings, share, shown
@@ -22,6 +21,7 @@ from ops.mesh.nodes import settings
 from ops.mesh.report import write
 from ops.mesh.writers import AGENTS, ALL_NAMES, NAMES, AcknowledgedWrites, Writer, Written, assign
 from ops.mesh.writes import remaining
+from ops.tooling.corpus import Document, load_default
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from node.version import VERSION
-from ops import reference
+from ops.tooling import reference
 from tests.support.documents import code_of, unknown_commands, unknown_keys, unknown_metrics
 
 ROOT = Path(__file__).parents[3]

@@ -24,7 +24,7 @@ from node.privacy.operations.subjects import SubjectSearchInput
 from node.privacy.operations.users import EraseUserInput, UserInput
 from node.search.operations.recall import HitFilters
 from node.telemetry.log_lines import DATA_KEYS
-from ops.reference import commands
+from ops.tooling.reference import commands
 from tests.support.promises import Program, planted, product
 
 EXAMPLE = Path(__file__).parents[3] / "ops" / "agent.example.yaml"

@@ -6,8 +6,8 @@ from statistics import fmean
 
 import pytest
 
-from ops.chat_texts import ChatTexts
 from ops.soak.expected import Lost, Returned, Turn, User, late_growth
+from ops.tooling.chat_texts import ChatTexts
 
 KEPT = Turn("user", 1, "I sail.", id="kept")
 FORGOTTEN = Turn("assistant", 2, "Where?", id="forgotten", is_forgotten=True)

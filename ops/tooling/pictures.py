@@ -17,14 +17,14 @@ from typing import Final
 
 from playwright.sync_api import Page
 
-from ops.browser import PROGRAM, chromium
-from ops.corpus import Document, load_default
 from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node, create_nodes
 from ops.mesh.setup import create_project
-from ops.picture_users import PROMPT, SUPPORT, USER, fill_support
+from ops.tooling.browser import PROGRAM, chromium
+from ops.tooling.corpus import Document, load_default
+from ops.tooling.picture_users import PROMPT, SUPPORT, USER, fill_support
 
-FOLDER: Final = Path(__file__).parents[1] / "docs" / "pictures"
+FOLDER: Final = Path(__file__).parents[2] / "docs" / "pictures"
 AGENT: Final = "ann"
 TEXTS: Final = 1_200
 BATCH: Final = 200

@@ -25,10 +25,10 @@ from node.config.units import quantity_of
 from node.knowledge.change_table import CHANGES, PAYLOADS
 from node.telemetry.metrics import Metrics
 from ops.clients.members import members, own_members, with_nested
-from ops.declared_errors import ErrorClass, catalogue, classes_by_code, http_statuses
-from ops.declared_settings import Setting, declared, example_file
+from ops.tooling.declared_errors import ErrorClass, catalogue, classes_by_code, http_statuses
+from ops.tooling.declared_settings import Setting, declared, example_file
 
-ROOT: Final = Path(__file__).resolve().parents[1]
+ROOT: Final = Path(__file__).resolve().parents[2]
 FOLDER: Final = ROOT / "docs" / "reference"
 EXAMPLE: Final = ROOT / "ops" / "agent.example.yaml"
 TYPES: Final = {

@@ -4,7 +4,7 @@ The model `multilingual` is its publisher's own weights file, which holds no gra
 each tensor by its offset in that file, so nothing is converted on a user's machine and every node
 has the same bytes, and therefore the same model id.
 
-    python -m ops.bert_graph FOLDER node/embed/multilingual.onnx
+    python -m ops.tooling.bert_graph FOLDER node/embed/multilingual.onnx
 
 FOLDER has the model's `config.json` and `model.safetensors`.
 """

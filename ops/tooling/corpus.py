@@ -23,8 +23,8 @@ from types import ModuleType
 from typing import Final
 
 from node.importing.sources import ImportFault, ImportItem, read_items
-from ops.subjects import ASSIGNMENT as ASSIGNMENT
-from ops.subjects import SUBJECTS, Agent, Subject
+from ops.tooling.subjects import ASSIGNMENT as ASSIGNMENT
+from ops.tooling.subjects import SUBJECTS, Agent, Subject
 
 MIN_CHARS: Final = 60
 MAX_CHARS: Final = 900

@@ -16,7 +16,7 @@ import tempfile
 from pathlib import Path
 from typing import Any, Final
 
-FOLDER: Final = Path(__file__).parents[1] / "node" / "web" / "vendor"
+FOLDER: Final = Path(__file__).parents[2] / "node" / "web" / "vendor"
 MANIFEST: Final = FOLDER / "vendor.json"
 SOURCE_MAP: Final = re.compile(rb"\n?(//|/\*)# sourceMappingURL=[^\n]*")
 

@@ -1,6 +1,6 @@
 """Compares the numbers that an import stores with those that independent programs show.
 
-    python -m ops.compare_numbers FOLDER
+    python -m ops.tooling.compare_numbers FOLDER
 
 It needs pdftotext with poppler-data, pandoc and LibreOffice, and no node. Numbers are compared by
 value, without thousands separators. The exit code is 1 if a stored number is in none of a file's

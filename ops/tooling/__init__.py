@@ -1,0 +1,1 @@
+"""Small development tools, and the texts that tests, runs and benchmarks share."""

@@ -44,7 +44,7 @@ from storage.rows.mesh.outbox import OutboxTopic
 from storage.rows.privacy.holds import HoldFacts
 from storage.rows.search import cluster_rows
 from storage.user_scope import UserScope, scopes_of_user
-from tests.postgres.erasure.test_mesh import _forge
+from tests.postgres.erasure.test_mesh import forged_messages
 from tests.support import erasure_nodes, evidence
 from tests.support.erasure_nodes import ErasureNode, Wall, agent, predicate, project, request
 from tests.support.memory import FakeEmbedder, World
@@ -360,7 +360,7 @@ class History:
     async def forge(self, n: int) -> None:
         """The peer erases a project without its key."""
         home, peer = eraser(self.home), eraser(self.peer)
-        (topic, fence), _ = await _forge(home, peer, pick(self.projects, n))
+        (topic, fence), _ = await forged_messages(home, peer, pick(self.projects, n))
         verdict = await erasure_nodes.deliver(home, topic, fence, peer.id)
         assert verdict.startswith("refused:"), "I25"
         assert await home.one("SELECT kind FROM ledger ORDER BY seq DESC") == "refused", "I25"

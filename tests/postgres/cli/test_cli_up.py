@@ -15,14 +15,13 @@ from pathlib import Path
 import pytest
 import trio
 
-from ops.mesh.nodes import free_port
+from ops.mesh.nodes import ROOT, free_port
 from tests.support import prepared_cluster
 from tests.support.mesh import until
 from tests.support.warm_program import WarmNode
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).resolve().parents[3]
 LIMIT_S = 60
 EARLY_HANGUP = """
 import os, signal, sys

@@ -29,6 +29,7 @@ from node.workers.embedding_migration import DiskTooSmall, Estimate, Step, estim
 from storage.model import AgentProfile, Memory, Visibility, id_text
 from storage.postgres.pool import Database
 from storage.rows.memory import memories
+from tests.postgres.workers.test_consolidation import worker
 from tests.support.embedding_server import embedding_server
 from tests.support.memory import FakeEmbedder, World, lit, make_world
 
@@ -154,7 +155,6 @@ async def test_clusters_and_aggregates_of_the_old_model_go(world: World) -> None
     agent = await world.agent("a1", project_id=project)
     for number in range(12):
         await world.store(agent, f"near each other {number}", project_id=project)
-    from tests.postgres.workers.test_consolidation import worker
 
     await worker(world, agent).tick()
     assert await world.value("SELECT count(*) FROM memories WHERE kind = 'l1'") > 0

@@ -547,7 +547,7 @@ async def test_a_fence_by_a_member_of_another_project_is_refused(
         p2 = await join([origin], "p2")
         a1 = await add_agent(origin, "a1", p2)
         await remember(origin, a1, "of p2", p2)
-        forged = await _forge(origin, peer, p2)
+        forged = await forged_messages(origin, peer, p2)
         size = await origin.one("SELECT count(*) FROM ledger")
 
         verdicts = [
@@ -633,7 +633,7 @@ async def test_no_document_or_ledger_entry_contains_the_agents_id(
             assert await node.one("SELECT count(*) FROM scopes WHERE ext_id = $1", a1) == 0
 
 
-async def _forge(
+async def forged_messages(
     origin: ErasureNode, peer: ErasureNode, p2: bytes
 ) -> list[tuple[OutboxTopic, bytes]]:
     """A fence and a notice for project p2, signed with the peer's own keys."""

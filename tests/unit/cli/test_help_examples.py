@@ -13,7 +13,9 @@ from click.testing import CliRunner
 
 from node.cli.command_help import HEADINGS, Command
 from node.cli.main import COMMON, GROUPS, cli
-from tests.unit.cli.test_cli_commands import COMMANDS
+from ops.tooling.reference import commands
+
+COMMANDS = commands(cli)
 
 EXAMPLE = re.compile(r"\bmnemesh (?!COMMAND)([^|;`]+)")
 

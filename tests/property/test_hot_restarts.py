@@ -18,7 +18,7 @@ from hypothesis.stateful import initialize, invariant, precondition, rule
 from storage.hot.graph import HotGraph
 from storage.hot.snapshot import NAME, SnapshotFolder, SnapshotOwner, SnapshotRefused, SnapshotStamp
 from storage.model import Resident
-from tests.property.test_hot_graph import DIM, HotGraphMachine, ids, indexes
+from tests.support.hot_graph_machine import DIM, HotGraphMachine, ids, indexes
 
 STAMP = SnapshotStamp("7", 1, 0, 0, 0)
 

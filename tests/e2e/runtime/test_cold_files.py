@@ -11,8 +11,8 @@ import pytest
 
 from ops.mesh.nodes import ROOT
 from storage.cold.files import MANIFEST
-from tests.e2e.runtime.test_full_disk import ORDINARY_USER
 from tests.support.cold_writer import BATCH, ROUNDS, has_traces, held, opened
+from tests.support.namespaces import ORDINARY_USER
 
 pytestmark = pytest.mark.e2e
 

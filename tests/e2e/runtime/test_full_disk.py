@@ -9,10 +9,9 @@ import sys
 import pytest
 
 from ops.mesh.nodes import ROOT
+from tests.support.namespaces import ORDINARY_USER
 
 pytestmark = pytest.mark.e2e
-
-ORDINARY_USER = ("--user", "--map-current-user", "--keep-caps")
 
 
 def test_a_node_on_a_full_disk_refuses_memories_and_heals() -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.postgres.cli.test_cli_up import started, workspace
+from tests.support.node_process import started, workspace
 
 __all__ = ["workspace"]
 

@@ -23,16 +23,13 @@ from node.privacy.operations.subjects import EraseSelectionInput
 from storage.errors import NotHome
 from storage.postgres.database_errors import DatabaseUnavailable
 from tests.support.commands import done, run
+from tests.support.folders import names
 from tests.support.memory import other_identity
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
 pytestmark = pytest.mark.postgres
-
-
-def names(folder: Path) -> list[str]:
-    return sorted(path.name for path in folder.iterdir())
 
 
 async def test_a_remembered_text_is_recalled(served: Edge) -> None:

@@ -8,7 +8,6 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
 
@@ -16,13 +15,14 @@ import pytest
 import trio
 
 from ops.mesh.nodes import ROOT, free_port
-from tests.support import prepared_cluster
 from tests.support.mesh import until
+from tests.support.node_process import LIMIT_S, started, workspace
 from tests.support.warm_program import WarmNode
+
+__all__ = ["workspace"]
 
 pytestmark = pytest.mark.slow
 
-LIMIT_S = 60
 EARLY_HANGUP = """
 import os, signal, sys
 
@@ -53,44 +53,10 @@ def quick(workspace: str, *args: str) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.fixture
-def workspace(tmp_path: Path) -> str:
-    """A workspace whose node takes any free port."""
-    prepared_cluster.initialise(tmp_path / "ws")
-    return str(tmp_path / "ws")
-
-
-@pytest.fixture
 def running(workspace: str) -> Iterator[subprocess.Popen[str]]:
     """A node that is ready."""
     with started(workspace) as process:
         yield process
-
-
-@contextmanager
-def started(workspace: str, **environment: str) -> Iterator[subprocess.Popen[str]]:
-    """A node that is ready; it stops with the body."""
-    process = subprocess.Popen(
-        [sys.executable, "-m", "node.cli", "up", "--path", workspace],
-        cwd=ROOT,
-        env={**os.environ, **environment},
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    )
-    try:
-        assert process.stdout is not None
-        told = ""
-        for line in process.stdout:
-            told += line
-            if line.startswith("ready:"):
-                break
-        assert "ready:" in told, told
-        yield process
-        process.terminate()
-        process.wait(LIMIT_S)
-    finally:
-        process.kill()
-        process.communicate(timeout=LIMIT_S)
 
 
 def test_a_node_is_used_and_stopped(workspace: str, running: subprocess.Popen[str]) -> None:

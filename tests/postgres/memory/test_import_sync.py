@@ -12,18 +12,12 @@ import pytest
 
 from node.importing.origins import Origin
 from tests.support.commands import done, run
+from tests.support.folders import write
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
 pytestmark = pytest.mark.slow
-
-
-def write(folder: Path, files: dict[str, str]) -> str:
-    for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text)
-    return str(folder)
 
 
 async def stored(served: Edge) -> list[dict[str, Any]]:

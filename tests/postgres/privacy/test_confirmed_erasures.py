@@ -9,8 +9,8 @@ from datetime import timedelta
 import pytest
 
 from erasure import driver, receipts
-from tests.postgres.cli.test_cli_node import run
 from tests.postgres.privacy.test_erased_users import ANN, WHOSE, ok, remember
+from tests.support.commands import run
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]

@@ -11,9 +11,9 @@ import pytest
 from erasure import driver
 from node.cli.privacy.subject_list import read_list
 from storage.model import Visibility, id_text
-from tests.postgres.cli.test_cli_node import names
 from tests.support.commands import run
 from tests.support.erasure_nodes import counts
+from tests.support.folders import names
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]

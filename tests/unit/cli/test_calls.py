@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from node.cli.calls import AGENT, Answer, argument, calls, flag, option
 from node.cli.node_api import Api
-from tests.unit.cli.test_node_requests import URL, answer_with
+from tests.support.scripted_node import URL, answer_with
 
 ROOT = Path(__file__).parents[3]
 

@@ -19,7 +19,7 @@ from node.importing.parsers.documents.cell_format import shown
 from node.importing.parsers.documents.pdf_lines import Span, add_box
 from ops.tooling import samples
 from ops.tooling.compare_numbers import numbers
-from tests.unit.cli.test_import_readers import Read, in_a_folder_in_utc  # noqa: F401
+from tests.support.import_files import Read, in_a_folder_in_utc  # noqa: F401
 
 
 @pytest.mark.parametrize(

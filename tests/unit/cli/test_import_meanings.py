@@ -7,7 +7,7 @@ import json
 import pytest
 
 from node.importing.fitting import tokens
-from tests.unit.cli.test_import_readers import Read, in_a_folder_in_utc
+from tests.support.import_files import Read, in_a_folder_in_utc
 
 __all__ = ["in_a_folder_in_utc"]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from node.importing.sources import SkippedFile, read_items
-from tests.unit.cli.test_import_readers import Read, in_a_folder_in_utc
+from tests.support.import_files import Read, in_a_folder_in_utc
 
 __all__ = ["in_a_folder_in_utc"]
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from node.importing.parsers import exports
-from tests.unit.cli.test_import_readers import Read, in_a_folder_in_utc
+from tests.support.import_files import Read, in_a_folder_in_utc
 
 __all__ = ["in_a_folder_in_utc"]
 

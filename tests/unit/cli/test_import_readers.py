@@ -8,9 +8,7 @@ import json
 import random
 import re
 import sys
-import time
 import zlib
-from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -22,35 +20,10 @@ import pytest
 
 from node.importing.parsers import exports, markdown
 from node.importing.parsers.splitter import MAX_BLOCK_CHARS
-from node.importing.sources import Findings, ImportItem, ReadOptions, read_items
 from ops.tooling import samples
+from tests.support.import_files import Read, in_a_folder_in_utc
 
-
-@pytest.fixture(autouse=True)
-def in_a_folder_in_utc(tmp_path: Path) -> Iterator[None]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(tmp_path)
-        patch.setenv("TZ", "UTC")
-        time.tzset()
-        yield
-    time.tzset()
-
-
-class Read:
-    """What an import makes of a file."""
-
-    def __init__(self, name: str, data: str | bytes | None = None, **options: Any) -> None:
-        if data is not None:
-            Path(name).write_bytes(data.encode() if isinstance(data, str) else data)
-        findings = Findings()
-        entries = [*read_items(Path(name), {}, ReadOptions(**options), findings)]
-        self.bodies = [each.body for each in entries if isinstance(each, ImportItem)]
-        self.texts = [body["content"] for body in self.bodies]
-        self.errors = "\n".join(getattr(each, "error", "") for each in entries).strip()
-        self.notes = "\n".join(findings.notes)
-
-    def field(self, name: str) -> list[Any]:
-        return [body.get(name) for body in self.bodies]
+__all__ = ["in_a_folder_in_utc"]
 
 
 def as_csv(*rows: Any, separator: str = ",") -> str:

@@ -18,13 +18,12 @@ from node.cli.mcp_command import NodeLink
 from node.cli.node_api import Node
 from node.cli.progress import shown_progress
 from node.mcp.stdio_server import NoNode
-from tests.unit.cli.test_watch_resumes import SILENCE, a_node_that_says
+from tests.support.scripted_node import SILENCE, URL, a_node_that_says, answer_with
 
 pytestmark = pytest.mark.slow
 
 BREAKS = "a\u2028b\u2029c\x85d"
 """Characters at which Python's `splitlines` splits, too."""
-URL = "http://127.0.0.1:1"
 RESULT = '{"jsonrpc": "2.0", "result": {}}'
 
 
@@ -137,23 +136,6 @@ def test_a_recall_marks_what_came_without_a_signature() -> None:
         done = CliRunner().invoke(cli, ["recall", "x", "--reach", "mesh", "--url", url])
     tiers = [line.split()[-2:] for line in done.stdout.splitlines() if " ago " in line]
     assert tiers == [["mesh", "True"], ["unsigned", "False"]]
-
-
-def answer_with(
-    monkeypatch: pytest.MonkeyPatch, *answers: str | httpx.TransportError
-) -> list[httpx.Request]:
-    """Give each request the next body or error, without a socket; returns the requests."""
-    sent: list[httpx.Request] = []
-
-    def handle(_: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
-        answer = answers[len(sent)]
-        sent.append(request)
-        if isinstance(answer, Exception):
-            raise answer
-        return httpx.Response(200, text=answer)
-
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle)
-    return sent
 
 
 @pytest.mark.parametrize("error", [httpx.ReadTimeout, httpx.RemoteProtocolError])

@@ -13,7 +13,7 @@ from node.cli.command_group import ERASURE_USAGE
 from node.cli.main import cli
 from node.cli.privacy.subject_list import read_list
 from storage.model import id_text
-from tests.unit.cli.test_watch_resumes import a_node_that_says
+from tests.support.scripted_node import a_node_that_says
 
 pytestmark = pytest.mark.slow
 

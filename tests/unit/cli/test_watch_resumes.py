@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import sys
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -18,53 +13,13 @@ from click.testing import CliRunner
 
 from node.cli import watch
 from node.cli.main import cli
+from tests.support.scripted_node import Script, a_node_that_says
 
 pytestmark = pytest.mark.slow
-
-Script = list[tuple[int, list[object]]]
-SILENCE = 0
-"""The status of no answer for a second."""
 
 
 def delivery(seq: int) -> dict[str, object]:
     return {"seq": seq, "memory": {"agent_id": "bob", "agent": "bob"} | {"content": f"time {seq}"}}
-
-
-@contextmanager
-def a_node_that_says(script: Script) -> Iterator[tuple[str, list[str]]]:
-    """A server that answers each request with the next status and lines; its URL and what came."""
-    asked: list[str] = []
-    left = iter(script)
-
-    class Answers(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            asked.append(self.path)
-            status, lines = next(left)
-            if status == SILENCE:
-                threading.Event().wait(1.0)
-                return
-            self.send_response(status)
-            if status == 429:
-                self.send_header("Retry-After", "7")
-            self.end_headers()
-            texts = [json.dumps(line, ensure_ascii=False).encode() for line in lines]
-            self.wfile.write(b"".join(text + b"\n" for text in texts))
-
-        def do_POST(self) -> None:
-            self.rfile.read(int(self.headers["content-length"]))
-            self.do_GET()
-
-        def log_message(self, format: str, *args: object) -> None:
-            """Requests are in `asked`."""
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Answers) as server:
-        serving = threading.Thread(target=server.serve_forever)
-        serving.start()
-        try:
-            yield f"http://127.0.0.1:{server.server_address[1]}", asked
-        finally:
-            server.shutdown()
-            serving.join()
 
 
 def test_a_watch_goes_on_behind_what_it_showed_while_the_node_starts_again(

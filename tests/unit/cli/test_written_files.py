@@ -16,7 +16,7 @@ from node.cli.main import cli
 from node.cli.output_file import resumed_file
 from node.importing.sources import ImportFault, ImportItem, read_items
 from ops.tooling.reference import commands
-from tests.unit.cli.test_watch_resumes import a_node_that_says
+from tests.support.scripted_node import a_node_that_says
 
 pytestmark = pytest.mark.slow
 

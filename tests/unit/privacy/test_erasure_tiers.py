@@ -35,7 +35,7 @@ from node.privacy.tiers import (
 from node.workers.memory_summary import HEAD, SummaryFile
 from storage.model import MemoryId, Scope, ScopeKind, Viewer, id_text
 from storage.rows.deletion.tombstones import Fence
-from tests.unit.storage.test_words import Store, memory_id
+from tests.support.word_index import Store, memory_id
 
 HOME, PROJECT, AGENT = (bytes([number]) * 16 for number in (1, 2, 3))
 MEMORY = memory_id(1)

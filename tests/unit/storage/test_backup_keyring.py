@@ -8,8 +8,6 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
-from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -21,9 +19,10 @@ from storage.backups.sealed_file import BackupRefused, SealedReader, SealedWrite
 from storage.errors import Unavailable
 from storage.postgres.migrate import SCHEMA_FILE
 from storage.table_registry import TABLES
+from tests.support.backup_keyring import ANN, NOW, keyring, keys
 
-NOW = datetime(2026, 1, 1, tzinfo=UTC)
-ANN = Owner(b"agent", b"", b"ann")
+__all__ = ["keyring"]
+
 OTHERS = [Owner(b"agent", b"", b"%d" % n) for n in range(300)]
 
 KILLED = """
@@ -54,17 +53,6 @@ for point in count():
     if (status := os.waitstatus_to_exitcode(os.wait()[1])) != -signal.SIGKILL:
         sys.exit(status)
 """
-
-
-@pytest.fixture
-def keyring(tmp_path: Path) -> Iterator[Keyring]:
-    create_keyring(tmp_path / "keyring", "node", NOW, None)
-    with open_keyring(tmp_path / "keyring") as opened:
-        yield opened
-
-
-def keys(keyring: Keyring, *owners: Owner):
-    return keyring.keys_for(owners, keyring.begin_backup(Path("b"), NOW, is_encrypted=True))
 
 
 def test_every_table_is_assigned_an_owner_or_known_to_have_none() -> None:

@@ -9,7 +9,7 @@ import pytest
 from storage.backups.keyring import Keyring
 from storage.backups.owners import Owners
 from storage.backups.sealed_file import BackupRefused, SealedReader, SealedWriter
-from tests.unit.storage.test_backup_keyring import ANN, NOW, keyring, keys
+from tests.support.backup_keyring import ANN, NOW, keyring, keys
 
 __all__ = ["keyring"]
 

@@ -317,3 +317,16 @@ async def world(db: Database, tmp_path: Path) -> AsyncIterator[World]:
     """A node on an empty database; a test has two minutes."""
     with trio.fail_after(120):
         yield await make_world(db, tmp_path)
+
+
+class OtherEmbedder(FakeEmbedder):
+    """The same texts in other directions, and what it was asked for."""
+
+    model_id = "other@64#0000"
+
+    def __init__(self) -> None:
+        self.asked: list[str] = []
+
+    async def embed(self, texts: Sequence[str]) -> NDArray[np.float32]:
+        self.asked += texts
+        return -(await super().embed(texts))

@@ -28,3 +28,7 @@ async def transcript(edge: Edge, session: str, **fields: Any) -> Any:
     answer = await edge.get("/api/sessions/transcript", params={"session": session, **fields})
     assert answer.is_success, answer.text
     return answer.json()
+
+
+async def texts(edge: Edge, session: str = "s", **fields: Any) -> list[str]:
+    return [turn["content"] for turn in (await transcript(edge, session, **fields))["turns"]]

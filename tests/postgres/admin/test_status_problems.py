@@ -9,7 +9,6 @@ import ssl
 from collections.abc import Callable
 from dataclasses import replace
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -17,7 +16,6 @@ from erasure import journal
 from erasure.erasure_context import RefusedRecord
 from gossip.cores.liveness import LivenessTick, Unreachable
 from gossip.cores.moment import Moment
-from gossip.cores.quarantine import QuarantineCause, Started
 from gossip.cores.skipped import SkippedRecords
 from node.admin import went_back
 from node.config.reload import ReloadResult
@@ -34,18 +32,11 @@ from storage.rows.mesh.outbox import OutboxTopic
 from tests.support.commands import run
 from tests.support.memory import other_identity
 from tests.support.services import Edge, edge, served, write_config
+from tests.support.status_problems import PEER, problems, quarantine
 
 __all__ = ["edge", "served"]
 
 pytestmark = pytest.mark.slow
-
-PEER = b"\x07" * 16
-
-
-async def problems(edge: Edge) -> dict[str, dict[str, Any]]:
-    """The problems of the status page by code."""
-    found = (await edge.get("/api/status")).json()["problems"]
-    return {one["code"]: one for one in found}
 
 
 async def test_a_healthy_node_has_no_problems(served: Edge) -> None:
@@ -71,11 +62,6 @@ async def test_a_problem_has_a_time_a_cause_a_remedy_and_an_exit_code(served: Ed
     assert json.loads((await run(served, "status", "--json")).stdout)["problems"] != []
     metrics = (await served.get("/metrics")).text
     assert 'mnemesh_node_problems{code="quarantined"} 1.0' in metrics
-
-
-def quarantine(services: Services, project: bytes) -> None:
-    event = Started(0, frozenset({PEER}), cause=QuarantineCause.NO_SYNC)
-    services.mesh.replica.quarantines.start(project, event, Moment(0, 0))
 
 
 def _peer(edge: Edge) -> NodeIdentity:

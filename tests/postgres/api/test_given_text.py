@@ -8,7 +8,7 @@ import pytest
 
 from storage.model import parse_id
 from storage.rows.deletion import erasures
-from tests.postgres.memory.test_http_memory import remember
+from tests.support.memory_calls import remember
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
 

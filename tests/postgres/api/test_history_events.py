@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.postgres.memory.test_http_memory import remember
+from tests.support.memory_calls import remember
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]

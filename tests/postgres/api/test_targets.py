@@ -24,7 +24,7 @@ from node.api.route import NDJSON
 from node.http.openapi import ALL_ROUTES
 from node.http.routes import ServedRoute
 from node.mcp.catalog import TOOLS
-from storage.model import ReadPolicy, Visibility, id_text
+from tests.support.credentials import CODES, CREDENTIALS, MEMORIES, answers, harbour, memories, say
 from tests.support.mcp_calls import tool
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
@@ -33,13 +33,6 @@ __all__ = ["edge", "port"]
 
 pytestmark = pytest.mark.postgres
 
-CREDENTIALS: Final[dict[str, tuple[str | Mapping[str, str], str]]] = {
-    "all": ("all", "alice"),
-    "alice": ({"agent": "alice"}, "alice"),
-    "red": ({"project": "red"}, "alice"),
-    "bob": ({"agent": "bob"}, "bob"),
-}
-"""The scope of each credential, and the agent that it acts for."""
 
 AGENTS: Final = """
         alice amy bob nobody
@@ -64,14 +57,6 @@ red     yes 403  403
 bob     403 yes  403
 """
 """Projects that a filter names."""
-MEMORIES: Final = """
-        alice former amy bob missing
-all     yes   yes    404 404 404
-alice   yes   yes    404 404 404
-red     yes   404    404 404 404
-bob     404   404    404 yes 404
-"""
-"""Memories by their agent; alice wrote `former` when she belonged to blue."""
 GRAPHS: Final = """
         alice bob missing
 all     yes   404 404
@@ -268,47 +253,6 @@ JUDGED: Final = [
 ]
 
 
-def answers(table: str) -> dict[tuple[str, str], str]:
-    """The answers of a table by credential and target."""
-    head, *rows = [line.split() for line in table.strip().splitlines()]
-    return {
-        (who, target): answer
-        for who, *found in rows
-        for target, answer in zip(head, found, strict=True)
-    }
-
-
-async def harbour(edge: Edge) -> None:
-    """The agents and projects, and limits that a test does not reach. Recalls ask the mesh."""
-    world = edge.world
-    world.configure(reach="mesh")
-    red, blue = await world.project("red"), await world.project("blue")
-    for name, project in (("alice", red), ("amy", red), ("bob", blue)):
-        await world.agent(name, ReadPolicy.SHARED, project_id=project)
-    limits = {name: {"max": 10_000} for name in ("forget", "modify", "batchForget", "admin")}
-    limits["forceDelete"] = limits["erase"] = {"max": 10_000}
-    edge.configure(auth={"mode": "team", "rate_limits": limits})
-
-
-async def memories(edge: Edge, text: str) -> dict[str, str]:
-    """Ids of new memories with this text, by the names of `MEMORIES`."""
-    found = {"missing": id_text(bytes(16))}
-    for name, agent, project, visibility in (
-        ("alice", "alice", "red", "global"),
-        ("former", "alice", "blue", "private"),
-        ("amy", "amy", "red", "private"),
-        ("bob", "bob", "blue", "global"),
-    ):
-        row = await edge.world.store(
-            edge.services.agents.resolve(agent),
-            f"{text}, {name}",
-            project_id=edge.services.projects.resolve(project).project_id,
-            visibility=Visibility(visibility),
-        )
-        found[name] = id_text(row.id)
-    return found
-
-
 async def graph_parts(edge: Edge) -> dict[str, dict[str, str]]:
     """Ids of entities, links and proposals, by the fields of requests and the names of `GRAPHS`."""
     found = {field: {"missing": "0" * 32} for field in OF_A_GRAPH}
@@ -425,8 +369,6 @@ async def ask(edge: Edge, route: ServedRoute, who: str, field: str, target: str)
     return answer.status_code, answer.text
 
 
-CODES: Final = {"forbidden": "403", "not_found": "404"}
-"""The statuses of error codes on the agent port and of tools."""
 BY_MESSAGE: Final[dict[type[messages.Message], str]] = {
     messages.Remember: DESTINATIONS,
     messages.RememberBatch: DESTINATIONS,
@@ -494,25 +436,6 @@ async def test_the_agent_port_judges_targets_as_http_does(
             request = asking(filters=values.RecallFilters(agent=(target,)))
             found[who, target] = await say(port, who, CREDENTIALS[who][1], request)
         check(AGENTS, found, asking)
-
-
-async def say(
-    port: Port, who: str, agent: str, request: messages.Message | None = None
-) -> tuple[str, str]:
-    """The answer to a hello for an agent, or to a request after it, and its text."""
-    raw = await port.raw(hello=False)
-    token = port.edge.token("agent", CREDENTIALS[who][0], id=f"tok_{who}")
-    await raw.say(messages.Hello(messages.VERSION, agent, token))
-    reply = await raw.hear()
-    if request is not None:
-        assert isinstance(reply, messages.Welcome)
-        await raw.say(request)  # type: ignore[arg-type]
-        reply = await raw.hear()
-    await raw.stream.aclose()
-    if isinstance(reply, messages.FoundMany) and reply.missing:
-        return "404", ""
-    fault = reply.outcomes[0].fault if isinstance(reply, messages.BatchRemembered) else reply
-    return CODES.get(getattr(fault, "code", ""), "yes"), getattr(fault, "text", "")
 
 
 BY_TOOL: Final[dict[str, tuple[dict[str, Any], dict[str, str]]]] = {

@@ -10,7 +10,6 @@ import subprocess
 import sys
 import textwrap
 import time
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -18,7 +17,6 @@ from urllib.parse import urlencode
 import numpy as np
 import pytest
 import trio
-from numpy.typing import NDArray
 
 from node.cli.maintenance import _reembed
 from node.config.secret_store import SecretStore
@@ -29,26 +27,13 @@ from node.workers.embedding_migration import DiskTooSmall, Estimate, Step, estim
 from storage.model import AgentProfile, Memory, Visibility, id_text
 from storage.postgres.pool import Database
 from storage.rows.memory import memories
-from tests.postgres.workers.test_consolidation import worker
+from tests.support.consolidation import worker
 from tests.support.embedding_server import embedding_server
-from tests.support.memory import FakeEmbedder, World, lit, make_world
+from tests.support.memory import FakeEmbedder, OtherEmbedder, World, lit, make_world
 
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[3]
-
-
-class OtherEmbedder(FakeEmbedder):
-    """The same texts in other directions, and what it was asked for."""
-
-    model_id = "other@64#0000"
-
-    def __init__(self) -> None:
-        self.asked: list[str] = []
-
-    async def embed(self, texts: Sequence[str]) -> NDArray[np.float32]:
-        self.asked += texts
-        return -(await super().embed(texts))
 
 
 class Killed(Exception):
@@ -205,7 +190,7 @@ PROGRAM = """
     from storage.postgres.asyncio_thread import open_asyncio_thread
     from storage.postgres.pool import open_database
     from storage.settings import DatabaseSettings
-    from tests.postgres.embed.test_embedding_migration import OtherEmbedder
+    from tests.support.memory import OtherEmbedder
 
     async def main():
         async with open_asyncio_thread() as asyncio_thread:

@@ -14,7 +14,7 @@ from storage.model import ReadPolicy, selection_of
 from storage.rows.mesh.outbox import OutboxTopic
 from tests.postgres.knowledge.test_ontology_changes import change
 from tests.postgres.knowledge.test_remember_facts import FACTS, TEXT, mentions
-from tests.postgres.memory.test_pipeline import NEW, OLD
+from tests.support.changing_facts import NEW, OLD
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,

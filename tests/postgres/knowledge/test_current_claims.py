@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.postgres.mcp.test_mcp import tool
-from tests.postgres.memory.test_current_facts import post, store
+from tests.support.changing_facts import post, store
+from tests.support.mcp_calls import tool
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]

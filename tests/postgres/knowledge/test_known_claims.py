@@ -7,8 +7,9 @@ import pytest
 from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS
 from node.privacy.restriction import restrict
 from tests.postgres.knowledge.test_http_knowledge import apply
-from tests.postgres.knowledge.test_language_model import post, raw, store, tick, turn_on
+from tests.postgres.knowledge.test_language_model import raw, store, tick, turn_on
 from tests.support.chat_server import ChatServer, Choice, chat
+from tests.support.memory_calls import post
 from tests.support.model_claims import current_claims, fact, tell
 from tests.support.services import Edge, edge
 

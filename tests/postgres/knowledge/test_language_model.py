@@ -20,6 +20,7 @@ from storage.model import find_id
 from tests.postgres.knowledge.test_http_knowledge import apply, read
 from tests.support.chat_server import TOKENS, ChatServer, Status, chat
 from tests.support.commands import done
+from tests.support.memory_calls import post
 from tests.support.services import Edge, edge, served
 
 __all__ = ["chat", "edge", "served"]
@@ -42,12 +43,6 @@ MANAGER: Final = EMPLOYER | {
     "value": "Mira Holt reports to Jon Beck",
     "date": "2019-05-05",
 }
-
-
-async def post(edge: Edge, path: str, **body: Any) -> Any:
-    answer = await edge.post(f"/api/{path}", body)
-    assert answer.is_success, answer.text
-    return answer.json()
 
 
 async def store(edge: Edge, text: str, **fields: Any) -> str:

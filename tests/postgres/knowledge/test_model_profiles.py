@@ -10,7 +10,6 @@ import pytest
 from tests.postgres.knowledge.test_language_model import (
     EMPLOYER,
     WORKS,
-    post,
     proposals,
     store,
     tick,
@@ -18,6 +17,7 @@ from tests.postgres.knowledge.test_language_model import (
 )
 from tests.support.chat_server import NOTHING, ChatServer, Choice, Status, chat
 from tests.support.commands import run
+from tests.support.memory_calls import post
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
 

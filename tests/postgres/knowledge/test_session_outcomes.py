@@ -12,7 +12,8 @@ import pytest
 from erasure import driver
 from storage.rows.memory.sessions import LoggedContext, SessionKey
 from tests.postgres.knowledge.test_http_knowledge import apply, read
-from tests.postgres.knowledge.test_language_model import post, raw, store
+from tests.postgres.knowledge.test_language_model import raw, store
+from tests.support.memory_calls import post
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
 

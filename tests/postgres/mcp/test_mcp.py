@@ -16,7 +16,7 @@ from mcp.shared.exceptions import MCPError
 
 from erasure import driver
 from node.mcp.catalog import TOOLS
-from tests.postgres.recall.test_filter_interfaces import AS_JSON as FILTER_EXAMPLES
+from tests.support.filter_examples import AS_JSON as FILTER_EXAMPLES
 from tests.support.mcp_calls import over_http, over_stdio, tool
 from tests.support.services import Edge, edge, served
 

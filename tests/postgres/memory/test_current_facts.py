@@ -15,6 +15,7 @@ from node.search.mesh.filter_pairs import read_filters, write_filters
 from node.search.query import RecallQuery
 from node.search.recall import recall
 from storage.filters import Filters
+from tests.support.changing_facts import GRAZ, NANTES, NDJSON, found, listed, post, store
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
 
@@ -22,32 +23,7 @@ __all__ = ["edge", "port"]
 
 pytestmark = pytest.mark.postgres
 
-NANTES, GRAZ = "Ada lives in Nantes", "Ada lives in Graz"
-NDJSON = {"Content-Type": "application/x-ndjson"}
 UNKNOWN_ID = "5f1c0a9b-e2d3-4876-9f1c-0a9be2d34876"
-
-
-async def post(edge: Edge, path: str, status: int = 200, **body: Any) -> Any:
-    answer = await edge.post(f"/api/{path}", body)
-    assert answer.status_code == status, answer.text
-    return answer.json()
-
-
-async def store(edge: Edge, content: str, at: str | None = None, **fields: Any) -> str:
-    dated = {} if at is None else {"created_at": at}
-    memory_id: str = (await post(edge, "memory/remember", content=content, **dated, **fields))["id"]
-    return memory_id
-
-
-async def found(edge: Edge, query: str = "Ada lives in", **fields: Any) -> set[str]:
-    answer = await post(edge, "memory/recall", query=query, **fields)
-    return {hit["id"] for hit in answer["results"]}
-
-
-async def listed(edge: Edge, **params: str) -> list[str]:
-    answer = await edge.get("/api/memories", params=params)
-    assert answer.status_code == 200, answer.text
-    return [each["id"] for each in answer.json()["memories"]]
 
 
 async def test_as_of_answers_from_what_was_true_then(edge: Edge) -> None:

@@ -11,7 +11,7 @@ from node.memory.forget import soft_delete
 from tests.postgres.knowledge.test_graph_recall import harbour, walked
 from tests.postgres.knowledge.test_http_knowledge import GRAPH, apply, read
 from tests.postgres.knowledge.test_ontology_changes import change
-from tests.postgres.workers.test_consolidation import worker
+from tests.support.consolidation import worker
 from tests.support.memory import World
 from tests.support.services import Edge, edge
 

@@ -8,17 +8,12 @@ from typing import Any
 import pytest
 
 from storage.model import ReadPolicy
+from tests.support.memory_calls import remember
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
 pytestmark = pytest.mark.postgres
-
-
-async def remember(edge: Edge, content: str, **fields: Any) -> dict[str, Any]:
-    answer = await edge.post("/api/memory/remember", {"content": content} | fields)
-    assert answer.status_code == 200, answer.text
-    return answer.json()  # type: ignore[no-any-return]
 
 
 async def count(edge: Edge) -> int:

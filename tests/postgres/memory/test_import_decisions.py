@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from node.importing.origins import Origin
-from tests.postgres.memory.test_import_sync import stored
 from tests.support.commands import done, run
 from tests.support.folders import write
+from tests.support.memory_calls import stored
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]

@@ -6,23 +6,18 @@ import hashlib
 import json
 import shutil
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from node.importing.origins import Origin
 from tests.support.commands import done, run
 from tests.support.folders import write
+from tests.support.memory_calls import stored
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
 pytestmark = pytest.mark.slow
-
-
-async def stored(served: Edge) -> list[dict[str, Any]]:
-    query = "SELECT * FROM live_rows WHERE deleted_at IS NULL AND kind = 'cell' ORDER BY content"
-    return [dict(row) for row in await served.world.rows(query)]
 
 
 async def last_words(served: Edge) -> list[str]:

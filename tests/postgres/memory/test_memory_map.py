@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from typing import Any
 
 import pytest
 import trio
@@ -12,23 +11,12 @@ import trio
 from node.memory.forget import forget
 from storage.model import ReadPolicy, id_text
 from tests.support.commands import run
+from tests.support.memory_calls import PLACE, drawn
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
 
 pytestmark = pytest.mark.postgres
-
-PLACE = "/api/embeddings/projection"
-
-
-async def drawn(edge: Edge, **options: Any) -> dict[str, Any]:
-    """The map, as soon as it is ready."""
-    while (answer := await edge.get(PLACE, **options)).status_code == 202:
-        assert answer.json() == {"status": "computing", "dimensions": 2}
-        await trio.sleep(0.05)
-    assert answer.status_code == 200, answer.text
-    found: dict[str, Any] = answer.json()
-    return found
 
 
 @pytest.mark.slow

@@ -10,8 +10,8 @@ import pytest
 
 from mnemesh.client import ListedPage, MemoryDraft, Refused, filters
 from storage.model import ReadPolicy
-from tests.postgres.memory.test_http_memory import remember
 from tests.support.commands import done, run
+from tests.support.memory_calls import remember
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge, served
 

@@ -3,57 +3,14 @@
 from __future__ import annotations
 
 import random
-from datetime import timedelta
 
 from storage.filters import visible
-from storage.model import (
-    Memory,
-    MemoryKind,
-    ReadPolicy,
-    Resident,
-    Viewer,
-    Visibility,
-)
+from storage.model import Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import memories, memory_lists
 from tests.support.memory import START, World
 from tests.support.seeds import each_seed
-
-AGENTS = [bytes([number]) * 16 for number in range(1, 5)]
-PROJECTS = [bytes([number]) * 16 for number in range(11, 14)]
-
-
-def a_row(rng: random.Random, number: int, node_id: bytes) -> Memory:
-    """Any live row; its times are around the moment of reading."""
-    return Memory(
-        id=number.to_bytes(16, "big"),
-        kind=rng.choice(list(MemoryKind)),
-        agent_id=rng.choice(AGENTS),
-        project_id=rng.choice([None, *PROJECTS]),
-        content=f"row {number}",
-        normalized_content=f"row {number}",
-        content_hash=None,
-        created_at=START,
-        updated_at=START,
-        origin_node=node_id,
-        agent_epoch=1,
-        project_epoch=0,
-        hlc=number,
-        visibility=rng.choice(list(Visibility)),
-        expires_at=rng.choice([None, START, *(START + timedelta(seconds=n) for n in (-1, 1))]),
-    )
-
-
-def a_reader(rng: random.Random) -> Viewer:
-    """Any reader, also one of a group that it does not belong to or without projects."""
-    return Viewer(
-        agent_id=rng.choice([*AGENTS, bytes(16)]),
-        policy=rng.choice(list(ReadPolicy)),
-        group=frozenset(rng.sample(AGENTS, rng.randrange(len(AGENTS)))),
-        projects=frozenset(rng.sample(PROJECTS, rng.randrange(len(PROJECTS) + 1))),
-        project=rng.choice([None, *PROJECTS]),
-        confined=rng.random() < 0.2,
-    )
+from tests.support.visibility import a_reader, a_row
 
 
 @each_seed(range(3))

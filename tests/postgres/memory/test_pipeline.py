@@ -14,6 +14,7 @@ from storage.postgres import pool
 from storage.postgres.queries import Query
 from storage.rows.memory import history
 from tests.postgres.erasure.test_selected_names import erase
+from tests.support.changing_facts import NEW, OLD
 from tests.support.memory import World
 from tests.support.services import Edge, edge
 
@@ -21,7 +22,6 @@ __all__ = ["edge"]
 
 pytestmark = pytest.mark.postgres
 
-OLD, NEW = "The rent of the flat is 900", "The rent of the flat is 950"
 JOBS = "SELECT status, payload->>'action', payload->>'error' FROM memory_jobs ORDER BY id"
 
 

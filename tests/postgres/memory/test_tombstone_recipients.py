@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from storage.rows.mesh import outbox
 from storage.rows.mesh.outbox import OutboxTopic
-from tests.postgres.memory.test_memory_forget import PEER, apply, shared, signed_by, tombstone
 from tests.support.memory import World, lit
+from tests.support.tombstones import PEER, apply, shared, signed_by, tombstone
 
 RELAY = bytes([9]) * 16
 

@@ -9,15 +9,7 @@ import pytest
 
 from node.memory.superseding import corrections
 from storage.identity.records import MAX_CORRECTED
-from tests.postgres.memory.test_current_facts import (
-    GRAZ,
-    NANTES,
-    NDJSON,
-    found,
-    listed,
-    post,
-    store,
-)
+from tests.support.changing_facts import GRAZ, NANTES, NDJSON, found, listed, post, store
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]

@@ -13,8 +13,8 @@ import trio
 from mnemesh.client import BlockingClient, InvalidArgument, MemoryDraft, Refused
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.codec import encode
-from tests.postgres.memory.test_memory_map import drawn
 from tests.support.a2a_calls import task
+from tests.support.memory_calls import drawn
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
 

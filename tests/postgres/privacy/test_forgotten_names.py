@@ -19,10 +19,10 @@ from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.erasure.test_selected_names import CELLS, erase
 from tests.postgres.knowledge.test_ontology_changes import change
 from tests.postgres.knowledge.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
-from tests.postgres.memory.test_memory_forget import apply, signed_by, tombstone
 from tests.support.memory import Opened, World, lit, statement
 from tests.support.services import Edge, edge
 from tests.support.tables import tables_with
+from tests.support.tombstones import apply, signed_by, tombstone
 
 __all__ = ["edge"]
 

@@ -14,9 +14,9 @@ from node.monitoring.gauges import measure
 from node.privacy.answer_letter import RequestFile, letter
 from node.privacy.operations.erasures import find_request
 from storage.model import id_text
-from tests.postgres.admin.test_status_problems import problems
 from tests.support.erasure_nodes import predicate
 from tests.support.services import Edge, edge
+from tests.support.status_problems import problems
 
 __all__ = ["edge"]
 

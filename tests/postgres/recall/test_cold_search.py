@@ -17,9 +17,9 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
 from storage.rows.memory import memories, memory_lists
 from storage.rows.search import cold_rows
-from tests.postgres.memory.test_memory_visibility import a_reader, a_row
 from tests.support.memory import START, World
 from tests.support.seeds import each_seed
+from tests.support.visibility import a_reader, a_row
 
 ROWS = 300
 

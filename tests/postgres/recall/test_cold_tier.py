@@ -24,7 +24,6 @@ from storage.cold.files import MANIFEST
 from storage.cold.segment import key_of_id, keys_of_ids
 from storage.filters import Filters
 from storage.hot.settings import DAY_MS
-from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
 from storage.rows.memory import new_memories
 from storage.rows.memory.new_memories import NewMemory
@@ -33,12 +32,7 @@ from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import predicate, request
 from tests.support.memory import START, World, lit, statement
-
-
-async def notes(world: World, agent: AgentProfile, count: int = 30) -> list[Memory]:
-    drafts = [Draft(f"note word{n} about topic{n % 4}", agent.id) for n in range(count)]
-    done = await remember_batch(world.context, drafts)
-    return [each.memory for each in done if isinstance(each, writer.RememberResult)]
+from tests.support.numbered_notes import best, notes
 
 
 def evict_all(world: World) -> None:
@@ -57,13 +51,6 @@ def in_files(world: World, *needles: bytes | str) -> list[bool]:
         (each if isinstance(each, bytes) else np.int64(key_of(each)).tobytes()) in data
         for each in needles
     ]
-
-
-async def best(world: World, agent: AgentProfile, query: str) -> tuple[str, bool]:
-    """The text of the first hit of a complete answer, and whether the cold index was searched."""
-    answer = await world.recall(agent, query)
-    assert answer.degraded == ()
-    return answer.hits[0].memory.content, "text" not in [each.name for each in answer.stages]
 
 
 async def test_hits_and_scores_are_the_same_hot_and_cold(world: World) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import fields, replace
-from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlencode
 
@@ -21,6 +20,7 @@ from storage.filters import NO_FILTERS, Filters, arguments
 from storage.rows.memory import memory_lists
 from tests.support.a2a_calls import task
 from tests.support.commands import done, run
+from tests.support.filter_examples import AS_JSON, EXAMPLES
 from tests.support.mcp_calls import tool
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge, served
@@ -31,26 +31,6 @@ pytestmark = pytest.mark.postgres
 
 NAMES = [field.name for field in fields(HitFilters)]
 OWN_NAMES = [field.name for field in fields(OwnFilters)]
-EXAMPLES: dict[str, Any] = {
-    "agent": "default",
-    "project": "kitchen",
-    "kind": "cell",
-    "type": "decision",
-    "tags": "ops",
-    "who": "eve",
-    "since": datetime(2024, 1, 1, tzinfo=UTC),
-    "until": datetime(2024, 3, 1, tzinfo=UTC),
-    "as_of": datetime(2024, 2, 1, tzinfo=UTC),
-    "importance_min": 0.25,
-    "pinned": True,
-    "visibility": "global",
-    "scope": "trial",
-    "source_type": "file",
-    "source_id": "a.md",
-    "sequence": "talk",
-    "metadata": {"year": {"$gte": 2024}},
-}
-AS_JSON = json.loads(json.dumps(EXAMPLES, default=datetime.isoformat))
 AS_TEXT = {
     name: each if isinstance(each, str) else json.dumps(each) for name, each in AS_JSON.items()
 }

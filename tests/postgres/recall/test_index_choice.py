@@ -7,10 +7,10 @@ import pytest
 from erasure import requests
 from node.runtime.app import apply_config
 from storage.model import ReadPolicy
-from tests.postgres.recall.test_cold_tier import best, notes
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import request
 from tests.support.memory import World, config
+from tests.support.numbered_notes import best, notes
 
 
 @pytest.mark.slow

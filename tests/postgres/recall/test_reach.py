@@ -11,8 +11,8 @@ from node.agentport import listener
 from node.search.mesh.recall import NOT_READABLE, recall_mesh
 from node.search.query import RecallQuery
 from storage.model import AgentProfile, ReadPolicy, parse_id
-from tests.postgres.api.test_targets import CREDENTIALS, MEMORIES, answers, harbour, memories, say
 from tests.support.commands import done, run
+from tests.support.credentials import CREDENTIALS, MEMORIES, answers, harbour, memories, say
 from tests.support.mcp_calls import tool
 from tests.support.memory import World, world
 from tests.support.port import Port, port

@@ -12,9 +12,8 @@ import trio
 from node.sessions import store
 from ops.tooling.chat_texts import ChatTexts
 from storage.rows.search import cold_rows
-from tests.postgres.sessions.test_context import post
-from tests.postgres.sessions.test_conversations import DAYS, pad, text
-from tests.postgres.sessions.test_profile import profile, say
+from tests.support.contexts import DAYS, pad, profile, say, text
+from tests.support.memory_calls import post
 from tests.support.seeds import each_seed
 from tests.support.services import Edge, edge
 from tests.support.sessions import append

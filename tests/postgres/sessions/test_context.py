@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
+from tests.support.contexts import sections
 from tests.support.mcp_calls import tool
+from tests.support.memory_calls import post
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
 from tests.support.sessions import append, call, said, transcript
@@ -18,19 +20,6 @@ __all__ = ["edge", "port"]
 pytestmark = pytest.mark.postgres
 
 ROWS = "SELECT (SELECT count(*) FROM sessions), (SELECT count(*) FROM session_contexts), (SELECT count(*) FROM session_memories)"  # noqa: E501
-
-
-async def post(edge: Edge, path: str, **body: Any) -> Any:
-    answer = await edge.post(f"/api/{path}", body)
-    assert answer.is_success, answer.text
-    return answer.json()
-
-
-async def sections(edge: Edge, query: str = "", **body: Any) -> dict[str, list[str]]:
-    found: dict[str, list[str]] = {}
-    for part in (await post(edge, "context", query=query, **body))["parts"]:
-        found.setdefault(part["section"], []).append(part["content"])
-    return found
 
 
 async def claim(edge: Edge, entity: str, key: str, value: str, **more: Any) -> None:

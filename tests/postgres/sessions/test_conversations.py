@@ -5,35 +5,14 @@ from __future__ import annotations
 import pytest
 
 from node.workers import statement_scan
-from tests.postgres.sessions.test_context import post, sections
-from tests.postgres.sessions.test_profile import profile, say
+from tests.support.contexts import DAYS, pad, profile, say, sections, text
+from tests.support.memory_calls import post
 from tests.support.services import Edge, edge
 from tests.support.sessions import append
 
 __all__ = ["edge"]
 
 pytestmark = pytest.mark.postgres
-
-DAYS = ("2025-01-05", "2025-03-05", "2025-06-05")
-TOPICS = ("bond yields", "a sorting function", "the Roman senate", "a cover letter", "tax brackets")
-
-
-async def text(edge: Edge, query: str, **body) -> str:
-    asked = {"user_id": "ann", "session": "today", "own_turns": False} | body
-    return (await post(edge, "context", query=query, **asked))["text"]
-
-
-async def pad(edge: Edge, day: str, **more) -> None:
-    """A history of several times the budget."""
-    turns = [
-        each
-        for n in range(40)
-        for each in (
-            f"Could you go over {TOPICS[n % 5]} once more and give example number {n} in detail?",
-            f"Here is example {n}. " + f"There is a great deal to say about {TOPICS[n % 5]}. " * 6,
-        )
-    ]
-    await append(edge, day, *turns, **{"user_id": "ann"} | more)
 
 
 async def test_a_short_history_goes_in_whole(edge: Edge) -> None:

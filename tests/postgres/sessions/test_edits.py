@@ -8,11 +8,10 @@ import pytest
 
 from node.memory.settings import Quota, Quotas
 from node.memory.superseding import corrections
-from tests.postgres.sessions.test_context import post
-from tests.postgres.sessions.test_sessions import texts
 from tests.support.commands import done, run
+from tests.support.memory_calls import post
 from tests.support.services import Edge, edge, served
-from tests.support.sessions import append, call, said
+from tests.support.sessions import append, call, said, texts
 
 __all__ = ["edge", "served"]
 

@@ -11,9 +11,10 @@ import trio
 from erasure import driver
 from mnemesh.client import filters
 from node.workers import statement_scan
-from tests.postgres.sessions.test_context import post, sections
 from tests.support.commands import done, run
+from tests.support.contexts import profile, say, sections
 from tests.support.mcp_calls import tool
+from tests.support.memory_calls import post
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge, served
 
@@ -22,25 +23,6 @@ __all__ = ["edge", "port", "served"]
 pytestmark = pytest.mark.postgres
 
 ALLERGY = "I'm allergic to wool, so please never suggest merino stuff."
-
-
-async def say(edge: Edge, day: str, *texts: str, **more) -> list[str]:
-    """Alternating turns of the user and the assistant, in a session of that day."""
-    messages = [
-        {
-            "role": ("user", "assistant")[n % 2],
-            "content": text,
-            "created_at": f"{day}T10:{n:02}:00Z",
-        }
-        for n, text in enumerate(texts)
-    ]
-    fields = {"user_id": "ann"} | more
-    return (await post(edge, "sessions/append", session=day, messages=messages, **fields))["ids"]
-
-
-async def profile(edge: Edge, **query) -> list[str]:
-    found = await edge.get("/api/profile", params={"user_id": "ann"} | query)
-    return [each["content"] for each in found.json()["entries"]]
 
 
 async def test_general_memories_neither_crowd_out_the_user_nor_pad(edge: Edge) -> None:

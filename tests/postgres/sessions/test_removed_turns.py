@@ -5,10 +5,9 @@ from __future__ import annotations
 import pytest
 
 from storage.postgres.queries import Query
-from tests.postgres.sessions.test_context import post
-from tests.postgres.sessions.test_sessions import texts
+from tests.support.memory_calls import post
 from tests.support.services import edge
-from tests.support.sessions import append, call, transcript
+from tests.support.sessions import append, call, texts, transcript
 
 __all__ = ["edge"]
 

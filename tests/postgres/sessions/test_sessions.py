@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 import trio
 
 from tests.support.services import Edge, edge
-from tests.support.sessions import append, call, said, transcript
+from tests.support.sessions import append, call, said, texts, transcript
 
 __all__ = ["edge"]
 
@@ -20,10 +18,6 @@ TALK = (
     "Does the invoice export still work afterwards?",
     "The invoice export works, and its tests pass.",
 )
-
-
-async def texts(edge: Edge, session: str = "s", **fields: Any) -> list[str]:
-    return [turn["content"] for turn in (await transcript(edge, session, **fields))["turns"]]
 
 
 async def test_a_growing_history_stores_each_message_once(edge: Edge) -> None:

@@ -16,9 +16,9 @@ from node.http.browser_page import PREFIX
 from ops.mesh.mesh_run import wait_until
 from ops.tooling.browser import chromium, loaded_bytes
 from storage.model import ReadPolicy
-from tests.postgres.admin.test_status_problems import quarantine
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
+from tests.support.status_problems import quarantine
 
 __all__ = ["edge", "served"]
 

@@ -10,7 +10,7 @@ import pytest
 from node.workers.retention import Retention
 from node.workers.retention_steps import STEPS_OF_TTL
 from node.workers.settings import DAY_MS, HOUR_MS, RetentionSettings
-from tests.postgres.workers.test_memory_retention import days_ago, deleted, delivery, tombstone
+from tests.support.aged_rows import days_ago, deleted, delivery, tombstone
 from tests.support.memory import World, lit
 
 ROWS_OF_TTL = {

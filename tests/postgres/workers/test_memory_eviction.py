@@ -16,7 +16,7 @@ from storage.hot.settings import HotSettings
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database
 from storage.rows.memory import memories
-from tests.postgres.workers.test_consolidation import many, worker
+from tests.support.consolidation import many, worker
 from tests.support.memory import World, config, lit, make_world
 
 DAY = timedelta(days=1)

@@ -20,25 +20,26 @@ from node.workers.retention_steps import ALL, MESH, RESULT_NAMES
 from node.workers.settings import DAY_MS, HOUR_MS, RetentionSettings, retention_periods
 from storage.errors import NotFound
 from storage.identity import clock
-from storage.model import AgentProfile, Memory
+from storage.model import Memory
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
 from storage.rows.local import node_state
 from storage.rows.maintenance import retention as steps
 from storage.rows.memory import memories
-from storage.rows.mesh import peers
+from tests.support.aged_rows import (
+    OTHER,
+    PEER,
+    PROJECT,
+    days_ago,
+    deleted,
+    delivery,
+    left,
+    member,
+    tombstone,
+)
 from tests.support.memory import START, World, config, lit, other_identity, statement
 
-PEER = bytes([7]) * 16
-OTHER = bytes([8]) * 16
-PROJECT = bytes([9]) * 16
 LONG_AGO = "now() - interval '10 years'"
-
-
-async def deleted(world: World, agent: AgentProfile, text: str) -> Memory:
-    memory = await world.store(agent, text)
-    await ending.soft_delete(world.context, agent, [memory.id])
-    return memory
 
 
 async def test_the_report_names_every_count(world: World) -> None:
@@ -375,10 +376,6 @@ async def test_a_failing_step_stops_its_two_partners_and_no_other(
 # Rows of jobs, tasks and the mesh
 
 
-def days_ago(days: int) -> str:
-    return f"timestamptz '{START - timedelta(days=days)}'"
-
-
 async def test_finished_jobs_go_after_14_days_and_dead_ones_after_30(world: World) -> None:
     agent = lit((await world.agent("a1")).id)
     for status, completed, failed in (
@@ -445,18 +442,6 @@ async def test_the_memory_of_a_walk_goes_at_its_time(world: World) -> None:
     assert await world.rows("SELECT diff_id FROM seen") == [(bytes([2]) * 32,)]
 
 
-async def delivery(
-    world: World, number: int, *, days: int = 31, kind: str = "peer", diff: bool = True
-) -> None:
-    diff_id = lit(bytes([number]) * 32) if diff else "NULL"
-    at = f"timestamptz '{START - timedelta(days=days)}'"
-    await world.change(
-        "INSERT INTO deliveries (diff_id, memory_id, project_id, recipient_kind, recipient,"
-        f" status, at) VALUES ({diff_id}, {lit(bytes([number]) * 16)}, {lit(PROJECT)},"
-        f" '{kind}', {lit(PEER)}, 'stored', {at})"
-    )
-
-
 async def holder(world: World, number: int) -> None:
     await world.change(
         "INSERT INTO holders (memory_id, peer_id, project_id, agent_id, state) VALUES"
@@ -468,44 +453,6 @@ async def mark(world: World, number: int) -> None:
     await world.change(
         f"INSERT INTO diff_marks (diff_id, mark) VALUES ({lit(bytes([number]) * 32)}, 'promoted')"
     )
-
-
-async def tombstone(
-    world: World,
-    number: int,
-    *,
-    days: int = 91,
-    hlc: int | None = None,
-    purged: bool = True,
-    home: bytes | None = None,
-    project: bytes | None = PROJECT,
-    erasure: str | None = None,
-) -> None:
-    at = f"timestamptz '{START - timedelta(days=days)}'"
-    cause = f"'erase', '{erasure}'" if erasure else "'forget', NULL"
-    await world.change(
-        "INSERT INTO tombstones (memory_id, agent_handle, project_id, hlc,"
-        " origin_node, home_node, cause, erasure_id, recv_seq, created_at, purged_at) VALUES"
-        f" ({lit(bytes([number]) * 16)}, {lit(bytes(32))}, {lit(project) if project else 'NULL'},"
-        f" {hlc or number}, {lit(PEER)}, {lit(home or world.node.node_id)},"
-        f" {cause}, nextval('recv_seq'), {at}, {at if purged else 'NULL'})"
-    )
-
-
-async def member(
-    world: World, node_id: bytes, status: str = "alive", acked: int | None = None
-) -> None:
-    await world.db.transact(peers.put_members, PROJECT, [node_id])
-    await world.db.transact(peers.set_status, node_id, status)
-    if acked is not None:
-        await world.change(
-            "INSERT INTO sync_marks (peer_id, project_id, acked_recv_seq) VALUES"
-            f" ({lit(node_id)}, {lit(PROJECT)}, {acked})"
-        )
-
-
-async def left(world: World) -> list[int]:
-    return [row[0][0] for row in await world.rows("SELECT memory_id FROM tombstones ORDER BY 1")]
 
 
 async def test_a_delivery_is_removed_only_when_it_is_not_needed(world: World) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.postgres.workers.test_memory_retention import OTHER, PEER, left, member, tombstone
+from tests.support.aged_rows import OTHER, PEER, left, member, tombstone
 from tests.support.memory import World, lit
 
 

@@ -1,0 +1,56 @@
+"""Stores a user's conversations, and reads the contexts and profiles that they lead to."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tests.support.memory_calls import post
+from tests.support.services import Edge
+from tests.support.sessions import append
+
+DAYS = ("2025-01-05", "2025-03-05", "2025-06-05")
+TOPICS = ("bond yields", "a sorting function", "the Roman senate", "a cover letter", "tax brackets")
+
+
+async def sections(edge: Edge, query: str = "", **body: Any) -> dict[str, list[str]]:
+    found: dict[str, list[str]] = {}
+    for part in (await post(edge, "context", query=query, **body))["parts"]:
+        found.setdefault(part["section"], []).append(part["content"])
+    return found
+
+
+async def text(edge: Edge, query: str, **body) -> str:
+    asked = {"user_id": "ann", "session": "today", "own_turns": False} | body
+    return (await post(edge, "context", query=query, **asked))["text"]
+
+
+async def pad(edge: Edge, day: str, **more) -> None:
+    """A history of several times the budget."""
+    turns = [
+        each
+        for n in range(40)
+        for each in (
+            f"Could you go over {TOPICS[n % 5]} once more and give example number {n} in detail?",
+            f"Here is example {n}. " + f"There is a great deal to say about {TOPICS[n % 5]}. " * 6,
+        )
+    ]
+    await append(edge, day, *turns, **{"user_id": "ann"} | more)
+
+
+async def say(edge: Edge, day: str, *texts: str, **more) -> list[str]:
+    """Alternating turns of the user and the assistant, in a session of that day."""
+    messages = [
+        {
+            "role": ("user", "assistant")[n % 2],
+            "content": text,
+            "created_at": f"{day}T10:{n:02}:00Z",
+        }
+        for n, text in enumerate(texts)
+    ]
+    fields = {"user_id": "ann"} | more
+    return (await post(edge, "sessions/append", session=day, messages=messages, **fields))["ids"]
+
+
+async def profile(edge: Edge, **query) -> list[str]:
+    found = await edge.get("/api/profile", params={"user_id": "ann"} | query)
+    return [each["content"] for each in found.json()["entries"]]

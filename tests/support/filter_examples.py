@@ -1,0 +1,28 @@
+"""A value for every filter of a recall."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from typing import Any
+
+EXAMPLES: dict[str, Any] = {
+    "agent": "default",
+    "project": "kitchen",
+    "kind": "cell",
+    "type": "decision",
+    "tags": "ops",
+    "who": "eve",
+    "since": datetime(2024, 1, 1, tzinfo=UTC),
+    "until": datetime(2024, 3, 1, tzinfo=UTC),
+    "as_of": datetime(2024, 2, 1, tzinfo=UTC),
+    "importance_min": 0.25,
+    "pinned": True,
+    "visibility": "global",
+    "scope": "trial",
+    "source_type": "file",
+    "source_id": "a.md",
+    "sequence": "talk",
+    "metadata": {"year": {"$gte": 2024}},
+}
+AS_JSON = json.loads(json.dumps(EXAMPLES, default=datetime.isoformat))

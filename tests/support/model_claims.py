@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 from uuid import uuid4
 
-from tests.postgres.knowledge.test_language_model import tick
+from storage.model import find_id
 from tests.support.chat_server import ChatServer
+from tests.support.memory_calls import post
 from tests.support.services import Edge
 from tests.support.sessions import append
+
+WORKS: Final = "Mira Holt has worked at Acme since March 2024."
+EMPLOYER: Final = {
+    "quote": "mira holt has worked at Acme since March 2024",
+    "entity": "Mira Holt",
+    "aspect": "work",
+    "key": "employer",
+    "value": "Mira Holt works at Acme",
+    "date": "2024-03-01",
+}
 
 
 def fact(quote: str, key: str, value: str, **fields: str) -> dict[str, str]:
@@ -33,3 +44,29 @@ async def current_claims(edge: Edge) -> list[str]:
     """The claims in the profile of the user `ann`, sorted."""
     profile = (await edge.get("/api/profile", params={"user_id": "ann"})).json()
     return sorted(each["content"] for each in profile["entries"] if each["kind"] == "claim")
+
+
+async def store(edge: Edge, text: str, **fields: Any) -> str:
+    return str((await post(edge, "memory/remember", content=text, **fields))["id"])
+
+
+async def turn_on(edge: Edge, chat: ChatServer, **settings: Any) -> None:
+    edge.world.pass_time(seconds=1)
+    edge.configure(language_model=chat.settings(**settings))
+    await tick(edge, 0)
+
+
+async def tick(edge: Edge, seconds: float = 400) -> None:
+    edge.world.pass_time(seconds=seconds)
+    await edge.services.workers.model_worker.tick()
+
+
+async def proposals(edge: Edge, status: str = "pending", **query: Any) -> list[Any]:
+    found = await edge.get("/api/ontology/proposals", params={"status": status} | query)
+    return found.json()["items"][::-1]  # type: ignore[no-any-return]
+
+
+def raw(text: str) -> bytes:
+    found = find_id(text)
+    assert found is not None
+    return found

@@ -12,8 +12,6 @@ from node.memory.pipeline import judge_jobs
 from storage.errors import ScopeErased
 from storage.model import ReadPolicy, selection_of
 from storage.rows.mesh.outbox import OutboxTopic
-from tests.postgres.knowledge.test_ontology_changes import change
-from tests.postgres.knowledge.test_remember_facts import FACTS, TEXT, mentions
 from tests.support.changing_facts import NEW, OLD
 from tests.support.erasure_nodes import (
     ErasureNode,
@@ -26,7 +24,9 @@ from tests.support.erasure_nodes import (
     request,
 )
 from tests.support.memory import World, lit, world
+from tests.support.ontology import change
 from tests.support.services import Edge, edge
+from tests.support.text_facts import FACTS, TEXT, mentions
 
 pytestmark = pytest.mark.slow
 

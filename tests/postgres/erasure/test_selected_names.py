@@ -12,12 +12,12 @@ from node.privacy.certificate_page import verified_page
 from storage.errors import NotFound
 from storage.model import MemoryId, selection_of
 from storage.rows.privacy.holds import HoldFacts
-from tests.postgres.knowledge.test_ontology_changes import change
-from tests.postgres.knowledge.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
 from tests.support.erasure_nodes import counts, request
 from tests.support.memory import World, world
+from tests.support.ontology import change
 from tests.support.services import Edge, edge
 from tests.support.tables import tables_with
+from tests.support.text_facts import FACTS, HOME, LINK, TEXT, remember
 
 pytestmark = pytest.mark.slow
 

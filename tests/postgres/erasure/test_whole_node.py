@@ -33,7 +33,6 @@ from storage.errors import NotFound, ScopeErased, Unavailable
 from storage.model import MemoryId, id_text, selection_of
 from storage.postgres.pool import Database, Tx
 from storage.rows.local import node_state
-from tests.postgres.knowledge.test_ontology_changes import change
 from tests.support.a2a_calls import task
 from tests.support.commands import done
 from tests.support.erasure_histories import History, Note
@@ -41,6 +40,7 @@ from tests.support.erasure_nodes import ErasureNode, agent, predicate, project, 
 from tests.support.hostile_histories import forms_of, stored_bytes
 from tests.support.memory import ADDRESS, World, lit, make_world, statement, world
 from tests.support.mesh import Counts, Town, town, until
+from tests.support.ontology import change
 from tests.support.port import Port, port
 from tests.support.postgres import USED
 from tests.support.services import Edge, bundled, edge, served, write_config

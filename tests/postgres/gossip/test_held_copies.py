@@ -14,10 +14,9 @@ from storage.identity import clock
 from storage.model import AgentProfile, Memory, ReadPolicy, Visibility
 from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.gossip.test_moved_agents import ROSES, WORDS, adopted, has_all, has_none, moved
-from tests.postgres.knowledge.test_remember_facts import TEXT
-from tests.postgres.privacy.test_forgotten_names import derive_facts
 from tests.support.mesh import MeshNode, Town, until
 from tests.support.tables import tables_with
+from tests.support.text_facts import TEXT, derive_facts
 
 pytestmark = pytest.mark.slow
 

@@ -14,11 +14,10 @@ from node.memory.forget import soft_delete
 from storage.model import Visibility
 from storage.postgres.pool import Tx
 from tests.postgres.gossip.test_moved_agents import ROSES, adopted, has_none, moved
-from tests.postgres.knowledge.test_remember_facts import TEXT
-from tests.postgres.privacy.test_forgotten_names import derive_facts
 from tests.support.memory import statement
 from tests.support.mesh import MeshNode, Town, until
 from tests.support.tables import tables_with
+from tests.support.text_facts import TEXT, derive_facts
 
 pytestmark = pytest.mark.slow
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.postgres.knowledge.test_language_model import proposals, store, tick, turn_on
 from tests.support.chat_server import ChatServer, chat
 from tests.support.memory_calls import post
-from tests.support.model_claims import current_claims, fact, tell
+from tests.support.model_claims import current_claims, fact, proposals, store, tell, tick, turn_on
 from tests.support.services import Edge, edge
 
 __all__ = ["chat", "edge"]

@@ -10,14 +10,13 @@ import pytest
 
 from node.knowledge.make_changes import apply_all
 from node.search.hits import Source
-from node.search.traversal import folder_names, walk_from
-from storage.model import AgentProfile
+from node.search.traversal import folder_names
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.rows.knowledge import graph_walk
-from storage.rows.knowledge.graph_walk import MAX_CLAIMS, TraversalConfig, WalkedClaim
+from storage.rows.knowledge.graph_walk import MAX_CLAIMS, TraversalConfig
 from storage.text.entity_names import names_in
-from tests.postgres.knowledge.test_ontology_changes import asked
 from tests.support.memory import World
+from tests.support.ontology import asked, harbour, walked
 
 pytestmark = pytest.mark.postgres
 
@@ -29,32 +28,6 @@ def test_names_are_runs_of_words_without_their_punctuation() -> None:
         *("who knows c++", "knows c++ or", "c++ or big", "or big ben", "big ben clock"),
         *("who knows c++ or", "knows c++ or big", "c++ or big ben", "or big ben clock"),
     ]
-
-
-async def walked(world: World, agent: AgentProfile, text: str, **start: Any) -> list[WalkedClaim]:
-    """What a walk from the entities of a question finds."""
-    walk = walk_from(agent, text, **start)
-    await walk.run(world.searching)
-    return [*walk.claims]
-
-
-async def harbour(world: World) -> AgentProfile:
-    """Harbour uses Pilot, which knows Tide; each has a claim, and Harbour a rule."""
-    ann = await world.agent("ann")
-    changes = [
-        asked("set_claim_value", entity=name, aspect="facts", claim_key="what", value=value)
-        for name, value in (
-            ("Harbour", "opens at dawn"),
-            ("Pilot", "steers by a lamp"),
-            ("Tide", "turns twice daily"),
-        )
-    ]
-    for source, target in (("Harbour", "Pilot"), ("Pilot", "Tide")):
-        link = {"source_entity": source, "link_type": "uses", "target_entity": target}
-        changes.append(asked("create_link", **link, strength=0.9))
-    changes.append(asked("create_policy", entity="Harbour", kind="noise", content="no horns"))
-    await apply_all(world.context, ann, changes)
-    return ann
 
 
 async def test_a_recall_finds_claims_one_link_away_and_the_rules(world: World) -> None:

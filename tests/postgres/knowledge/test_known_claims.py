@@ -6,11 +6,10 @@ import pytest
 
 from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS
 from node.privacy.restriction import restrict
-from tests.postgres.knowledge.test_http_knowledge import apply
-from tests.postgres.knowledge.test_language_model import raw, store, tick, turn_on
 from tests.support.chat_server import ChatServer, Choice, chat
+from tests.support.knowledge_calls import apply
 from tests.support.memory_calls import post
-from tests.support.model_claims import current_claims, fact, tell
+from tests.support.model_claims import current_claims, fact, raw, store, tell, tick, turn_on
 from tests.support.services import Edge, edge
 
 __all__ = ["chat", "edge"]

@@ -16,27 +16,18 @@ from node.knowledge.model.passages import MAX_CHARACTERS
 from node.memory.forget import forget
 from node.privacy.restriction import lift, restrict
 from storage.health import TaskKind
-from storage.model import find_id
-from tests.postgres.knowledge.test_http_knowledge import apply, read
 from tests.support.chat_server import TOKENS, ChatServer, Status, chat
 from tests.support.commands import done
+from tests.support.knowledge_calls import apply, read
 from tests.support.memory_calls import post
+from tests.support.model_claims import EMPLOYER, WORKS, proposals, raw, store, tick, turn_on
 from tests.support.services import Edge, edge, served
 
 __all__ = ["chat", "edge", "served"]
 
 pytestmark = pytest.mark.slow
 
-WORKS: Final = "Mira Holt has worked at Acme since March 2024."
 REPORTS: Final = "She reports to Jon Beck, and I doubt that he will stay."
-EMPLOYER: Final = {
-    "quote": "mira holt has worked at Acme since March 2024",
-    "entity": "Mira Holt",
-    "aspect": "work",
-    "key": "employer",
-    "value": "Mira Holt works at Acme",
-    "date": "2024-03-01",
-}
 MANAGER: Final = EMPLOYER | {
     "quote": "She reports to Jon Beck",
     "key": "manager",
@@ -45,35 +36,9 @@ MANAGER: Final = EMPLOYER | {
 }
 
 
-async def store(edge: Edge, text: str, **fields: Any) -> str:
-    return str((await post(edge, "memory/remember", content=text, **fields))["id"])
-
-
-async def turn_on(edge: Edge, chat: ChatServer, **settings: Any) -> None:
-    edge.world.pass_time(seconds=1)
-    edge.configure(language_model=chat.settings(**settings))
-    await tick(edge, 0)
-
-
-async def tick(edge: Edge, seconds: float = 400) -> None:
-    edge.world.pass_time(seconds=seconds)
-    await edge.services.workers.model_worker.tick()
-
-
-async def proposals(edge: Edge, status: str = "pending", **query: Any) -> list[Any]:
-    found = await edge.get("/api/ontology/proposals", params={"status": status} | query)
-    return found.json()["items"][::-1]  # type: ignore[no-any-return]
-
-
 async def texts(edge: Edge, kind: str) -> list[str]:
     rows = await edge.world.rows(f"SELECT content FROM live_rows WHERE type = '{kind}' ORDER BY 1")
     return [row[0] for row in rows]
-
-
-def raw(text: str) -> bytes:
-    found = find_id(text)
-    assert found is not None
-    return found
 
 
 async def test_only_facts_that_the_texts_support_are_proposed(edge: Edge, chat: ChatServer) -> None:

@@ -7,17 +7,10 @@ import re
 
 import pytest
 
-from tests.postgres.knowledge.test_language_model import (
-    EMPLOYER,
-    WORKS,
-    proposals,
-    store,
-    tick,
-    turn_on,
-)
 from tests.support.chat_server import NOTHING, ChatServer, Choice, Status, chat
 from tests.support.commands import run
 from tests.support.memory_calls import post
+from tests.support.model_claims import EMPLOYER, WORKS, proposals, store, tick, turn_on
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
 

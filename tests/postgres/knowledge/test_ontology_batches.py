@@ -10,8 +10,8 @@ from node.knowledge.make_changes import apply_all
 from storage.model import AgentProfile
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
-from tests.postgres.knowledge.test_ontology_changes import asked
 from tests.support.memory import World, lit
+from tests.support.ontology import asked
 
 pytestmark = pytest.mark.postgres
 

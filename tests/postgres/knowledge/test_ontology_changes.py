@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -15,48 +14,15 @@ from node.knowledge.make_changes import ChangeRequest, apply_all, try_all
 from node.knowledge.payload import parse_payload
 from node.memory.forget import forget, soft_delete
 from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
-from storage.model import AgentProfile, parse_id
+from storage.model import parse_id
 from storage.rows.knowledge import assertions, claims
-from storage.rows.knowledge.claims import Claim
 from storage.rows.knowledge.proposals import Proposal
 from tests.support.memory import World
+from tests.support.ontology import asked, change, values, versions
 
 pytestmark = pytest.mark.slow
 
 DATABASE = {"entity": "Mnemesh", "aspect": "runtime", "claim_key": "db"}
-
-
-def asked(operation: str, **payload: Any) -> ChangeRequest:
-    return ChangeRequest(operation=operation, payload=payload, rationale="as was said")
-
-
-async def change(world: World, agent: AgentProfile, operation: str, **payload: Any) -> Any:
-    """Apply one operation; its result."""
-    (made,) = await apply_all(world.context, agent, [asked(operation, **payload)])
-    return made.result
-
-
-async def versions(world: World, agent: AgentProfile, slot: Mapping[str, str]) -> list[Claim]:
-    """All values of a claim, the oldest first."""
-    page = await navigation.read_graph(
-        world.context,
-        agent,
-        navigation.claims,
-        slot["entity"],
-        slot["aspect"],
-        group=None,
-        claim=slot["claim_key"],
-        kind=None,
-        status=None,
-        limit=200,
-        offset=0,
-    )
-    return sorted(page.claims, key=lambda each: each.version)
-
-
-async def values(world: World, agent: AgentProfile, slot: Mapping[str, str]) -> list[str | None]:
-    """The current values of a claim."""
-    return [each.content for each in await versions(world, agent, slot) if each.is_active]
 
 
 async def test_a_claim_has_versions_and_each_can_be_restored(world: World) -> None:

@@ -17,8 +17,8 @@ from node.knowledge.make_changes import ChangeRequest, apply_all, try_all
 from storage.errors import InvalidInput, NotFound
 from storage.model import AgentProfile
 from storage.rows.knowledge.proposals import Proposal
-from tests.postgres.knowledge.test_ontology_changes import change, values
 from tests.support.memory import World
+from tests.support.ontology import change, values
 
 pytestmark = pytest.mark.postgres
 

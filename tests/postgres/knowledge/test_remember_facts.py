@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 import trio
@@ -20,48 +19,15 @@ from storage.errors import NotFound
 from storage.filters import Filters
 from storage.items.values import ITEM
 from storage.model import AgentProfile, ReadPolicy, Visibility, id_text
-from tests.postgres.knowledge.test_ontology_changes import asked, change
 from tests.support.memory import World
+from tests.support.ontology import asked, change
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
+from tests.support.text_facts import FACTS, HOME, TEXT, mentions, remember
 
 __all__ = ["edge", "port"]
 
 pytestmark = pytest.mark.slow
-
-TEXT = "Alice moved to Bergen because of the new harbour"
-HOME = {"entity": "Alice", "aspect": "life", "claim_key": "home", "value": "lives in Bergen"}
-LINK = {
-    "source_entity": "Alice",
-    "link_type": "related_to",
-    "target_entity": "Harbour",
-    "reason": "she moved because of it",
-}
-FACTS: dict[str, Any] = {
-    "entities": [{"name": "Alice", "entity_type": "person"}],
-    "claims": [HOME],
-    "links": [LINK],
-}
-
-
-async def remember(
-    edge: Edge, *, status: int = 200, token: str | None = None, **fields: Any
-) -> Any:
-    answer = await edge.post("/api/memory/remember", {"content": TEXT} | fields, token=token)
-    assert answer.status_code == status, answer.text
-    return answer.json()
-
-
-MISCOUNTED = """
-SELECT count(*) FROM entities e
-WHERE mentions <> (SELECT count(*) FROM memory_entity_mentions m WHERE m.entity_id = e.id)
-"""
-
-
-async def mentions(world: World, agent: AgentProfile, name: str) -> int:
-    """The number of texts that name an entity; fails unless each entity has the right one."""
-    assert await world.value(MISCOUNTED) == 0
-    return (await navigation.read_graph(world.context, agent, navigation.summary, name)).mentions
 
 
 async def test_facts_wait_for_a_decision_and_are_proposed_once(edge: Edge) -> None:

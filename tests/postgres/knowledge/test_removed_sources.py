@@ -18,11 +18,11 @@ from storage.model import AgentProfile, Memory, MemoryId, id_text
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.erasure.test_selected_names import CELLS, erase
-from tests.postgres.knowledge.test_ontology_changes import change
-from tests.postgres.knowledge.test_remember_facts import HOME, LINK, TEXT
 from tests.support.memory import World, lit
+from tests.support.ontology import change
 from tests.support.retention import configure, recover_all, sweep
 from tests.support.tables import tables_with
+from tests.support.text_facts import HOME, LINK, TEXT
 from tests.support.tombstones import apply, signed_by, tombstone
 
 pytestmark = pytest.mark.slow

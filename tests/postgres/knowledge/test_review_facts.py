@@ -9,7 +9,7 @@ import pytest
 from node.knowledge import review_facts
 from node.memory.forget import forget
 from storage.model import Memory
-from tests.postgres.knowledge.test_http_knowledge import apply, read
+from tests.support.knowledge_calls import apply, read
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]

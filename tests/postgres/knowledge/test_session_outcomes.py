@@ -11,9 +11,9 @@ import pytest
 
 from erasure import driver
 from storage.rows.memory.sessions import LoggedContext, SessionKey
-from tests.postgres.knowledge.test_http_knowledge import apply, read
-from tests.postgres.knowledge.test_language_model import raw, store
+from tests.support.knowledge_calls import apply, read
 from tests.support.memory_calls import post
+from tests.support.model_claims import raw, store
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
 

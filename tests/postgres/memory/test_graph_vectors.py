@@ -8,11 +8,10 @@ import pytest
 import trio
 
 from node.memory.forget import soft_delete
-from tests.postgres.knowledge.test_graph_recall import harbour, walked
-from tests.postgres.knowledge.test_http_knowledge import GRAPH, apply, read
-from tests.postgres.knowledge.test_ontology_changes import change
 from tests.support.consolidation import worker
+from tests.support.knowledge_calls import GRAPH, apply, read
 from tests.support.memory import World
+from tests.support.ontology import change, harbour, walked
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]

@@ -10,40 +10,23 @@ from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.forget import forget, soft_delete
 from node.privacy.restriction import lift, restrict
 from storage.identity import clock
-from storage.model import AgentProfile, Memory, MemoryId, id_text, parse_id
+from storage.model import AgentProfile, MemoryId, id_text, parse_id
 from storage.postgres.pool import Tx
 from storage.rows.deletion import scopes, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import restrictions
 from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.erasure.test_selected_names import CELLS, erase
-from tests.postgres.knowledge.test_ontology_changes import change
-from tests.postgres.knowledge.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
-from tests.support.memory import Opened, World, lit, statement
+from tests.support.memory import World, lit, statement
+from tests.support.ontology import change
 from tests.support.services import Edge, edge
 from tests.support.tables import tables_with
+from tests.support.text_facts import FACTS, HOME, LINK, TEXT, derive_facts, remember
 from tests.support.tombstones import apply, signed_by, tombstone
 
 __all__ = ["edge"]
 
 pytestmark = pytest.mark.slow
-
-QUOTE = {"entity": "Orbit", "predicate": "claims", "content": "the ferry is late"}
-
-
-async def derive_facts(node: Opened, agent: AgentProfile, text: Memory) -> None:
-    """Make a claim, a link and a quote of a text, which does not name the entity of the quote."""
-    changes = {
-        "create_entity": {"name": "Orbit"},
-        "add_claim_value": HOME,
-        "create_link": LINK,
-        "create_assertion": QUOTE,
-    }
-    asked = [
-        ChangeRequest(operation=name, payload=one, source_kind="memory", source_id=id_text(text.id))
-        for name, one in changes.items()
-    ]
-    await apply_all(node.context, agent, asked)
 
 
 async def test_a_forgotten_text_leaves_no_name_of_its_facts(edge: Edge) -> None:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.postgres.knowledge.test_language_model import turn_on
 from tests.support.chat_server import chat
 from tests.support.contexts import DAYS, profile, say, text
 from tests.support.memory_calls import post
-from tests.support.model_claims import current_claims, fact, tell
+from tests.support.model_claims import current_claims, fact, tell, turn_on
 from tests.support.services import edge
 
 __all__ = ["chat", "edge"]

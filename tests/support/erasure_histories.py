@@ -44,9 +44,9 @@ from storage.rows.mesh.outbox import OutboxTopic
 from storage.rows.privacy.holds import HoldFacts
 from storage.rows.search import cluster_rows
 from storage.user_scope import UserScope, scopes_of_user
-from tests.postgres.erasure.test_mesh import forged_messages
 from tests.support import erasure_nodes, evidence
 from tests.support.erasure_nodes import ErasureNode, Wall, agent, predicate, project, request
+from tests.support.erasure_steps import forged_messages
 from tests.support.memory import FakeEmbedder, World
 from tests.support.postgres import USED
 

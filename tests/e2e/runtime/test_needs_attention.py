@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 
 from ops.mesh.mesh_run import wait_until
 from tests.e2e.programs import add_agents, programs, say
-from tests.postgres.web.test_browser_page import WAIT_MS, opened
+from tests.support.web_page import WAIT_MS, opened
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.usefixtures("with_chromium")]
 

@@ -14,8 +14,7 @@ from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node
 from tests.e2e.gossip.test_two_nodes import ARRIVAL_S, join
 from tests.e2e.programs import add_agents, programs, say
-from tests.postgres.web.test_browser_page import faults, needs_browser, opened
-from tests.postgres.web.test_officer_search import confirm, find, save
+from tests.support.web_page import confirm, faults, find, needs_browser, opened, save
 
 pytestmark = [pytest.mark.e2e, needs_browser]
 

@@ -16,13 +16,7 @@ from ops.tooling.corpus import load_default
 from ops.tooling.pictures import AGENT, VIEWS, fill
 from tests.e2e.gossip.test_two_nodes import ARRIVAL_S, join
 from tests.e2e.programs import programs, say
-from tests.postgres.web.test_browser_page import (
-    WAIT_MS,
-    expect_drawn,
-    faults,
-    needs_browser,
-    opened,
-)
+from tests.support.web_page import WAIT_MS, expect_drawn, faults, needs_browser, opened
 
 pytestmark = [pytest.mark.e2e, needs_browser]
 

@@ -11,7 +11,6 @@ import trio
 
 from erasure import requests
 from node.memory.clusters import Clusters
-from node.workers.consolidation import Consolidation
 from storage.postgres.pool import Database
 from storage.rows.search import cluster_rows
 from tests.support.erasure_nodes import (
@@ -27,22 +26,11 @@ from tests.support.erasure_nodes import (
     request,
     vector_of,
 )
+from tests.support.erasure_steps import K_MIN, worker
 
 pytestmark = pytest.mark.slow
 
 LIMIT = 60
-K_MIN = 5
-
-
-def worker(node: ErasureNode, owner: bytes, clusters: Clusters | None = None) -> Consolidation:
-    return Consolidation(
-        node.ctx.node,
-        node.db,
-        clusters or Clusters(),
-        MODEL,
-        owner=lambda: owner,
-        k_min=lambda: K_MIN,
-    )
 
 
 async def test_no_answer_score_or_summary_carries_an_erased_fact(

@@ -18,16 +18,13 @@ import trio
 from erasure import bundle, driver, requests
 from erasure.erasure_context import ErasureContext, State
 from erasure.tier_registry import OTHER_TIERS, REMOVAL_ORDER, SLOTS
-from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember_batch
 from ops.mesh.nodes import ROOT
 from storage.errors import ScopeErased
-from storage.model import AgentProfile, MemoryKind, ProjectId, ReadPolicy, Scope, ScopeKind
+from storage.model import ProjectId, ReadPolicy, Scope, ScopeKind
 from storage.postgres.pool import Database
 from storage.rows.deletion.packed_envelopes import unpack
-from storage.rows.memory import memories
-from tests.postgres.erasure.test_aggregates import worker
 from tests.support import erasure_nodes
 from tests.support.erasure_nodes import (
     ErasureNode,
@@ -43,6 +40,8 @@ from tests.support.erasure_nodes import (
     remember,
     request,
 )
+from tests.support.erasure_scopes import populate
+from tests.support.erasure_steps import worker
 from tests.support.evidence import verify
 from tests.support.killed_erasure import Killed
 from tests.support.memory import World, lit, make_world
@@ -69,56 +68,6 @@ BUSY = {
     "verified",
 }
 """Points at which other workers go on."""
-LINK = {"source_entity": "Tide", "link_type": "uses", "target_entity": "Moon"}
-RENT = {"entity": "Tide", "aspect": "life", "claim_key": "rent"}
-CHANGES: tuple[tuple[str, dict[str, Any]], ...] = (
-    ("create_entity", {"name": "Tide"}),
-    ("create_entity", {"name": "Moon"}),
-    ("create_entity_alias", {"entity": "Tide", "alias": "Flood"}),
-    ("add_claim_value", RENT | {"value": "The rent is paid"}),
-    ("add_claim_value", RENT | {"value": "The rent is not paid"}),
-    ("create_link", LINK | {"reason": "says the pilot"}),
-    ("create_assertion", {"entity": "Tide", "predicate": "claims", "content": "it turns at noon"}),
-    ("set_task", {"entity": "call the pilot", "status": "open"}),
-)
-
-
-SOURCE: Any = {"rationale": "as was said", "source_kind": "test", "source_id": "1"}
-OTHER_ROWS = (
-    "INSERT INTO recall_log (question_id, agent_id, query, memory_ids, scores, duration_ms,"
-    " created_at) VALUES ({memory}, {agent}, 'Tide', ARRAY[{memory}], '{{1}}', 1, now())",
-    "INSERT INTO forgotten_texts (write_mark, agent_id, project_id, stamp, expires_at)"
-    " VALUES ({memory}, {agent}, {project}, 1, now())",
-    "INSERT INTO sessions (id, agent_id, project_id, key, started_at, active_at)"
-    " VALUES ({memory}, {agent}, {project}, 'talk', now(), now())",
-    "INSERT INTO session_contexts (session_id, position, tokens, max_tokens, items, created_at)"
-    " VALUES ({memory}, 0, 1, 1, 1, now())",
-    "INSERT INTO session_memories SELECT id, 1, {memory}, 'memories', true FROM session_contexts"
-    " WHERE session_id = {memory}",
-    "INSERT INTO subscriptions (id, agent_id, project_id, since, covered_until)"
-    " VALUES ({memory}, {agent}, {project}, 1, now())",
-    "INSERT INTO memory_accesses (memory_id, n) VALUES ({memory}, 1)",
-    "INSERT INTO memory_jobs (memory_id, agent_id, kind, created_at)"
-    " VALUES ({memory}, {agent}, 'embed', now()) ON CONFLICT DO NOTHING",
-    "INSERT INTO a2a_tasks (task_id, agent_id, state, payload, created_at, updated_at)"
-    " VALUES (encode({memory}, 'hex'), {agent}, 'done', '{{}}', now(), now())",
-    "INSERT INTO withdrawals (memory_id, agent_id, project_id, agent_epoch, project_epoch, hlc,"
-    " wire, recv_seq) VALUES ({memory}, {agent}, {project}, 1, 1, 1, '', nextval('recv_seq'))",
-    "INSERT INTO deliveries (memory_id, project_id, recipient_kind, recipient, status, at)"
-    " VALUES ({memory}, {project}, 'agent', {agent}, 'served', now())",
-    "INSERT INTO diff_marks SELECT diff_id, 'promoted' FROM diffs WHERE memory_id = {memory}",
-    "INSERT INTO profiles (project_id, node_id, version, body)"
-    " SELECT {project}, home_node, 1, '' FROM agent_cards WHERE agent_id = {agent}",
-    "INSERT INTO derived_memories SELECT m.id, m.id, g.graph_id FROM memories m, graphs g"
-    " WHERE m.id = {memory} AND g.agent_id = {agent}",
-    "INSERT INTO memory_hints SELECT {memory}, 0, graph_id, 'Tide?', '{{tide}}', 1 FROM graphs"
-    " WHERE agent_id = {agent}",
-    "INSERT INTO entity_comparisons (graph_id, entity_id, won, margin, created_at)"
-    " SELECT graph_id, id, true, 1, now() FROM entities JOIN graphs g USING (graph_id)"
-    " WHERE g.agent_id = {agent}",
-    "INSERT INTO entity_communities SELECT e.id, graph_id, e.id, now(), now() FROM entities e"
-    " JOIN graphs g USING (graph_id) WHERE g.agent_id = {agent}",
-)
 
 
 ARRIVING = (
@@ -133,25 +82,6 @@ SIGNED = ("verified", "certified")
 LEAVERS = ("archive-intended", "purge-sealed", "archive-removed", "purge-verified")
 """Agents that `killed_erasure` removes between two kills."""
 LIMIT = 60
-
-
-async def populate(world: World, name: str, project: ProjectId) -> AgentProfile:
-    """An agent with rows in every table of the registry."""
-    made = await world.agent(name, project_id=project)
-    rows = [
-        await world.store(made, f"{name} saw Tide and Moon {n}", project_id=project)
-        for n in range(3)
-    ]
-    await world.services.workers.consolidation.tick()  # all in one cluster, with the rows of others
-    changes = [ChangeRequest(operation=name, payload=given, **SOURCE) for name, given in CHANGES]
-    await apply_all(world.context, made, changes)
-    for kind in (MemoryKind.L1, MemoryKind.L2, MemoryKind.BEACON):
-        summary = replace(rows[0], id=world.node.new_id(), kind=kind, content_hash=None)
-        await world.db.transact(memories.insert, summary)
-    memory, owner, team = lit(rows[0].id), lit(made.id), lit(project)
-    for statement in OTHER_ROWS:
-        await world.change(statement.format(memory=memory, agent=owner, project=team))
-    return made
 
 
 async def resume_at_every_point(

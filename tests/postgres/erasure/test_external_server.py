@@ -23,7 +23,6 @@ from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.migrate import MIGRATIONS, migrate, read_migrations
 from storage.postgres.pool import Database, Tx, open_database
 from storage.rows.maintenance import rewrite
-from tests.postgres.erasure.test_physical import MARKER, files_with
 from tests.support.cluster import PostgresServer, make_server, readable_folder, run
 from tests.support.erasure_nodes import (
     ErasureNode,
@@ -35,6 +34,7 @@ from tests.support.erasure_nodes import (
     remember,
     request,
 )
+from tests.support.erasure_steps import MARKER, files_with
 from tests.support.postgres import FOR_THE_OWNER, SETTINGS, run_sql
 
 pytestmark = pytest.mark.slow

@@ -11,8 +11,8 @@ from erasure import driver, requests
 from storage.model import selection_of
 from storage.postgres.pool import Database
 from storage.rows.memory import memories
-from tests.postgres.erasure.test_crash_points import populate
 from tests.support.erasure_nodes import agent, project, request
+from tests.support.erasure_scopes import populate
 from tests.support.memory import lit, make_world
 
 pytestmark = pytest.mark.slow

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 import trio
 
@@ -14,7 +12,6 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import compile_query
 from storage.rows.deletion import erasures, ledger
 from storage.rows.privacy import holds
-from tests.postgres.erasure.test_aggregates import worker
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -24,35 +21,14 @@ from tests.support.erasure_nodes import (
     remember,
     request,
 )
+from tests.support.erasure_steps import held_records, hold, rows, worker
 
 LIMIT = 60
-
-
-async def hold(node: ErasureNode, *, memory_id: bytes | None = None, scope: bytes = b"") -> int:
-    """The id of a new hold on a memory, or on the agent or project with an id."""
-    scope_id = await node.one("SELECT max(scope_id) FROM scopes WHERE ext_id = $1", scope)
-    statement = (
-        "INSERT INTO erasure_holds (memory_id, scope_id, ground, placed_by) "
-        "VALUES ($1, $2, 'gdpr-17-3-e', 'officer') RETURNING hold_id"
-    )
-    return int(await node.one(statement, memory_id, scope_id))
 
 
 async def notes(node: ErasureNode, owner: bytes, project: bytes | None = None) -> list[Memory]:
     """Five memories of an agent."""
     return [await remember(node, owner, f"note {n}", project, seed=n) for n in range(5)]
-
-
-async def rows(node: ErasureNode) -> list[bytes]:
-    """Ids of all rows of memories."""
-    return [row["id"] for row in await node.sql("SELECT id FROM memories ORDER BY id")]
-
-
-def held_records(certificate: bytes | None) -> list[Any]:
-    """(number, hold, ground) of the records that a certificate says are held."""
-    retained = predicate(certificate)["retained"]
-    kept = [each for each in retained if each["what"] == "held records"]
-    return [(each["n"], each["why"], each["ground"]) for each in kept]
 
 
 async def test_one_memory_under_a_hold_stays_and_is_named_and_the_rest_goes(

@@ -18,9 +18,9 @@ from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.migrate import migrate
 from storage.postgres.pool import Database, open_database
 from storage.rows.maintenance import rewrite
-from tests.postgres.erasure.test_physical import MARKER, files_with, pending
 from tests.support.cluster import PostgresServer, make_server, readable_folder
 from tests.support.erasure_nodes import ErasureNode, add_agent, agent, remember, request
+from tests.support.erasure_steps import MARKER, files_with, pending
 from tests.support.postgres import SETTINGS
 
 pytestmark = pytest.mark.slow

@@ -32,7 +32,6 @@ from erasure.parts import Pending, ScopeRef, Verification
 from erasure.tombstone import NoSigningKey
 from node.telemetry.log_lines import describe
 from storage.errors import ScopeErased
-from storage.identity import clock, records
 from storage.model import Scope
 from storage.rows.deletion import erasures, ledger
 from storage.rows.deletion.packed_envelopes import unpack
@@ -53,29 +52,12 @@ from tests.support.erasure_nodes import (
     remember,
     request,
 )
+from tests.support.erasure_steps import drive_all, forged_messages, shared_agent
 from tests.support.evidence import collect, verify
 
 pytestmark = pytest.mark.slow
 
 LIMIT = 60
-
-
-async def shared_agent(origin: ErasureNode, peer: ErasureNode) -> tuple[bytes, bytes]:
-    """(project, agent) of an agent with two memories on both nodes."""
-    p1 = await join([origin, peer])
-    a1 = await add_agent(origin, "a1", p1, [peer])
-    for number in range(2):
-        memory = await remember(
-            origin, a1, f"shared note {number}", p1, seed=number, holders=[peer]
-        )
-        await copy_to(peer, memory, seed=number)
-    return p1, a1
-
-
-async def drive_all(node: ErasureNode) -> None:
-    """Drive every erasure of a node once, as its service loop does."""
-    for row in await node.sql("SELECT erasure_id FROM erasures"):
-        await driver.drive(node.ctx, row["erasure_id"])
 
 
 async def test_an_erasure_over_two_nodes_closes_and_verifies_offline(
@@ -631,45 +613,6 @@ async def test_no_document_or_ledger_entry_contains_the_agents_id(
                 assert a1.hex().encode() not in data
             assert await node.one("SELECT count(*) FROM erasure_items WHERE rid IS NOT NULL") == 0
             assert await node.one("SELECT count(*) FROM scopes WHERE ext_id = $1", a1) == 0
-
-
-async def forged_messages(
-    origin: ErasureNode, peer: ErasureNode, p2: bytes
-) -> list[tuple[OutboxTopic, bytes]]:
-    """A fence and a notice for project p2, signed with the peer's own keys."""
-    node = peer.ctx.node
-    handle = node.handle(project(p2))
-    about = hashes.erasure_id(node.mesh_id, handle, 1)
-    stamp = node.clock.now()
-    fence = records.sign_record(
-        node.keys.operator_key(),
-        records.DOMAIN_FENCE,
-        records.FenceBody(
-            scope_kind="project",
-            scope_handle=handle,
-            projects=(p2,),
-            epoch_floor=1,
-            hlc_floor=clock.to_bytes(stamp),
-            hlc=clock.to_bytes(stamp),
-            origin=node.node_id,
-            nonce=bytes(16),
-            erasure_id=about,
-        ),
-    )
-    notice = seal(
-        Notice(
-            mesh_id=node.mesh_id,
-            node_id=node.node_id,
-            scope=ScopeRef(project(p2).kind, handle, 1),
-            hlc_floor=stamp,
-            ids_n=0,
-            ids_root=hashes.id_set_root([]),
-            certificate_sha256=None,
-            issued_at=peer.wall(),
-        ),
-        node.keys.erasure_key(),
-    )
-    return [(OutboxTopic.FENCE, fence), (OutboxTopic.NOTICE, notice.to_bytes())]
 
 
 async def test_the_outbox_sends_fence_notices_document_and_head_in_this_order(

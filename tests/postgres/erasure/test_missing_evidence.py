@@ -11,9 +11,8 @@ from erasure import bundle, physical, requests, verification
 from erasure.offline.__main__ import verify_folder
 from erasure.settings import ErasureSettings
 from erasure.tier_registry import check_catalog
-from tests.postgres.erasure.test_mesh import shared_agent
-from tests.postgres.erasure.test_physical import deliver_all
 from tests.support.erasure_nodes import ErasureNode, agent, remember, request
+from tests.support.erasure_steps import deliver_all, shared_agent
 
 pytestmark = pytest.mark.slow
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import pytest
 import trio
@@ -17,8 +15,6 @@ from erasure.settings import ErasureSettings
 from storage.postgres.embedded import EmbeddedServer
 from storage.rows.maintenance import rewrite
 from storage.rows.mesh.outbox import OutboxTopic
-from tests.postgres.erasure.test_holds import hold
-from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -30,20 +26,10 @@ from tests.support.erasure_nodes import (
     remember,
     request,
 )
+from tests.support.erasure_steps import MARKER, deliver_all, files_with, hold, pending, shared_agent
 from tests.support.evidence import collect, verify
 
 LIMIT = 120
-MARKER = "the heron stands on one leg in the reeds at the lake "
-
-
-def files_with(folder: Path, text: str) -> set[str]:
-    """Names of the folders whose files have a text."""
-    found = set()
-    for path in folder.rglob("*"):
-        with suppress(FileNotFoundError):  # the server runs, and deletes files
-            if path.is_file() and text.encode() in path.read_bytes():
-                found.add(path.relative_to(folder).parts[0])
-    return found
 
 
 @pytest.mark.slow
@@ -79,14 +65,6 @@ async def test_an_erasure_is_complete_after_all_nodes_rewrote_their_files(
         assert await physical.clean(origin.ctx, erasure_id) == 0
 
 
-async def deliver_all(origin: ErasureNode, peer: ErasureNode) -> None:
-    """Carry all messages between two nodes, and drive the erasures of the second."""
-    for _ in range(4):
-        await carry(origin, peer)
-        await drive_all(peer)
-        await carry(peer, origin)
-
-
 async def test_a_running_erasure_has_no_physical_end(origin: ErasureNode) -> None:
     with trio.fail_after(LIMIT):
         a1 = await add_agent(origin, "a1")
@@ -115,12 +93,6 @@ async def erased(node: ErasureNode, name: str, *, held: bool = False) -> str:
         await hold(node, memory_id=memory.id)
     done = await requests.erase(node.ctx, request(agent(owner), request_id=name))
     return done.erasure_id or ""
-
-
-async def pending(node: ErasureNode, erasure_id: str) -> Any:
-    """What the newest document of an erasure names as pending."""
-    found = await requests.status(node.ctx, erasure_id)
-    return predicate([found.certificate, *found.addenda][-1])["pending"]
 
 
 @pytest.mark.usefixtures("no_rewrite")

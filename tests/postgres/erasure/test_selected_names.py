@@ -10,9 +10,10 @@ from node.memory.forget import recover, soft_delete
 from node.memory.modify import Changes, modify
 from node.privacy.certificate_page import verified_page
 from storage.errors import NotFound
-from storage.model import MemoryId, selection_of
+from storage.model import selection_of
 from storage.rows.privacy.holds import HoldFacts
 from tests.support.erasure_nodes import counts, request
+from tests.support.erasure_scopes import CELLS, erase
 from tests.support.memory import World, world
 from tests.support.ontology import change
 from tests.support.services import Edge, edge
@@ -22,14 +23,6 @@ from tests.support.text_facts import FACTS, HOME, LINK, TEXT, remember
 pytestmark = pytest.mark.slow
 
 __all__ = ["edge", "world"]
-
-CELLS = "SELECT array_agg(id ORDER BY id) FROM memories WHERE kind = 'cell'"
-
-
-async def erase(world: World, *ids: MemoryId) -> requests.ErasureStatus:
-    with trio.fail_after(60):
-        asked = request(selection_of(ids), memories=ids)
-        return await requests.erase(world.services.erasure, asked)
 
 
 async def test_the_name_of_a_removed_entity_is_in_no_log(world: World) -> None:

@@ -27,8 +27,6 @@ from storage.identity.records import SelectionFence, SelectionMessage, Tombstone
 from storage.model import Memory, Scope, selection_of
 from storage.rows.deletion import tombstones
 from storage.rows.mesh.outbox import OutboxTopic
-from tests.postgres.erasure.test_holds import held_records, hold, rows
-from tests.postgres.erasure.test_mesh import drive_all
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -41,6 +39,7 @@ from tests.support.erasure_nodes import (
     remember,
     request,
 )
+from tests.support.erasure_steps import drive_all, held_records, hold, rows
 from tests.support.evidence import verify
 
 pytestmark = pytest.mark.slow

@@ -24,8 +24,8 @@ from storage.rows.deletion import erasures, tombstones
 from storage.rows.deletion.packed_envelopes import unpack
 from storage.rows.mesh import peers
 from storage.signers import peer_keys
-from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import ErasureNode, agent, carry, join, project, request
+from tests.support.erasure_steps import drive_all, shared_agent
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, id_text
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy.holds import HoldFacts
-from tests.postgres.erasure.test_selected_names import CELLS, erase
+from tests.support.erasure_scopes import CELLS, erase
 from tests.support.memory import World, lit
 from tests.support.ontology import change
 from tests.support.retention import configure, recover_all, sweep

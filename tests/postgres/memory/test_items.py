@@ -19,7 +19,7 @@ from storage.model import ReadPolicy
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query
 from storage.rows.memory import items
-from tests.postgres.privacy.test_http_erasures import erased
+from tests.support.erasure_scopes import erased
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
 

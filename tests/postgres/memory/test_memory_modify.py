@@ -41,7 +41,7 @@ from storage.model import (
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists
 from storage.rows.mesh import deliveries
-from tests.postgres.erasure.test_selected_names import erase
+from tests.support.erasure_scopes import erase
 from tests.support.memory import World, lit
 
 pytestmark = pytest.mark.postgres

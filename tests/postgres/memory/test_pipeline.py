@@ -13,8 +13,8 @@ from storage.model import id_text
 from storage.postgres import pool
 from storage.postgres.queries import Query
 from storage.rows.memory import history
-from tests.postgres.erasure.test_selected_names import erase
 from tests.support.changing_facts import NEW, OLD
+from tests.support.erasure_scopes import erase
 from tests.support.memory import World
 from tests.support.services import Edge, edge
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from tests.postgres.privacy.test_erased_users import erase, node, ok, remember
 from tests.support.commands import run
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
+from tests.support.user_erasures import erase, node, ok, remember
 
 __all__ = ["edge", "node", "served"]
 

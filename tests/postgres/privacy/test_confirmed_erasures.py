@@ -9,9 +9,9 @@ from datetime import timedelta
 import pytest
 
 from erasure import driver, receipts
-from tests.postgres.privacy.test_erased_users import ANN, WHOSE, ok, remember
 from tests.support.commands import run
 from tests.support.services import Edge, edge, served
+from tests.support.user_erasures import ANN, WHOSE, ok, remember
 
 __all__ = ["edge", "served"]
 

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator
-from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
 import pytest
-import trio
 
 from erasure import bundle, driver, journal, notices, requests
 from erasure.erasure_context import State
@@ -28,57 +25,13 @@ from tests.support.evidence import write_files
 from tests.support.hostile_histories import stored_bytes
 from tests.support.memory import lit
 from tests.support.services import Edge, edge, served
+from tests.support.user_erasures import ANN, BOB, WHOSE, erase, node, ok, remember, texts, traces_of
 
-__all__ = ["edge", "served"]
+__all__ = ["edge", "node", "served"]
 
 pytestmark = pytest.mark.postgres
 
-ANN, BOB = "zanzibar.ann@example.org", "bob@example.org"
 CANARY = "quetzalcoatl"
-WHOSE = {"user_id": ANN, "agent_id": "support"}
-
-
-async def ok(edge: Edge, path: str, body: Any, **options: Any) -> Any:
-    answer = await edge.post(path, body, **options)
-    assert answer.status_code in (200, 201), answer.text
-    return answer.json()
-
-
-async def remember(edge: Edge, user: str | None, text: str, **fields: Any) -> str:
-    body = {"agent_id": "support", "user_id": user, "content": text} | fields
-    return str((await ok(edge, "/api/memory/remember", body))["id"])
-
-
-async def texts(edge: Edge, user: str, agent: str = "support") -> list[str]:
-    query = {"agent_id": agent, "user_id": user, "include_general": "false"}
-    answer = await edge.get("/api/memories", params=query)
-    return sorted(each["content"] for each in answer.json()["memories"])
-
-
-async def erase(edge: Edge, **fields: Any) -> Any:
-    """Erase Ann, and wait for the certificate however slow the machine is."""
-    answer = await edge.post("/api/erasures/user", WHOSE | {"wait": False} | fields)
-    assert answer.status_code in (200, 202), answer.text
-    erasure_id = answer.json()["erasure_id"]
-    await driver.drive(edge.services.erasure, erasure_id)
-    return (await edge.get(f"/api/erasures/{erasure_id}")).json()
-
-
-def traces_of(user: str) -> list[bytes]:
-    """The id and its plain hash, as `stored_bytes` would show them."""
-    digest = sha256(user.encode()).digest()[:16]
-    return [user.encode(), user.encode().hex().encode(), digest, digest.hex().encode()]
-
-
-@pytest.fixture
-async def node(edge: Edge) -> AsyncIterator[Edge]:
-    """A node with two agents, whose erasures run."""
-    for name in ("support", "sales"):
-        await edge.services.registry.put(name)
-    async with trio.open_nursery() as nursery:
-        await nursery.start(driver.run, edge.services.erasure)
-        yield edge
-        nursery.cancel_scope.cancel()
 
 
 async def test_nothing_of_an_erased_user_remains_in_any_table_or_file(node: Edge) -> None:

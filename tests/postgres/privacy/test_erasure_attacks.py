@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from erasure import driver
-from tests.postgres.privacy.test_http_erasures import erased, filled
 from tests.support.commands import run
+from tests.support.erasure_scopes import erased, filled
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]

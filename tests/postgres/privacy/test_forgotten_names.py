@@ -16,7 +16,7 @@ from storage.rows.deletion import scopes, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import restrictions
 from storage.rows.privacy.holds import HoldFacts
-from tests.postgres.erasure.test_selected_names import CELLS, erase
+from tests.support.erasure_scopes import CELLS, erase
 from tests.support.memory import World, lit, statement
 from tests.support.ontology import change
 from tests.support.services import Edge, edge

@@ -24,29 +24,12 @@ from node.http.openapi import ALL_ROUTES
 from node.version import commit
 from storage.identity import clock
 from storage.rows.deletion import erasures
+from tests.support.erasure_scopes import erased, filled
 from tests.support.services import PORT, Edge, edge
 
 __all__ = ["edge"]
 
 pytestmark = pytest.mark.postgres
-
-
-async def filled(edge: Edge, name: str = "bob") -> str:
-    """The id of a new agent with one memory."""
-    await edge.world.agent(name)
-    await edge.post("/api/memory/remember", {"content": f"{name} likes tea", "agent_id": name})
-    return str((await edge.get(f"/api/agents/{name}")).json()["id"])
-
-
-async def erased(edge: Edge, scope_id: str, **fields: Any) -> str:
-    """The id of a certified erasure of an agent."""
-    body = {"scope": {"kind": "agent", "id": scope_id}} | fields
-    begun = await edge.post("/api/erasures", body)
-    assert begun.status_code == 202, begun.text
-    erasure_id = str(begun.json()["erasure_id"])
-    assert begun.headers["location"] == f"/api/erasures/{erasure_id}"
-    await driver.drive(edge.services.erasure, erasure_id)
-    return erasure_id
 
 
 async def test_a_repeated_erase_gets_the_same_certificate(edge: Edge) -> None:

@@ -11,10 +11,10 @@ import pytest
 
 from erasure.issue import CARE_OF_BACKUPS
 from erasure.offline.glossary import EXACT_IDS
-from tests.postgres.privacy.test_erased_users import ANN, BOB, WHOSE, erase, ok, remember, texts
 from tests.support.commands import run
 from tests.support.erasure_nodes import predicate
 from tests.support.services import Edge, edge, served
+from tests.support.user_erasures import ANN, BOB, WHOSE, erase, ok, remember, texts
 
 __all__ = ["edge", "served"]
 

@@ -9,8 +9,8 @@ import pytest
 
 from erasure import driver, supplement
 from erasure.offline import hashes
-from tests.postgres.privacy.test_http_erasures import erased
 from tests.support.commands import run
+from tests.support.erasure_scopes import erased
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]

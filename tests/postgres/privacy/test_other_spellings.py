@@ -10,10 +10,10 @@ import pytest
 
 from erasure import bundle
 from storage.rows.deletion import erasures
-from tests.postgres.privacy.test_erased_users import ANN, BOB, WHOSE, ok, remember, texts
 from tests.support.commands import run
 from tests.support.hostile_histories import stored_bytes
 from tests.support.services import Edge, edge, served
+from tests.support.user_erasures import ANN, BOB, WHOSE, ok, remember, texts
 
 __all__ = ["edge", "served"]
 

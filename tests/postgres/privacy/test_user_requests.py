@@ -14,22 +14,12 @@ from erasure import driver, legal_holds
 from erasure.tier_registry import OTHER_TIERS, TABLE_TIERS
 from erasure.user_records import read
 from node.cli.privacy.erase import PENDING
-from tests.postgres.privacy.test_erased_users import (
-    ANN,
-    BOB,
-    WHOSE,
-    erase,
-    node,
-    ok,
-    remember,
-    texts,
-    traces_of,
-)
 from tests.support.commands import run
 from tests.support.erasure_nodes import predicate
 from tests.support.hostile_histories import stored_bytes
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
+from tests.support.user_erasures import ANN, BOB, WHOSE, erase, node, ok, remember, texts, traces_of
 
 __all__ = ["edge", "node", "served"]
 

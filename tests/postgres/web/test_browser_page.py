@@ -2,121 +2,27 @@
 
 from __future__ import annotations
 
-import base64
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from typing import Any, Final
 
 import pytest
 import trio
-from axe_playwright_python.base import AXE_SCRIPT
-from playwright.sync_api import ConsoleMessage, Error, Locator, Page, expect
+from playwright.sync_api import Page, expect
 
 from node.http.browser_page import PREFIX
-from ops.mesh.mesh_run import wait_until
-from ops.tooling.browser import chromium, loaded_bytes
+from ops.tooling.browser import loaded_bytes
 from storage.model import ReadPolicy
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
 from tests.support.status_problems import quarantine
+from tests.support.web_page import SCRIPT, browse, expect_drawn, faults, needs_browser
 
 __all__ = ["edge", "served"]
 
 pytestmark = pytest.mark.slow
 
-SCRIPT: Final = "<img src=x onerror=document.title='broken'> rows in the harbour"
 TALK: Final = ("Which tea do you like?", "Green tea from Japan", "I will buy that tea")
-WAIT_MS: Final = 30_000
 FIRST_VIEW: Final = 400 << 10
 """Bytes that the first view may load."""
-FAULTS: Final = """async () => (await axe.run(document, { resultTypes: ["violations"] })).violations
-    .filter(({ impact }) => ["serious", "critical"].includes(impact))
-    .flatMap(({ id, nodes }) => nodes.map((each) => [id, each.html, each.failureSummary]))"""
-ACTIONS: Final = """() => {
-    const root = document.querySelector("dialog[open]") || document.body;
-    const acts = (each) => each.matches("a, button, input, select, summary, .drawing, .wide")
-        || Object.keys(each.l || {}).some((name) => /^(click|pointerdown)/i.test(name));
-    window.unreached = new Set([...root.querySelectorAll("*")].filter(
-        (each) => acts(each) && !each.disabled && each.checkVisibility()));
-    window.onkeyup = () => unreached.delete(document.activeElement);
-    return unreached.size;
-}"""
-"""Notes the controls and all else that takes a click (Preact keeps listeners in `l`); how many."""
-UNREACHED: Final = "() => [...unreached].filter((e) => e.isConnected).map((e) => e.outerHTML)"
-COLOURED: Final = """async (png) => {
-    const bytes = Uint8Array.from(atob(png), (each) => each.charCodeAt(0));
-    const image = await createImageBitmap(new Blob([bytes]));
-    const context = new OffscreenCanvas(image.width, image.height).getContext("2d");
-    context.drawImage(image, 0, 0);
-    const { data } = context.getImageData(0, 0, image.width, image.height);
-    let count = 0;
-    for (let at = 0; at < data.length; at += 4) {
-        const red = data[at], green = data[at + 1], blue = data[at + 2];
-        count += Math.max(red, green, blue) - Math.min(red, green, blue) > 50;
-    }
-    return count;
-}"""
-"""The pixels of a picture that are not grey, as ground, axes and labels are."""
-
-
-def is_fault(line: ConsoleMessage) -> bool:
-    """Whether a line of the console is an error, other than a request with a key that has ended."""
-    return line.type == "error" and "status of 401" not in line.text
-
-
-@contextmanager
-def opened(url: str, key: str) -> Iterator[Page]:
-    """The page in a browser, in which no error may occur."""
-    errors: list[str] = []
-    with chromium() as browser:
-        page = browser.new_page(viewport={"width": 1280, "height": 900})
-        page.set_default_timeout(WAIT_MS)
-        page.on("console", lambda line: is_fault(line) and errors.append(line.text))
-        page.on("pageerror", lambda error: errors.append(str(error)))
-        page.goto(f"{url}{PREFIX}#key={key}")
-        yield page
-    assert errors == []
-
-
-def faults(page: Page) -> list[Any]:
-    """What keeps people with disabilities from using the present view, light and dark."""
-    if not page.evaluate("() => 'axe' in window"):
-        page.evaluate(AXE_SCRIPT)
-    found = []
-    for scheme in ("dark", "light"):
-        page.emulate_media(color_scheme=scheme)
-        found += page.evaluate(FAULTS)
-    return found + unreached(page)
-
-
-def unreached(page: Page) -> list[str]:
-    """The actions of the present view or dialog to which Tab does not lead."""
-    count = page.evaluate(ACTIONS)
-    assert count > 0
-    for _ in range(count):
-        page.keyboard.press("Tab")
-    for _ in range(20):  # the browser's own stops, and the parts of dates
-        left: list[str] = page.evaluate(UNREACHED)
-        if not left:
-            break
-        page.keyboard.press("Tab")
-    return left
-
-
-def expect_drawn(canvas: Locator) -> None:
-    """Wait until a canvas shows data in colour; it may still replace a placeholder or a chart."""
-
-    def is_drawn() -> bool:
-        try:
-            picture = base64.b64encode(canvas.screenshot()).decode()
-        except Error as error:
-            # An element that is replaced during its screenshot gives either message.
-            if not any(each in error.message for each in ("not attached", "either not visible")):
-                raise
-            return False
-        return bool(canvas.page.evaluate(COLOURED, picture) > 10)
-
-    wait_until(is_drawn, WAIT_MS / 1000, "data on the canvas")
 
 
 def encircle(page: Page, far: int) -> None:
@@ -128,19 +34,6 @@ def encircle(page: Page, far: int) -> None:
         if (x, y) == (1, 1):
             page.mouse.down()
     page.mouse.up()
-
-
-async def browse(served: Edge, walk: Callable[[Page], None], key: str = "") -> None:
-    """Use the page in a thread, with the key of the node's user or another one."""
-    key = key or served.services.workspace.credential.read_text("ascii").strip()
-
-    def use() -> None:
-        expect.set_options(timeout=WAIT_MS)
-        with opened(served.url, key) as page:
-            walk(page)
-
-    # Some calls to the browser have no timeout, so the fixture's deadline must end the wait.
-    await trio.to_thread.run_sync(use, abandon_on_cancel=True)
 
 
 async def harbour(served: Edge) -> None:
@@ -166,9 +59,6 @@ async def harbour(served: Edge) -> None:
     assert (await served.post("/api/ontology/proposals", later)).is_success
     erased = {"scope": {"kind": "agent", "id": "bob"}}
     assert (await served.post("/api/erasures", erased)).is_success
-
-
-needs_browser = pytest.mark.usefixtures("with_chromium")
 
 
 @needs_browser

@@ -5,38 +5,16 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Page, expect
 
 from erasure.settings import ErasureSettings
-from tests.postgres.privacy.test_erased_users import ANN, ok, remember, texts
-from tests.postgres.web.test_browser_page import SCRIPT, browse, needs_browser
 from tests.support.services import Edge, edge, served
+from tests.support.user_erasures import ANN, ok, remember, texts
+from tests.support.web_page import SCRIPT, browse, confirm, find, needs_browser, save
 
 __all__ = ["edge", "served"]
 
 pytestmark = [pytest.mark.slow, needs_browser]
-
-
-def find(page: Page, text: str, user: str) -> Locator:
-    """Search for a text; returns the part of the page about one user."""
-    page.get_by_role("searchbox").fill(text)
-    page.keyboard.press("Enter")
-    return page.get_by_role("article", name=user, exact=True)
-
-
-def confirm(form: Locator, user: str, ticket: str) -> None:
-    form.get_by_label("Ticket").fill(ticket)
-    form.get_by_label("Type the user's ID").fill(user)
-    form.get_by_role("button", name="Erase", exact=True).click()
-
-
-def save(part: Locator, button: str, folder: Path) -> Path:
-    """Click a button; returns the file that it downloads."""
-    with part.page.expect_download() as saved:
-        part.get_by_role("button", name=button).click()
-    file = folder / saved.value.suggested_filename
-    saved.value.save_as(file)
-    return file
 
 
 @pytest.mark.parametrize("scope", ["all", {"agent": "support"}, {"project": "team"}], ids=str)

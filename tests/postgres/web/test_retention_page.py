@@ -7,9 +7,9 @@ from playwright.sync_api import Page, expect
 
 from erasure import legal_holds
 from storage.rows.privacy.holds import HoldFacts
-from tests.postgres.web.test_browser_page import browse, needs_browser
 from tests.support.retention import configure
 from tests.support.services import Edge, edge, served
+from tests.support.web_page import browse, needs_browser
 
 __all__ = ["edge", "served"]
 

@@ -7,9 +7,9 @@ import json
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.postgres.web.test_browser_page import SCRIPT, browse, faults, needs_browser
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
+from tests.support.web_page import SCRIPT, browse, faults, needs_browser
 
 __all__ = ["edge", "served"]
 

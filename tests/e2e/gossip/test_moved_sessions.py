@@ -5,8 +5,8 @@ import pytest
 import mnemesh
 from ops.mesh.evidence import query
 from ops.mesh.mesh_run import wait_until
-from tests.e2e.gossip.test_two_nodes import ARRIVAL_S, pair
 from tests.e2e.programs import say
+from tests.support.node_pair import ARRIVAL_S, pair
 from tests.support.sessions import said
 
 __all__ = ["pair"]

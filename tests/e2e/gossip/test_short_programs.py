@@ -4,7 +4,7 @@ import pytest
 
 import mnemesh
 from ops.mesh.mesh_run import wait_until
-from tests.e2e.gossip.test_two_nodes import ARRIVAL_S, CHICKEN, SOUP, pair
+from tests.support.node_pair import ARRIVAL_S, CHICKEN, SOUP, pair
 
 __all__ = ["pair"]
 

@@ -22,11 +22,12 @@ from tests.e2e.auditor import audit, damages
 from tests.e2e.officer import Officer, chapter
 from tests.e2e.programs import add_agents, ask, hits, programs, say
 from tests.support.erasure_nodes import counts
+from tests.support.node_pair import ARRIVAL_S, CHICKEN, SOUP, join, pair
+
+__all__ = ["pair"]
 
 pytestmark = pytest.mark.e2e
 
-CHICKEN = "Roast the chicken with garlic and lemon for dinner"
-SOUP = "Cook the soup of leek and potato slowly for dinner"
 BREAD = "Bake bread with rye flour and honey, a recipe for dinner"
 OVEN = "Bake bread in a hot oven, a recipe for dinner"
 YEAST = "Bake bread with yeast and patience, a recipe for dinner"
@@ -39,47 +40,8 @@ ANN = (
 ANN_AT_HOME = "Ann Example is at home on Mondays"
 BOATS = "The harbour of Bremen has rowing boats for everybody"
 SEA = "rowing, boats and the harbour"
-FOOD = "food, cooking, recipes and dinner"
 STARS = f"astronomy, telescopes, galaxies and {canaries.MARK}"
 OARS = "Rowing boats and their oars lie in the harbour, for rowing"
-ARRIVAL_S = 60.0
-
-
-@pytest.fixture
-def pair() -> Iterator[tuple[Node, Node]]:
-    """Two nodes in one project, with an agent each that cares for food."""
-    with programs("1", "2") as (one, two):
-        configure(one)
-        one.start()
-        say(one, "project", "create", "team")
-        join(one, two)
-        for node, agent in ((one, "ann"), (two, "dan")):
-            add_agents(node, "team", FOOD, agent)
-        wait_until(lambda: linked(one) and linked(two), ARRIVAL_S, "the link of the nodes")
-        yield one, two
-
-
-def join(first: Node, other: Node, project: str = "team") -> None:
-    """Admit another node to the project, and start it; officers of the first may search there."""
-    configure(other, officer_nodes=[first.node_id])
-    certificate = other.workspace.parent / "node.pem"
-    certificate.write_text(say(other, "node", "certificate"), encoding="ascii")
-    invitation = other.workspace.parent / "invitation.json"
-    admitted = say(first, "project", "admit", project, str(certificate), "--address", other.address)
-    invitation.write_text(admitted, encoding="ascii")
-    say(other, "init", "--join", str(invitation))
-    other.start()
-
-
-def configure(node: Node, **erasure: object) -> None:
-    """Settings for erasures; there are no backups."""
-    with (node.workspace / "agent.yaml").open("a", encoding="ascii") as file:
-        settings = {"backup_window": "0d", "physical": "manual"} | erasure
-        file.write(f"erasure: {json.dumps(settings)}\n")
-
-
-def linked(node: Node) -> bool:
-    return bool(node.api.get("/api/status")["mesh"]["linked"] == 1)
 
 
 def remember(node: Node, text: str) -> str:

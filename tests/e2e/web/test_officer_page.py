@@ -12,8 +12,8 @@ from playwright.sync_api import expect
 
 from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node
-from tests.e2e.gossip.test_two_nodes import ARRIVAL_S, join
 from tests.e2e.programs import add_agents, programs, say
+from tests.support.node_pair import ARRIVAL_S, join
 from tests.support.web_page import confirm, faults, find, needs_browser, opened, save
 
 pytestmark = [pytest.mark.e2e, needs_browser]

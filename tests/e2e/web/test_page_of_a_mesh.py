@@ -14,8 +14,8 @@ from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node
 from ops.tooling.corpus import load_default
 from ops.tooling.pictures import AGENT, VIEWS, fill
-from tests.e2e.gossip.test_two_nodes import ARRIVAL_S, join
 from tests.e2e.programs import programs, say
+from tests.support.node_pair import ARRIVAL_S, join
 from tests.support.web_page import WAIT_MS, expect_drawn, faults, needs_browser, opened
 
 pytestmark = [pytest.mark.e2e, needs_browser]

@@ -24,12 +24,12 @@ from storage.errors import InvalidInput
 from storage.model import Scope, ScopeKind, Visibility, iso_time
 from storage.rows.deletion.packed_envelopes import unpack
 from storage.user_scope import UserScope
-from tests.postgres.gossip.test_erased_users import ANN, closed, erasing
 from tests.support.commands import run
 from tests.support.erasure_nodes import predicate, request
 from tests.support.evidence import verify
 from tests.support.memory import Opened, World
 from tests.support.mesh import Town, town, until
+from tests.support.mesh_erasures import ANN, closed, erasing
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served", "town"]

@@ -13,10 +13,10 @@ from node.memory.modify import Changes, modify
 from storage.model import AgentProfile, Scope, ScopeKind, Visibility
 from storage.rows.deletion import holdings
 from storage.rows.maintenance import retention
-from tests.postgres.gossip.test_diff_delivery import ROSES, WORDS, pair, stored
 from tests.support.erasure_nodes import request
 from tests.support.memory import lit
 from tests.support.mesh import SLOW_REPAIR, MeshNode, Town, until
+from tests.support.mesh_copies import ROSES, WORDS, pair, stored
 
 pytestmark = pytest.mark.slow
 

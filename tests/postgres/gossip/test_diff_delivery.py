@@ -6,36 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from gossip.settings import AckSettings, GossipSettings
-from storage.model import AgentProfile, MemoryId, NodeId, ProjectId, Visibility
+from gossip.settings import AckSettings
+from storage.model import MemoryId, Visibility
 from tests.support.mesh import FAST, MeshNode, OtherEmbedder, Town, until
-
-ROSES = "roses garden soil"
-WORDS = "the garden soil for roses is dry"
+from tests.support.mesh_copies import ROSES, WORDS, pair, stored
 
 ONE_TRY = replace(FAST, ack=AckSettings(timeout_s=0.1, retries=0))
 """A walk copy that finds no link is given up before its peer is back."""
-
-
-async def pair(
-    town: Town, settings: GossipSettings = FAST
-) -> tuple[MeshNode, MeshNode, AgentProfile, ProjectId]:
-    """Two linked nodes; the writer is at home on the first, the second wants roses."""
-    a, b = [await town.node(name, settings=settings) for name in "ab"]
-    project = await town.join("p", a, b)
-    writer = await a.agent("writer", "anything at all", project)
-    await b.agent("gardener", ROSES, project)
-    await a.linked(b)
-    return a, b, writer, project
-
-
-async def stored(a: MeshNode, memory_id: MemoryId, peer: NodeId) -> None:
-    """Wait until a peer's ack is written down."""
-
-    async def noted() -> bool:
-        return (await a.holders(memory_id)).get(peer) == "stored"
-
-    await until(noted, "the holder is stored")
 
 
 @pytest.mark.slow

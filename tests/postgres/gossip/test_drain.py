@@ -8,9 +8,9 @@ import pytest
 from gossip.drain import drain
 from gossip.drivers.copies.copy_exchange import CopyExchange
 from storage.model import ReadPolicy
-from tests.postgres.gossip.test_keep_all import SOUP, holds
-from tests.postgres.gossip.test_questions import SHIPS
 from tests.support.mesh import FAST, until
+from tests.support.mesh_copies import SOUP, holds
+from tests.support.mesh_questions import SHIPS
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("walks_only")]
 

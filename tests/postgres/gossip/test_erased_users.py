@@ -8,49 +8,22 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from erasure import bundle, driver, requests
+from erasure import bundle, requests
 from erasure.offline.report import Verdict
-from erasure.requests import ErasureStatus
 from gossip.drivers.copies import repair
 from gossip.drivers.copies.inbound import trusted_diff
 from gossip.wire.hello import FEATURES, KNOWS_USERS
 from storage.model import Memory, Scope, ScopeKind, Visibility
 from storage.rows.mesh import diffs
-from storage.user_scope import UserScope, user_digest
+from storage.user_scope import UserScope
 from tests.support.erasure_nodes import predicate, request
 from tests.support.evidence import verify
-from tests.support.hostile_histories import stored_bytes
-from tests.support.mesh import MeshNode, Town, town, until
+from tests.support.mesh import Town, town, until
+from tests.support.mesh_erasures import ANN, CANARY, closed, erasing, marks_on
 
 __all__ = ["town"]
 
 pytestmark = pytest.mark.slow
-
-ANN, CANARY = "zanzibar.ann@example.org", "quetzalcoatl"
-MARKS = [
-    form
-    for each in (ANN.encode(), CANARY.encode(), user_digest(ANN))
-    for form in (each, each.hex().encode())
-]
-
-
-async def erasing(*nodes: MeshNode) -> None:
-    for node in nodes:
-        await node.tasks.start(driver.run, node.services.erasure)
-
-
-async def closed(node: MeshNode, erasure_id: str | None) -> ErasureStatus:
-    async def done() -> ErasureStatus | None:
-        found = await requests.status(node.services.erasure, erasure_id or "")
-        return found if found.state == "closed" else None
-
-    found: ErasureStatus = await until(done, "the closure")
-    return found
-
-
-async def marks_on(node: MeshNode) -> list[bytes]:
-    stored = await stored_bytes(node)
-    return [mark for mark in MARKS if mark in stored]
 
 
 async def test_a_projects_user_is_erased_on_a_node_that_was_away(

@@ -13,8 +13,9 @@ from storage.errors import Conflict
 from storage.identity import clock
 from storage.model import AgentProfile, Memory, ReadPolicy, Visibility
 from storage.rows.privacy.holds import HoldFacts
-from tests.postgres.gossip.test_moved_agents import ROSES, WORDS, adopted, has_all, has_none, moved
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.mesh_copies import ROSES, WORDS, has_all, has_none
+from tests.support.moved_agents import adopted, moved
 from tests.support.tables import tables_with
 from tests.support.text_facts import TEXT, derive_facts
 

@@ -7,21 +7,13 @@ from dataclasses import replace
 import pytest
 
 from node.search.mesh.default_reach import default_reach
-from storage.model import MemoryId, ReadPolicy, Visibility
+from storage.model import ReadPolicy, Visibility
 from storage.users import UserView
-from tests.postgres.gossip.test_questions import SHIPS
-from tests.support.mesh import FAST, MeshNode, Town, until
+from tests.support.mesh import FAST, Town
+from tests.support.mesh_copies import SOUP, holds
+from tests.support.mesh_questions import SHIPS
 
 pytestmark = pytest.mark.slow
-
-SOUP = "cooking soup with leeks and potatoes"
-
-
-async def holds(node: MeshNode, *ids: MemoryId) -> None:
-    async def is_there() -> bool:
-        return await node.live() == {*ids}
-
-    await until(is_there, f"the copies on {node.name}")
 
 
 async def test_members_keep_everything_up_to_their_limit_except_what_is_personal(

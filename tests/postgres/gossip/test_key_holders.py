@@ -20,10 +20,10 @@ from storage.errors import Conflict, Forbidden
 from storage.identity.access_list import ProjectAccess
 from storage.model import Memory, ProjectId, Scope, ScopeKind, selection_of
 from storage.rows.mesh import registry
-from tests.postgres.gossip.test_moved_agents import has_all, has_none
 from tests.support.evidence import verify
 from tests.support.memory import other_identity
 from tests.support.mesh import FAST, MeshNode, Town, until
+from tests.support.mesh_copies import has_all, has_none
 
 pytestmark = pytest.mark.slow
 

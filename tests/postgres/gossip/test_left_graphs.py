@@ -13,9 +13,10 @@ import trio
 from node.memory.forget import soft_delete
 from storage.model import Visibility
 from storage.postgres.pool import Tx
-from tests.postgres.gossip.test_moved_agents import ROSES, adopted, has_none, moved
 from tests.support.memory import statement
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.mesh_copies import ROSES, has_none
+from tests.support.moved_agents import adopted, moved
 from tests.support.tables import tables_with
 from tests.support.text_facts import TEXT, derive_facts
 

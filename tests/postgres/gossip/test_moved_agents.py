@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -13,12 +12,7 @@ import trio
 
 from erasure import driver, requests
 from erasure.requests import EraseRequest
-from node.access.authority import Credential
-from node.access.tokens import Permission
-from node.agents.operations.agents import AdoptInput, MoveInput, adopt_agent, move_agent
 from node.agents.registry import AgentRegistry
-from node.api.inputs import parse
-from node.api.operation import Call, Operation
 from node.memory import agent_moves as moving
 from node.memory import modify as modifying
 from node.memory.modify import Changes
@@ -26,55 +20,21 @@ from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember
 from storage.errors import Conflict, NotHome
 from storage.identity.keyring import KeyStore
-from storage.model import AgentId, AgentProfile, Memory, Scope, ScopeKind, Visibility, selection_of
+from storage.model import AgentId, Scope, ScopeKind, Visibility, selection_of
 from storage.user_scope import UserScope
-from tests.postgres.gossip.test_erased_users import closed, erasing
 from tests.support.erasure_nodes import request
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.mesh_copies import ROSES, WORDS, has_all, has_none
+from tests.support.mesh_erasures import closed, erasing
+from tests.support.moved_agents import adopted, moved
 
 pytestmark = pytest.mark.slow
-
-ROSES = "roses garden soil"
-WORDS = "the garden soil for roses is dry"
-ADMIN = Credential("admin", "admin", frozenset({Permission.ADMIN}), "all")
-
-
-def call(node: MeshNode, operation: Operation[Any, Any]) -> Call:
-    return Call(node.services, node.services.authority, ADMIN, operation)
-
-
-async def moved(node: MeshNode, agent: AgentProfile, to: MeshNode) -> list[bytes]:
-    """The lines of the file that `mnemesh agent move` writes, without their number at its end."""
-    given = MoveInput(name=agent.name, to=to.id.hex())
-    reply = await move_agent.handler(call(node, move_agent), given)
-    assert reply.stream is not None
-    *lines, end = b"".join([part async for part in reply.stream]).splitlines()
-    assert json.loads(end) == {"memories": len(lines) - 1}
-    return lines
-
-
-async def adopted(node: MeshNode, lines: Sequence[bytes], **changes: Any) -> AgentProfile | None:
-    """What `mnemesh agent adopt` sends for the lines of a file."""
-    first, *memories = map(json.loads, lines)
-    for body in ({"memories": memories}, {}):
-        given = parse(AdoptInput, first | changes | body)
-        taken = await adopt_agent.handler(call(node, adopt_agent), given)
-        assert taken.refused == 0
-    return None if taken.agent is None else node.services.agents.resolve(taken.agent.id)
 
 
 def homes(agent_id: AgentId, *nodes: MeshNode) -> list[str]:
     """The nodes that act for an agent."""
     return [each.name for each in nodes if each.services.agents.get(agent_id) is not None]
-
-
-async def has_all(node: MeshNode, *memories: Memory) -> bool:
-    return all([await node.has(each.id) for each in memories])
-
-
-async def has_none(node: MeshNode, *memories: Memory) -> bool:
-    return not any([await node.has(each.id) for each in memories])
 
 
 async def test_an_agent_moves_with_its_memories_and_all_members_follow(town: Town) -> None:

@@ -11,9 +11,9 @@ from gossip import views
 from gossip.drivers.copies import copy_store, outcome_log, repair
 from gossip.settings import AckSettings
 from storage.postgres.database_errors import LOCK_TIMEOUT, DatabaseUnavailable
-from tests.postgres.gossip.test_keep_all import holds
-from tests.postgres.gossip.test_questions import SHIPS
 from tests.support.mesh import FAST, MeshNode, Town, until
+from tests.support.mesh_copies import holds
+from tests.support.mesh_questions import SHIPS
 
 pytestmark = pytest.mark.slow
 

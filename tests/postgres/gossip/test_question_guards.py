@@ -22,10 +22,10 @@ from node.search.mesh.shared_search import member_of, search_shared
 from storage.errors import InvalidInput
 from storage.model import MemoryId, Resident, Visibility
 from storage.rows.mesh import shared_rows
-from tests.postgres.gossip.test_questions import WORDS, two_nodes, words_of
 from tests.support.guards import replace_guard
 from tests.support.memory import lit
 from tests.support.mesh import Town
+from tests.support.mesh_questions import WORDS, two_nodes, words_of
 
 pytestmark = pytest.mark.slow
 

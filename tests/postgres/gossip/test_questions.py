@@ -32,9 +32,8 @@ from gossip.wire.messages import (
     TellStatus,
 )
 from node.memory.forget import soft_delete
-from node.search.mesh.recall import recall_mesh
 from node.search.query import RecallQuery
-from node.search.recall import RecallResult, recall
+from node.search.recall import recall
 from storage.identity import records
 from storage.model import (
     AgentProfile,
@@ -47,32 +46,11 @@ from storage.model import (
 )
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.mesh_questions import QUESTION, SHIPS, WORDS, ask, two_nodes, words_of
 
 pytestmark = pytest.mark.slow
 
-ROSES = "roses garden soil"
-SHIPS = "ships harbour crane"
 HONEST = QuestionServer.answer
-WORDS = "the crane of the harbour lifts forty tons"
-QUESTION = "how much does the crane lift"
-
-
-async def ask(node: MeshNode, agent: AgentProfile, text: str = QUESTION) -> RecallResult:
-    query = RecallQuery(query=text, agent=agent)
-    return await recall_mesh(node.searching, node.mesh, query, auto=False)
-
-
-async def two_nodes(town: Town) -> tuple[MeshNode, AgentProfile, MeshNode, AgentProfile, ProjectId]:
-    """A gardener and a docker, each on a node of its own; neither gets what the other writes."""
-    here, there = [await town.node(name) for name in ("here", "there")]
-    project = await town.join("p", there, here)
-    gardener = await here.agent("gardener", ROSES, project, ReadPolicy.SHARED)
-    docker = await there.agent("docker", SHIPS, project, ReadPolicy.SHARED)
-    await here.linked(there)
-    here.mesh.replica.ask = replace(
-        here.mesh.replica.ask, deadline_ms=30_000
-    )  # a busy machine must not decide
-    return here, gardener, there, docker, project
 
 
 async def is_told(node: MeshNode, agent: AgentProfile, memory_id: MemoryId) -> bool:
@@ -378,11 +356,6 @@ async def status_for(asked: MeshNode, asker: MeshNode, project: ProjectId) -> Te
     answer = await asked.mesh.server.answer(channel, words_of(project))
     assert bool(answer.hits) is (answer.status is TellStatus.OK)
     return answer.status
-
-
-def words_of(project: ProjectId) -> Ask:
-    """A question by words alone."""
-    return Ask(bytes(16), project, "x", b"", (("crane",),), (), 10, 30_000)
 
 
 @pytest.mark.parametrize("reads_questions", [True, False])

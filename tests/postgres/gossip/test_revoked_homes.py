@@ -10,8 +10,9 @@ import pytest
 from erasure import driver, notices, requests
 from erasure.requests import EraseRequest
 from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind, Visibility
-from tests.postgres.gossip.test_moved_agents import adopted, has_all, has_none, moved
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.mesh_copies import has_all, has_none
+from tests.support.moved_agents import adopted, moved
 
 pytestmark = pytest.mark.slow
 

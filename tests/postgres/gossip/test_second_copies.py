@@ -10,9 +10,9 @@ from gossip import views
 from node.search.mesh.recall import recall_mesh
 from node.search.query import RecallQuery
 from storage.model import ReadPolicy, Visibility
-from tests.postgres.gossip.test_keep_all import SOUP, holds
-from tests.postgres.gossip.test_questions import SHIPS
 from tests.support.mesh import FAST, Town, until
+from tests.support.mesh_copies import SOUP, holds
+from tests.support.mesh_questions import SHIPS
 
 pytestmark = pytest.mark.slow
 

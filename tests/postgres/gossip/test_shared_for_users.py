@@ -13,10 +13,10 @@ from node.search.query import RecallQuery
 from storage.model import MemoryId, ReadPolicy, Scope, ScopeKind, Visibility
 from storage.user_scope import UserScope
 from storage.users import UserView
-from tests.postgres.gossip.test_erased_users import ANN, CANARY, closed, erasing, marks_on
-from tests.postgres.gossip.test_questions import QUESTION, SHIPS, WORDS, ask, two_nodes
 from tests.support.erasure_nodes import request
 from tests.support.mesh import MeshNode, Town, town, until
+from tests.support.mesh_erasures import ANN, CANARY, closed, erasing, marks_on
+from tests.support.mesh_questions import QUESTION, SHIPS, WORDS, ask, two_nodes
 
 pytestmark = pytest.mark.slow
 

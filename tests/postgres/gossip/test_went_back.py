@@ -13,10 +13,10 @@ from node.admin import restore, went_back
 from node.memory.modify import Changes, modify
 from storage.model import Visibility
 from storage.user_scope import UserScope
-from tests.postgres.gossip.test_erased_users import closed
 from tests.support.ageing import QUICK
 from tests.support.erasure_nodes import project, request
 from tests.support.mesh import until
+from tests.support.mesh_erasures import closed
 
 pytestmark = pytest.mark.slow
 

@@ -30,6 +30,12 @@ settings.register_profile("mnemesh", deadline=None, derandomize=True, max_exampl
 settings.register_profile("explore", deadline=None, max_examples=400)
 settings.load_profile("mnemesh")
 
+# pytest shows the values in a failed assertion of a helper only if its module is registered. The
+# histories are left out, because tests compare their messages with the names of invariants.
+for helper in Path(ROOT, "tests", "support").glob("*.py"):
+    if not helper.stem.endswith("_histories"):
+        pytest.register_assert_rewrite(f"tests.support.{helper.stem}")
+
 pytest_plugins = [
     "tests.support.asyncio_thread",
     "tests.support.postgres",

@@ -222,6 +222,11 @@ class ErasureContext:
     _runs: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
 
     @property
+    def is_restoring(self) -> bool:
+        """Whether this node was restored, and still waits for the lost end of its ledger."""
+        return self.answered is not None
+
+    @property
     def failures(self) -> dict[str, str]:
         """Why erasures cannot continue, by erasure id."""
         failing = self.node.health.failing(TaskKind.ERASURE)

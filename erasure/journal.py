@@ -87,7 +87,7 @@ async def append_refusal(
         extra={"data": {"kind": what, "peer": peer.hex(), "reason": reason}},
     )
     digest = hashlib.sha256(peer + data).digest()
-    if digest in ctx.refusals or len(ctx.refusals) >= MAX_REFUSALS or ctx.answered is not None:
+    if digest in ctx.refusals or len(ctx.refusals) >= MAX_REFUSALS or ctx.is_restoring:
         return
     now = ctx.node.wall()
     ctx.refusals[digest] = RefusedRecord(peer, what, reason, now)

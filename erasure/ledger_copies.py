@@ -90,16 +90,17 @@ def keepers(access: AccessList, node_id: NodeId) -> set[NodeId]:
 async def follow_head(ctx: ErasureContext, peer: NodeId) -> None:
     """Ask a peer for the entries that this node has witnessed and should keep."""
     if ctx.node.node_id in keepers(ctx.access.current, peer):
-        last = await ctx.db.read(_last_if_outdated, peer)
-        if last is not None:
-            await ctx.db.transact(_send, ctx, peer, Want(False, *last))
+        want = await ctx.db.read(_want_if_outdated, peer)
+        if want is not None:
+            await ctx.db.transact(_send, ctx, peer, want)
             ctx.outbox_due.notify()
 
 
 async def ask_back(ctx: ErasureContext, peer: NodeId) -> None:
     """Ask a peer for the entries that this restored node lacks; see `ErasureContext.answered`."""
     head = await ctx.db.read(ledger.head)
-    await ctx.db.transact(_send, ctx, peer, Want(True, head.size if head else 0, b""))
+    want = Want(back=True, after=head.size if head else 0, leaf=b"")
+    await ctx.db.transact(_send, ctx, peer, want)
     ctx.outbox_due.notify()
 
 
@@ -110,22 +111,25 @@ async def receive(ctx: ErasureContext, peer: NodeId, data: bytes) -> str:
     except msgspec.MsgspecError:
         raise InvalidInput("the message about a ledger's copy is malformed") from None
     if isinstance(message, Want):
-        if not message.back and ctx.answered is not None:
+        if not message.back and ctx.is_restoring:
             return journal.RESTORING  # the answer would shorten the peer's copy
         await ctx.db.transact(_answer, ctx, peer, message)
     elif not message.back:
         await ctx.db.transact(_keep, ctx, peer, message.entries)
-    elif ctx.answered is not None:
-        await _take_back(ctx, peer, message.entries, ctx.answered)
+    elif ctx.is_restoring:
+        await _take_back(ctx, peer, message.entries)
     ctx.outbox_due.notify()
     return journal.ACCEPTED
 
 
-async def _last_if_outdated(tx: Tx, peer: NodeId) -> tuple[int, bytes] | None:
+async def _want_if_outdated(tx: Tx, peer: NodeId) -> Want | None:
+    """The request that continues the copy of a ledger, unless it ends at the witnessed head."""
     key = next((one.ledger_key for one in await peers.all_peers(tx) if one.peer_id == peer), None)
     head = await ledger.witnessed(tx, bytes.fromhex(keyid(key))) if key else None
-    last = await ledger_copies.last(tx, peer)
-    return last if head is not None and head.size != last[0] else None
+    last_seq, last_leaf = await ledger_copies.last(tx, peer)
+    if head is None or head.size == last_seq:
+        return None
+    return Want(back=False, after=last_seq, leaf=last_leaf)
 
 
 async def _send(tx: Tx, ctx: ErasureContext, peer: NodeId, message: Want | Entries) -> None:
@@ -182,9 +186,9 @@ async def _keep(tx: Tx, ctx: ErasureContext, peer: NodeId, entries: list[CopiedE
         return
     if new := await _not_yet_kept(tx, peer, entries):
         await ledger_copies.replace_tail(tx, peer, new, ctx.access.current.nodes())
-    last = await _last_if_outdated(tx, peer)
-    if last is not None:
-        await _send(tx, ctx, peer, Want(False, *last))
+    want = await _want_if_outdated(tx, peer)
+    if want is not None:
+        await _send(tx, ctx, peer, want)
 
 
 async def _not_yet_kept(tx: Tx, peer: NodeId, entries: list[CopiedEntry]) -> list[CopiedEntry]:
@@ -197,9 +201,10 @@ async def _not_yet_kept(tx: Tx, peer: NodeId, entries: list[CopiedEntry]) -> lis
     return list(dropwhile(lambda each: leaves.get(each.seq) == each.leaf, entries))
 
 
-async def _take_back(
-    ctx: ErasureContext, peer: NodeId, entries: list[CopiedEntry], answered: set[NodeId]
-) -> None:
+async def _take_back(ctx: ErasureContext, peer: NodeId, entries: list[CopiedEntry]) -> None:
+    """Append what a peer kept of this node's ledger and ask for more, or note that it is done."""
+    answered = ctx.answered  # the restore may end while this function waits
+    assert answered is not None
     try:
         if entries:
             await ctx.db.transact(_append, ctx, entries)

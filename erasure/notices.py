@@ -214,7 +214,7 @@ async def _store_user_fence(
     scope_id = await users.close_if_outdated(tx, node, user, fence)
     if await tombstones.insert_fence(tx, fence) is None:
         return False, False
-    if scope_id is None or ctx.answered is not None:  # a restored node erases before it serves
+    if scope_id is None or ctx.is_restoring:  # a restored node erases before it serves
         return True, False
     await _insert_intent(tx, ctx, fence.erasure_id, handle, scope_id, epoch, node.wall(), None)
     return True, True

@@ -178,7 +178,7 @@ async def _repeat_late_erasures(services: Services, first_after_s: float) -> Non
 
 async def _erase_late(services: Services) -> None:
     """Run the erasures whose notice was lost or already answered."""
-    if services.erasure.answered is None:  # a restored node does so when it has its ledger back
+    if not services.erasure.is_restoring:  # a restored node does so when it has its ledger back
         await notices.replay_fences(services.erasure)
 
 

@@ -356,37 +356,55 @@ async def _place(
     if given.created_at is not None and at > change.now + MAX_AHEAD:
         raise InvalidInput("payload.created_at is more than 24 hours in the future")
     is_dated = given.created_at is not None or (source is not None and source.dated)
-    users_values = [x for x in filled.labels.yielding_to(filled.versions) if x not in named]
-    if repeated := next((each for each in users_values if _is_equal(each, value)), None):
-        return _Placement(at, repeated, [], None)
-    outranked = [each for each in filled.active if filled.labels.outranks(each)]
-    named = [*named, *(x for x in outranked if x not in named and ends(value, x.content or ""))]
-    named_ids = {each.id for each in named}
-    then = filled.active
-    later = []
-    if at != change.now and any(each.created_at >= at for each in filled.versions):
-        every = filled.labels.among(await change.rows.history(filled.slot))
-        history = [each for each in every if each.id not in named_ids]
-        later = [
-            each for each in history if each.created_at > at and not filled.labels.outranks(each)
-        ]
-        then = [
-            each
-            for each in reversed(history)
-            if each.created_at <= at and (each.superseded_at is None or each.superseded_at > at)
-        ]
-    equal = [each for each in (then if is_dated else filled.active) if _is_equal(each, value)]
-    equal = [each for each in equal if each not in outranked]  # the user makes it their own
-    same = next((each for each in equal if not is_dated or each.created_at == at), None)
-    ended = [each for each in then if each.id not in named_ids and ends(value, each.content or "")]
+
+    # The assistant adds nothing by repeating the user, and the user corrects it at any date.
+    said_by_user = [x for x in filled.labels.yielding_to(filled.versions) if x not in named]
+    if repeated := next((each for each in said_by_user if _is_equal(each, value)), None):
+        return _Placement(at, same=repeated, ended=[], successor=None)
+    said_by_assistant = [each for each in filled.active if filled.labels.outranks(each)]
+    ended = [*named]
+    ended += [x for x in said_by_assistant if x not in named and ends(value, x.content or "")]
+
+    # Of the other values, it can end only those that were true at its time.
+    ended_ids = {each.id for each in ended}
+    true_then, true_later = await _values_around(change, filled, at, ended_ids)
+    ended += [x for x in true_then if x.id not in ended_ids and ends(value, x.content or "")]
+
+    # A dated value repeats only one of the same date. A user who repeats the assistant makes the
+    # value their own, so it is stored again.
+    repeatable = [x for x in true_then if x.created_at == at] if is_dated else filled.active
+    same = next((x for x in repeatable if _is_equal(x, value) and x not in said_by_assistant), None)
     if same is not None:
-        others = [each for each in (*named, *ended) if each.id != same.id and same.is_active]
-        return _Placement(at, same, [each for each in others if each.is_active], None)
-    prevailing = [*later, *users_values]
+        others = [each for each in ended if each.is_active and each.id != same.id]
+        return _Placement(at, same=same, ended=others if same.is_active else [], successor=None)
+
+    # The new value may be outdated already.
+    prevailing = [*true_later, *said_by_user]
     successor = next((each.id for each in prevailing if ends(each.content or "", value)), None)
     if successor is None and source is not None:
         successor = source.superseded_by
-    return _Placement(at, None, [*named, *ended], successor)
+    return _Placement(at, same=None, ended=ended, successor=successor)
+
+
+async def _values_around(
+    change: OntologyChange, filled: _FilledSlot, at: datetime, ended_ids: set[MemoryId]
+) -> tuple[list[Claim], list[Claim]]:
+    """The values that were true at a time, and the later ones that may supersede a value of then.
+
+    Usually the new value is the latest, so the current ones are the answer. Otherwise the slot's
+    history is read, without `ended_ids`.
+    """
+    if at == change.now or all(each.created_at < at for each in filled.versions):
+        return filled.active, []
+    stored = filled.labels.among(await change.rows.history(filled.slot))
+    history = [each for each in stored if each.id not in ended_ids]
+    true_then = [
+        each
+        for each in reversed(history)
+        if each.created_at <= at and (each.superseded_at is None or each.superseded_at > at)
+    ]
+    true_later = [x for x in history if x.created_at > at and not filled.labels.outranks(x)]
+    return true_then, true_later
 
 
 async def _supersede(change: OntologyChange, place: _Placement, new: MemoryId) -> dict[str, Any]:

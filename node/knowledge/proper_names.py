@@ -42,12 +42,13 @@ spoke asked told called meeting according unless whether suppose imagine fyi btw
 monday tuesday wednesday thursday friday saturday sunday
 """
 _MONTHS: Final = """
-january february march april may june july august september october november december will
+january february march april may june july august september october november december
 """
 _ROLES: Final = "ceo cto cfo coo cio vp pm hr qa am head director"
 _NEVER: Final = frozenset(_COMMON.lower().split())
 """Words that are capitalised for other reasons, and begin no name."""
-_NOT_ALONE: Final = frozenset((_MONTHS + _ROLES).split())
+_NOT_ALONE: Final = frozenset([*_MONTHS.split(), *_ROLES.split(), "will"])
+"""Words that count only within a longer name: "Will Smith" is one, but "Will it rain?" has none."""
 
 
 class Sentence(NamedTuple):
@@ -83,10 +84,11 @@ def read_sentence(text: str) -> Sentence:
 
 
 def _spans(text: str) -> Iterator[tuple[int, int]]:
+    """The start and end of each name: a run without the common words and particles at its ends."""
     for run in _runs(text):
-        while run and not _may_begin(run[0][0]):
+        while run and not _may_begin_or_end(run[0].group()):
             del run[0]
-        while run and not (_may_begin(run[-1][0]) or run[-1][0][0].isdigit()):
+        while run and not _may_begin_or_end(run[-1].group()):
             del run[-1]
         if not 1 <= len(run) <= MAX_WORDS:
             continue
@@ -104,11 +106,12 @@ def _runs(text: str) -> Iterator[list[re.Match[str]]]:
     run: list[re.Match[str]] = []
     for word in _WORD.finditer(text):
         if run and (
-            text[run[-1].end() : word.start()] != " " or not _continues(run[-1][0], word[0])
+            text[run[-1].end() : word.start()] != " "
+            or not _continues(run[-1].group(), word.group())
         ):
             yield run
             run = []
-        if run or _is_capitalised(word[0]):
+        if run or _is_capitalised(word.group()):
             run.append(word)
     yield run
 
@@ -123,6 +126,6 @@ def _is_capitalised(word: str) -> bool:
     return word[0].isupper() or (word[0].islower() and word[1:2].isupper())  # also iPhone
 
 
-def _may_begin(word: str) -> bool:
+def _may_begin_or_end(word: str) -> bool:
     is_acronym = len(word) > 1 and word.isupper() and word not in ("OK", "FYI", "BTW", "TODO", "PS")
     return _is_capitalised(word) and (is_acronym or word.lower() not in _NEVER)

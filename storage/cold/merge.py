@@ -50,6 +50,7 @@ class Merge:
         # Keep the terms that still have postings.
         counts = [self._term_counts(at, check) for at in range(len(sources))]
         used_terms = [each.terms[count > 0] for each, count in zip(sources, counts, strict=True)]
+        # Without return_counts numpy hashes, which is much slower than sorting and holds the GIL.
         terms, _ = np.unique(np.concatenate([[LOWEST_KEY], *used_terms]), return_counts=True)
         new_terms = [terms.searchsorted(each) for each in used_terms]
         postings = 1 + sum(int(count.sum()) for count in counts)
@@ -110,15 +111,17 @@ class Merge:
 
     def _access_classes(self) -> tuple[NDArray[np.int64], NDArray[np.int32]]:
         """The distinct access classes, and the new class number of each merged row."""
-        numbers: dict[tuple[int, ...], int] = {}
+        class_of_owner: dict[tuple[int, ...], int] = {}
         classes = []
         for source, old, rows in zip(self.sources, self._classes, self._kept_rows, strict=True):
             renamed = np.zeros(len(source.owners), np.int32)
             for number in np.flatnonzero(np.bincount(old[rows])).tolist():
                 owner = tuple(source.owners[number].tolist())
-                renamed[number] = numbers.setdefault(owner, len(numbers) + 1)
+                renamed[number] = class_of_owner.setdefault(owner, len(class_of_owner) + 1)
             classes.append(renamed[old[rows]])
-        return np.array([(0, 0, 0), *numbers], np.int64), np.concatenate(classes)
+        no_owner = (0, 0, 0)  # class 0 marks removed rows, so the real classes count from 1
+        owners = np.array([no_owner, *class_of_owner], np.int64)
+        return owners, np.concatenate(classes)
 
 
 def _copy_rows(

@@ -142,3 +142,15 @@ def test_a_mesh_without_profiles_walks_on_patience(patience):
     published = mesh.publish()
     mesh.run()
     assert 1 <= mesh.sends[published.diff_id] <= published.e0_milli // 1_000
+
+    # The copy passes through `patience` uninterested nodes in a row, and stops at the next one.
+    receiver_of = {sender: receiver for sender, receiver, _ in mesh.sent_pairs}
+    interested = mesh.wanting(published)
+    holder = published.origin
+    uninterested_in_a_row = 0
+    while holder in receiver_of:
+        assert uninterested_in_a_row <= patience
+        holder = receiver_of.pop(holder)
+        uninterested_in_a_row = 0 if holder in interested else uninterested_in_a_row + 1
+    assert uninterested_in_a_row == patience + 1
+    assert mesh.metrics["walk_stop_total", "patience"] == 1

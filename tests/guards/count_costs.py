@@ -36,7 +36,7 @@ import node.serving.run  # what `mnemesh up` imports
 from mnemesh.client import MemoryDraft, filters, open_client
 from node.agentport import listener
 from node.asgi import server
-from ops.chat_texts import ChatTexts
+from ops.tooling.chat_texts import ChatTexts
 from storage.settings import DatabaseSettings
 from tests.guards.quiet_node import SlowClock, quiet_node
 

@@ -3,8 +3,8 @@
 A diff is locked from its plan to the commit. When its commit is refused its other effects are
 dropped, so no copy is sent without a delivery row (who was sent which diff).
 
-Nearly every diff is new here, so a batch is planned without reading the state of its walks. The
-commit leaves out each diff for which that was wrong, and those are planned again one by one.
+Nearly every diff that arrives is new here, so it is planned without reading the state of its walk.
+The commit leaves out each diff for which that was wrong, and those are planned again one by one.
 """
 
 from __future__ import annotations
@@ -102,6 +102,7 @@ class _Job(msgspec.Struct, frozen=True, eq=False):
     inbound: Inbound
     event: Callable[[WalkContext], InEvent]
     content: str | None = None
+    is_own: bool = False  # this node signed the diff and sends it out
 
 
 class _Plan(msgspec.Struct, frozen=True, eq=False):
@@ -111,7 +112,6 @@ class _Plan(msgspec.Struct, frozen=True, eq=False):
     persist: Persist
     step: WalkStep
     effects: list[OutEvent]
-    is_own: bool  # this node signed the diff and sends it out
 
     def as_copy(self) -> Incoming:
         text = self.job.content if self.persist.storage is CopyStorage.STORE else None
@@ -232,7 +232,8 @@ class WalkDriver:
 
     def starting(self, own: Sequence[tuple[Inbound, int]]) -> AbstractContextManager[PlannedWalks]:
         """As `start`, around the commit that stores new memories and the steps of their walks."""
-        return self._planned([_start_job(inbound, energy) for inbound, energy in own])
+        jobs = [_start_job(inbound, energy) for inbound, energy in own]
+        return self._planned(jobs, seen={}, checked_at=self.replica.deletions_version())
 
     async def start(self, own: Sequence[tuple[Inbound, int]], *, bulk: bool) -> set[NodeId]:
         """Start walks for diffs of this node, each with its energy; returns the recipients."""
@@ -332,7 +333,11 @@ class WalkDriver:
         def job(relayed: RelayedDiff) -> _Job:
             inbound = trusted_diff(relayed.body, relayed.sig)
             diff = inbound.for_walk()
-            return _Job(inbound, lambda facts: CopyDropped(peer, diff.diff_id, diff, facts))
+            return _Job(
+                inbound,
+                lambda facts: CopyDropped(peer, diff.diff_id, diff, facts),
+                is_own=diff.origin == replica.node.node_id,
+            )
 
         try:
             for start in range(0, len(diff_ids), BATCH):
@@ -358,18 +363,24 @@ class WalkDriver:
         return done
 
     async def _advance_locked(self, jobs: Sequence[_Job]) -> list[OutEvent]:
-        new = [job for job in jobs if job.inbound.diff_id not in self.relay]
-        rest = [job for job in jobs if job.inbound.diff_id in self.relay]
-        with self._planned(new) as planned:
-            planned.committed(await self._commit_new([*planned.plans.values()]))
-        rest += [plan.job for key, plan in planned.plans.items() if key not in planned.done]
+        """Commit all jobs that can be at once, and then the others one by one."""
+        together = [job for job in jobs if job.is_own]
+        seen = await self._load_seen(together)
+        if not together:
+            together = [job for job in jobs if job.inbound.diff_id not in self.relay]
+        with self._planned(together, seen, self.replica.deletions_version()) as planned:
+            planned.committed(await self._commit_together([*planned.plans.values()]))
         done = planned.effects
-        if rest:
-            ids = [job.inbound.diff_id for job in rest]
-            seen = await self.replica.db.read_committed(diffs.load_seen, ids)
-            for job in rest:
-                done += await self._advance_alone(job, seen)
+        rest = [job for job in jobs if job not in together]
+        rest += [plan.job for key, plan in planned.plans.items() if key not in planned.done]
+        seen = await self._load_seen(rest)
+        for job in rest:
+            done += await self._advance_alone(job, seen)
         return done
+
+    async def _load_seen(self, jobs: Sequence[_Job]) -> Mapping[bytes, SeenRow]:
+        ids = [job.inbound.diff_id for job in jobs]
+        return await self.replica.db.read_committed(diffs.load_seen, ids) if ids else {}
 
     async def _advance_alone(self, job: _Job, seen: Mapping[bytes, SeenRow]) -> list[OutEvent]:
         refused: list[InEvent] = []
@@ -383,16 +394,14 @@ class WalkDriver:
 
     @contextmanager
     def _planned(
-        self, jobs: Sequence[_Job], seen: Mapping[bytes, SeenRow] | None = None
+        self, jobs: Sequence[_Job], seen: Mapping[bytes, SeenRow], checked_at: int | None = None
     ) -> Iterator[PlannedWalks]:
-        """Plan jobs for a commit in the body; without `seen`, as walks that are new here.
+        """Plan jobs for a commit in the body, which checks the deletions of version `checked_at`.
 
         Afterwards the committed plans take effect, and the others are taken back without an ack.
         """
-        planned = self._plan(jobs, seen or {})
+        planned = self._plan(jobs, seen)
         plans = planned.plans
-        # Only the commit of new walks checks all that a sender must check.
-        checked_at = self.replica.deletions_version() if seen is None else None
         self._cache([plan.job.inbound for plan in plans.values()], checked_at)
         try:
             yield planned
@@ -404,9 +413,8 @@ class WalkDriver:
 
     def _plan(self, jobs: Sequence[_Job], seen: Mapping[bytes, SeenRow]) -> PlannedWalks:
         """Handle the events of jobs; those with nothing to commit take effect at once."""
-        node = self.replica.node
         now = self.replica.now()
-        wall = node.wall()
+        wall = self.replica.node.wall()
         facts_of = cache(self._facts)
         planned = PlannedWalks()
         for job in jobs:
@@ -422,8 +430,7 @@ class WalkDriver:
                 planned.effects += self._run(effects)
                 continue
             step = walk_rows.step_row(inbound, persist, wall)
-            is_own = persist.sender is None and record.origin == node.node_id
-            planned.plans[record.memory] = _Plan(job, persist, step, effects, is_own)
+            planned.plans[record.memory] = _Plan(job, persist, step, effects)
         return planned
 
     def _facts(self, project: ProjectId, of_user: bool) -> WalkContext:
@@ -445,11 +452,11 @@ class WalkDriver:
             may_send=replica.quarantines.may_send_content(project),
         )
 
-    async def _commit_new(self, plans: Sequence[_Plan]) -> set[MemoryId]:
+    async def _commit_together(self, plans: Sequence[_Plan]) -> set[MemoryId]:
         """Commit the plans about which nothing special is known; returns their memories."""
         replica = self.replica
-        if own := {plan.job.inbound: plan.step for plan in plans if plan.is_own}:
-            return await replica.db.transact(walk_rows.save_first_steps, replica, own)
+        if own := {plan.job.inbound: plan.step for plan in plans if plan.job.is_own}:
+            return await replica.db.transact(walk_rows.save_own_steps, replica, own)
         stored = await copy_store.store_new(replica, [plan.as_copy() for plan in plans])
         return {each.inbound.record.memory for each in stored}
 
@@ -458,7 +465,7 @@ class WalkDriver:
         inbound = plan.job.inbound
         sender = plan.persist.sender
         try:
-            if plan.is_own:
+            if plan.job.is_own:
                 await replica.db.transact(walk_rows.save_own_step, replica, inbound, plan.step)
             else:
                 await copy_store.store_alone(replica, plan.as_copy())
@@ -566,7 +573,7 @@ def _start_job(
     inbound: Inbound, energy: int, holders: tuple[NodeId, ...] = (), *, bulk: bool = False
 ) -> _Job:
     diff = replace(inbound.for_walk(), e0_milli=energy)
-    return _Job(inbound, lambda facts: StartWalk(diff, facts, holders, bulk))
+    return _Job(inbound, lambda facts: StartWalk(diff, facts, holders, bulk), is_own=True)
 
 
 def _outcomes(effects: Sequence[OutEvent]) -> list[RecordDelivery]:

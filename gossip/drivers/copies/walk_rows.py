@@ -58,10 +58,10 @@ def seen_from_row(seen: diffs.SeenRow, expires_ms: int) -> SeenWalk:
     )
 
 
-async def save_first_steps(
+async def save_own_steps(
     tx: Tx, replica: Replica, steps: Mapping[Inbound, WalkStep]
 ) -> set[MemoryId]:
-    """Start the walks of this node's diffs that are current and not deleted; returns the memories.
+    """Write the steps of this node's diffs that are current and not deleted; returns the memories.
 
     The rows are locked first, so a concurrent deletion either sees the new holders or has already
     removed the row.
@@ -70,7 +70,7 @@ async def save_first_steps(
     current = [each for each in steps if versions.get(each.record.memory) == each.hlc]
     rows = [each.as_earlier_row() for each in current]
     scopes = earlier_rows.memory_scopes(replica.node.scopes.handle_key, rows)
-    return await walk_steps.save_first(tx, [steps[each] for each in current], scopes)
+    return await walk_steps.save_undeleted(tx, [steps[each] for each in current], scopes)
 
 
 async def save_own_step(tx: Tx, replica: Replica, inbound: Inbound, step: WalkStep) -> None:

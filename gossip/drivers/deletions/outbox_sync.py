@@ -228,7 +228,7 @@ class Deletions:
                     return await self.accept_fence(peer, body)
                 case Topic.DOCUMENT if body.startswith(ledger_copies.PREFIX):
                     return await ledger_copies.receive(replica.erasure, peer, body)
-                case _ if replica.erasure.answered is not None:
+                case _ if replica.erasure.is_restoring:
                     return journal.RESTORING
                 case Topic.NOTICE:
                     return await notices.accept_notice(replica.erasure, body, peer)

@@ -58,11 +58,11 @@ async def save(tx: Tx, steps: Sequence[WalkStep]) -> None:
         await tx.execute(SQL.save, steps=steps)
 
 
-async def save_first(
+async def save_undeleted(
     tx: Tx, steps: Sequence[WalkStep], scopes: Sequence[MemoryScope]
 ) -> set[MemoryId]:
-    """Write the steps of walks that are new here, except for deleted memories; returns the others.
+    """Write the steps of the memories that are not deleted; returns those memories.
 
     The caller has locked the rows of the memories.
     """
-    return {row["id"] for row in await tx.fetch(SQL.save_first, steps=steps, scopes=scopes)}
+    return {row["id"] for row in await tx.fetch(SQL.save_undeleted, steps=steps, scopes=scopes)}

@@ -193,14 +193,9 @@ async def test_tombstones_collapse_into_the_fence_and_writes_need_no_more_statem
     }:
         assert await world.value(f"SELECT count(*) FROM {table}") < many / 10, table
     assert await calls_of_a_write() == before == {"autocommit": 1}
-    with pytest.raises(ScopeErased):
-        await world.db.transact(
-            repair._store,
-            world.services.mesh.replica,
-            old.diff,
-            old.row.content,
-            history.peer.node.node_id,
-        )
+    late = repair.Received(old.diff, old.row.content, must_keep=True)
+    replica, sender = world.services.mesh.replica, history.peer.node.node_id
+    assert await repair.store_copies(replica, sender, [late]) == [("refused", "fenced")]
 
 
 async def test_the_tombstone_of_an_erased_memory_stays_while_a_hold_keeps_its_row(

@@ -13,6 +13,9 @@ from typing import Any, Final
 
 from rich.console import Console
 
+from ops.bench.gossip.options import LOADS, NODES
+from ops.bench.releases import LAST_RELEASE
+
 NAMES: Final = {
     "chat": "a chat's contexts and appends under load, next to pgvector: [FOLDER] (8 minutes)",
     "quality": "recall and contexts on public data in FOLDER, next to BM25 and cosine",
@@ -20,7 +23,7 @@ NAMES: Final = {
     "against": "storing, recalls and contexts next to the last release: FOLDER [COMMIT]",
     "million": "capacity: churn, storing, memory, recall and start, up to --rows (25 minutes)",
     "users": "a user's recall among many next to pgvector, then erasures of users (20 minutes)",
-    "gossip": "walks and tombstones on up to 1,000 simulated nodes; bursts and idling on real ones",
+    "gossip": "up to 1,000 simulated nodes, and the cost of sharing on real ones: [FOLDER]",
     "ask": "what a small team and simulated members find, next to one store (4 minutes)",
     "interests": "what agents hear and full members hold, against labels: FOLDER (25 minutes)",
     "sessions": "appends, contexts, and the hooks next to the last release's: [COMMIT] (2 minutes)",
@@ -64,8 +67,9 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         "folders",
         nargs="*",
         metavar="FOLDER",
-        help="the data of `chat`, `retention`, `quality`, `interests` and `against`; the commit"
-        " that `against` and `sessions` compare with, or the commit or checkout for `million`",
+        help="the data of `chat`, `retention`, `quality`, `interests`, `gossip` and `against`;"
+        " the commit that `against` and `sessions` compare with,"
+        " or the commit or checkout for `million`",
     )
     parser.add_argument(
         "--texts",
@@ -83,7 +87,9 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
     )
     parser.add_argument(
         "--part",
-        help="gossip, ask: run only this part; quality: bundled, minilm, signals or graph;"
+        help="gossip: parts with commas between them, such as sharing or any of its loads"
+        f" ({', '.join(LOADS)});"
+        " ask: run only this part; quality: bundled, minilm, signals or graph;"
         " interests: watch or mesh;"
         " chat: any of pgvector, history, session, tokens, http, returning, reader, minilm and"
         " release, with commas between them;"
@@ -93,6 +99,17 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
     )
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="gossip: draw the walk as SVG")
+    parser.add_argument("--nodes", type=int, help=f"gossip: nodes that share; default: {NODES}")
+    parser.add_argument(
+        "--delay", type=int, metavar="MS", help="gossip: delay their links by this much each way"
+    )
+    parser.add_argument(
+        "--against",
+        nargs="?",
+        const=LAST_RELEASE,
+        metavar="COMMIT",
+        help="gossip: also measure sharing with this commit, or with the last release",
+    )
     options = vars(parser.parse_args(arguments))
     name = options.pop("name")
     run = importlib.import_module(f"ops.bench.{MODULES.get(name, name)}").run

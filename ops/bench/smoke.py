@@ -37,7 +37,7 @@ SMALLEST: Final = {
     "users": ["--size 1000"],
     "gossip": [
         "--part walk --size 3",
-        "--part burst --size 20",
+        "--part sharing --size 20 --nodes 2 --delay 5",
         "--part tombstones --size 3",
         "--part missed --size 20",
         "--part agreement --size 200",

@@ -1,0 +1,1 @@
+"""What sharing costs on real nodes, and how long it takes."""

@@ -2702,7 +2702,7 @@ CREATE INDEX memories_agent ON public.memories USING btree (agent_id, created_at
 
 CREATE INDEX memories_changed ON public.memories USING btree (changed) WHERE (changed IS NOT NULL);
 
-CREATE INDEX memories_cohort ON public.memories USING btree (public.cohort_of((agent_id)::bytea, (project_id)::bytea, type, source_type, tags, pinned, public.is_chat_item(source_type, scope_label)), public.kept_since(source_type, scope_label, created_at, restated_at, updated_at)) WHERE ((kind = 'cell'::text) AND (deleted_at IS NULL));
+CREATE INDEX memories_cohort ON public.memories USING btree (public.cohort_of((agent_id)::bytea, (project_id)::bytea, type, source_type, tags, pinned, public.is_chat_item(source_type, scope_label)), public.kept_since(source_type, scope_label, created_at, restated_at, updated_at)) WHERE ((kind = 'cell'::text) AND (deleted_at IS NULL) AND (indexed_chars >= 0));
 ALTER INDEX public.memories_cohort ALTER COLUMN 1 SET STATISTICS 0;
 ALTER INDEX public.memories_cohort ALTER COLUMN 2 SET STATISTICS 0;
 

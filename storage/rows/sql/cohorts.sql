@@ -7,7 +7,7 @@ WITH RECURSIVE heads (key, id) AS (
     UNION ALL
     SELECT following.* FROM heads h, LATERAL (
         SELECT {cohort}, m.id::bytea FROM memories m
-        WHERE m.kind = 'cell' AND m.deleted_at IS NULL AND {cohort} > h.key
+        WHERE {has_cohort} AND {cohort} > h.key
         ORDER BY {cohort}, {kept_since} LIMIT 1
     ) following
 )

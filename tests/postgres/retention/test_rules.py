@@ -224,3 +224,19 @@ async def test_a_cohort_costs_a_few_rows_however_many_it_has(world):
         return await tx.fetchval(rows_read) - before
 
     assert 0 < await world.db.read(look) < 10
+
+
+@slow
+async def test_only_the_rules_can_use_the_index_of_cohorts(world):
+    """The planner takes a partial index that was built empty for small, and would read it whole."""
+    plans = []
+
+    async def explain(tx):
+        await tx.execute(statement("REINDEX TABLE memories"))
+        await tx.execute(statement("SET LOCAL enable_seqscan = off"))
+        query = "EXPLAIN SELECT content FROM memories WHERE kind = 'cell' AND deleted_at IS NULL"
+        plans.extend(row[0] for row in await tx.fetch(statement(query)))
+
+    await world.db.transact(explain)
+    assert plans
+    assert "memories_cohort" not in " ".join(plans)

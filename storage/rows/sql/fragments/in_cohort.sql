@@ -1,6 +1,6 @@
 -- Whether the memory `m` counts for the cohort `c`. A dependent memory goes with its sources instead: it is derived
 -- from them, or is the summary of their session. The mark of a deleted shared item has no content, and must stay.
-(m.kind = 'cell' AND m.deleted_at IS NULL AND {cohort} = c.key AND {kept_since} >= c.start
+({has_cohort} AND {cohort} = c.key AND {kept_since} >= c.start
  AND c.source_id IS NOT DISTINCT FROM CASE WHEN {has_named_source} THEN m.source_id END
  AND CASE
      WHEN m.source_type = 'store-item' THEN {is_value}

@@ -27,7 +27,7 @@ NAMES: Final = {
     "ask": "what a small team and simulated members find, next to one store (4 minutes)",
     "interests": "what agents hear and full members hold, against labels: FOLDER (25 minutes)",
     "sessions": "appends, contexts, and the hooks next to the last release's: [COMMIT] (2 minutes)",
-    "retention": "chats while a new TTL deletes half of all turns: [FOLDER] (30 minutes)",
+    "retention": "chats while a new TTL deletes half of all turns: [FOLDER] (45 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "backup": "encrypted backups, restores and erasures next to plain ones (30 minutes)",
     "erasures": "the disk space that each of --size erasures keeps on two nodes (3 minutes)",

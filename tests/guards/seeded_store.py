@@ -13,7 +13,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from mnemesh.client import MemoryDraft
-from tests.guards.test_quality import MEMORIES, NOW, QUESTIONS, flattened, message, moment
+from tests.guards.labelled_set import MEMORIES, NOW, QUESTIONS, flattened, message, moment
 
 PROJECT = "team"
 USERS = [f"user {number}" for number in range(12)]

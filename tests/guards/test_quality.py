@@ -6,8 +6,6 @@ them. The set is too small to compare two good rankings; `ops/dev bench quality`
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, time, timedelta
-from pathlib import Path
 from statistics import fmean
 
 import pytest
@@ -20,6 +18,7 @@ from node.monitoring import gauges
 from node.search.ranking.signals import SIGNALS
 from node.sessions.values import STATEMENT_BONUSES
 from ops.bench import rare_notes
+from tests.guards.labelled_set import MEMORIES, NOW, QUESTIONS, flattened, message, moment
 from tests.guards.quiet_node import SlowClock, dsn_of, quiet_node
 
 pytestmark = pytest.mark.postgres
@@ -42,12 +41,6 @@ CONTEXT_TOKENS = 300
 """Much less than what a user's conversations take, so that the context has to choose."""
 RARE_NOTES_FLOOR = 30
 """The rare notes that a recall finds among routine texts. The scan finds as many."""
-
-NOW = datetime(2025, 6, 30, 12, tzinfo=UTC)
-MEMORIES, QUESTIONS = (
-    yaml.safe_load(Path(__file__).with_name(name).read_bytes())
-    for name in ("memories.yaml", "questions.yaml")
-)
 
 
 @pytest.fixture
@@ -77,22 +70,6 @@ async def client(empty_node):
         turns = [message(chat["day"], *each) for each in enumerate(chat["turns"])]
         await client.append_turns(str(chat["day"]), turns, user_id=chat["user"])
     return client
-
-
-def moment(day, minute):
-    return datetime.combine(day, time(9), UTC) + timedelta(minutes=minute)
-
-
-def message(day, minute, turn):
-    ((speaker, text),) = turn.items()
-    who = {"role": speaker} if speaker.islower() else {"role": "user", "name": speaker}
-    return {**who, "content": text, "created_at": moment(day, minute).isoformat()}
-
-
-def flattened(by_user):
-    for user, questions in by_user.items():
-        for question, answer in questions.items():
-            yield None if user == "general" else user, question, answer
 
 
 async def ranks(client, kind):

@@ -342,7 +342,7 @@ async def tombstone_unnamed(
     await tombstones.insert_all(
         tx, [replace(each, cause="erase", erasure_id=fence.erasure_id) for each in stones]
     )
-    await tombstone.forward(tx, node, signed, None, now)
+    await tombstone.forward(tx, node, signed, now)
     await tombstones.insert_erased(
         tx,
         [row.id for row in rows],

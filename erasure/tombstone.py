@@ -3,7 +3,8 @@
 A tombstone is inserted before the purge, so that copies that commit later are refused. Peers with
 copies get it through the outbox. The caller removes the memories from the in-memory index after
 the commit. Forgets, deletions by peers, replays and retention all go through `purge_with_derived`,
-so that they have the same consequences for derived data.
+so that they have the same consequences for derived data. Only a peer's copies that can have no such
+data are deleted by the statement that stores their tombstones.
 
 An erasure is the certified deletion of a scope: an agent, a project or a set of memories. Its
 notice asks a peer to erase its copies.
@@ -41,7 +42,7 @@ from storage.rows.deletion import removal_marks, tombstones
 from storage.rows.deletion.tombstones import Tombstone
 from storage.rows.knowledge import derived_memories, entity_links
 from storage.rows.memory import history, memories
-from storage.rows.mesh import deliveries, diffs, outbox, registry
+from storage.rows.mesh import diffs, outbox, registry
 from storage.rows.mesh.outbox import OutboxTopic
 from storage.rows.privacy import restrictions
 
@@ -190,7 +191,7 @@ async def _write_tombstones(
         signed[memory.id] = sign_tombstone(node, access, memory, memory.project_id, stamp)
         rows.append(signed[memory.id].row(now, held=True))
     await tombstones.insert_all(tx, rows)
-    enqueued = await forward(tx, node, signed, None, now)
+    enqueued = await forward(tx, node, signed, now)
     return ForgetResult(
         gone=tuple(memory.id for memory in new),
         already=tuple(sorted(existing)),
@@ -210,30 +211,42 @@ async def apply_tombstones(
     the erasure's notice arrives. Idempotent.
     """
     now = node.wall()
-    # The knowledge graphs of their agents are locked before any row.
-    await derived_memories.lock_graphs(tx, [each.body.target for each in received])
-    rows, valid, void = await check_rows(tx, node, received)
-    stones = [each.row(now, held=each.body.target in rows) for each in valid]
-    new = {valid[n].body.target: valid[n] for n in await tombstones.insert_all(tx, stones)}
-    enqueued = await forward(tx, node, new, peer, now)
-    gone = [each.body.target for each in valid]
-    erased = {each.body.target for each in valid if each.body.cause == "erase"}
-    due = [
-        rows[one]
-        for one in gone
-        if one in rows and one not in erased and (one in new or rows[one].deleted_at is None)
-    ]
-    purged = await purge_with_derived(tx, node, due, actor=f"peer:{peer.hex()}")
-    # A diff (signed version) may be here although its memory was not stored.
-    await diffs.purge_unstored(tx, [(each.body.target, each.body.agent) for each in valid])
+    actor = f"peer:{peer.hex()}"
+    await tombstones.lock_memories(tx, [each.body.target for each in received])
+    applied = await _apply(tx, received, now, actor, are_checked=False)
+    void: list[SignedTombstone] = []
+    accepted = {each.wire for each, _ in applied}
+    if doubtful := [each for each in received if each.wire not in accepted]:
+        _, valid, void = await check_rows(tx, node, doubtful)
+        applied += await _apply(tx, valid, now, actor, are_checked=True)
+    new = {each.body.target: each for each, result in applied if result.is_new}
+    peers = {each.body.target: result.peers for each, result in applied if result.is_new}
+    enqueued = await _enqueue(tx, new, peers, {node.node_id, peer}, now)
+
+    held = [each.body.target for each, result in applied if result.had_row]
+    purged = {each.body.target for each, result in applied if result.is_purged}
+    erased = {each.body.target for each, _ in applied if each.body.cause == "erase"}
+    derived = ForgetResult()
+    if left := {*held} - purged - erased:
+        rows = await memories.by_ids(tx, [*left], lock=True)
+        due = [row for row in rows if row.id in new or row.deleted_at is None]
+        derived = (await purge_with_derived(tx, node, due, actor=actor)).derived
     return ForgetResult(
         gone=tuple(new),
-        already=tuple(one for one in gone if one not in new),
-        enqueued=enqueued + purged.derived.enqueued,
+        already=tuple(each.body.target for each, _ in applied if each.body.target not in new),
+        enqueued=enqueued + derived.enqueued,
         tombstones={one: each.wire for one, each in new.items()},
-        held=(*(one for one in gone if one in rows), *purged.derived.gone),
+        held=(*held, *derived.gone),
         void=tuple(each.wire for each in void),
     )
+
+
+async def _apply(
+    tx: Tx, received: Sequence[SignedTombstone], now: datetime, actor: str, *, are_checked: bool
+) -> list[tuple[SignedTombstone, tombstones.Applied]]:
+    rows = [each.row(now, held=True) for each in received]
+    applied = await tombstones.apply(tx, rows, now, actor, are_checked=are_checked)
+    return [(received[index], result) for index, result in applied.items()]
 
 
 async def check_rows(
@@ -421,26 +434,26 @@ async def purge(
 
 
 async def forward(
-    tx: Tx,
-    node: LocalNode,
-    signed: Mapping[MemoryId, SignedTombstone],
-    sender: NodeId | None,
-    now: datetime,
+    tx: Tx, node: LocalNode, signed: Mapping[MemoryId, SignedTombstone], now: datetime
 ) -> int:
-    """Send tombstones to homes, holders and the peers that sent the memories, except `sender`."""
+    """Queue tombstones for homes, holders and the peers that sent the memories."""
     if not signed:
         return 0
-    receivers = {memory_id: {each.body.home} for memory_id, each in signed.items()}
-    for holder in await deliveries.holders_of(tx, list(signed)):
-        handle = node.handle(Scope(ScopeKind.AGENT, holder.agent_id))
-        # State "none": the peer reported that it has no copy.
-        if holder.state != "none" and handle == signed[holder.memory_id].body.agent:
-            receivers[holder.memory_id].add(holder.peer_id)
-    for memory_id, senders in (await diffs.senders_of(tx, list(signed))).items():
-        receivers[memory_id] |= senders
+    agents = {memory_id: each.body.agent for memory_id, each in signed.items()}
+    peers = await tombstones.peers_with_copies(tx, agents)
+    return await _enqueue(tx, signed, peers, {node.node_id}, now)
+
+
+async def _enqueue(
+    tx: Tx,
+    signed: Mapping[MemoryId, SignedTombstone],
+    peers: Mapping[MemoryId, Sequence[NodeId]],
+    informed: set[NodeId],
+    now: datetime,
+) -> int:
     frames = [
         (peer, each.body.project, memory_id, each.wire)
         for memory_id, each in signed.items()
-        for peer in sorted(receivers[memory_id] - {node.node_id, sender})
+        for peer in sorted({each.body.home, *peers[memory_id]} - informed)
     ]
     return await outbox.enqueue_all(tx, OutboxTopic.TOMBSTONE, frames, now)

@@ -111,6 +111,7 @@ async def run(
         nursery.start_soon(dialer.run, handler)
         nursery.start_soon(relayed.run)
         nursery.start_soon(mesh.outbox.run)
+        nursery.start_soon(mesh.outbox.acks.run)
         nursery.start_soon(mesh.walks.outcomes.run)
         nursery.start_soon(_sign_for_new_model, mesh)
         nursery.start_soon(mesh.walk_starts.run, mesh.cards.issue_missing)

@@ -83,7 +83,7 @@ class RepairSession:
         self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
         self._comparisons = ComparisonServer(mesh.replica, mesh.cards, channel)
         self._positions = PositionExchange(mesh.replica, mesh.positions, channel)
-        revise = partial(repair.send_revision, mesh.replica, channel)
+        revise = partial(repair.send_revisions, mesh.replica, channel)
         self._outbox = OutboxSender(mesh.outbox, channel, revise)
         self._documents = outbox_sync.PartialDocuments()
         self._offer, self._offers = trio.open_memory_channel[TombOffer](WAITING_OFFERS)

@@ -16,7 +16,7 @@ import pytest
 import trio
 
 from gossip import service
-from gossip.drivers.copies import outcome_log
+from gossip.drivers import collected_acks
 from gossip.settings import OutboxSettings
 from storage.model import ReadPolicy
 from storage.postgres import pool
@@ -142,7 +142,7 @@ async def test_a_shared_memory_and_its_tombstone_cost_no_more_than_listed(
         await node.agent(f"listener-{node.name}", SUBJECT, project, ReadPolicy.SHARED)
         await node.services.update_recipients()
     await author.linked(*others)
-    monkeypatch.setattr(outcome_log, "COLLECT_S", 1.0)  # a busy machine must not part the acks
+    monkeypatch.setattr(collected_acks, "COLLECT_S", 1.0)  # a busy machine must not part the acks
     ids = []
 
     async def everywhere(memory_id, is_held):

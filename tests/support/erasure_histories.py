@@ -195,7 +195,7 @@ class History:
             assert not is_open, "I27"
             return
         assert is_open, "I7"
-        diff_id = await self.home.db.read(diffs.of_version, row.id, row.hlc)
+        diff_id = (await self.home.db.read(diffs.of_versions, {row.id: row.hlc})).get(row.id)
         (signed,) = await self.home.db.read(diffs.by_ids, [diff_id or b""])
         note = self.notes[row.id] = Note(row, word, trusted_diff(signed.body, signed.sig))
         assert note.epochs == {scope: self.epochs.get(scope, 1) for scope in note.epochs}, "I8"

@@ -1,18 +1,20 @@
-"""Stores the copies of peers, whether they come by a walk, by repair or as second copies.
+"""Stores the copies of peers: those of walks and repair, new versions, and second copies.
 
-`store_new` checks and stores a batch in one statement, but only the memories that have left no
-trace on this node. The others are few, such as new versions and copies of deleted memories. They
-go through `store_alone`, which also says why it refuses one.
+`store_new` checks and stores a batch of unknown memories in one statement, and a batch of new
+versions in another. The copies that these leave out are few, such as those of deleted or withdrawn
+memories. They go through `store_alone`, which also says why it refuses one.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from functools import cache, partial
 from typing import Final, TypeAlias
 
 import msgspec
 
+from gossip.drivers.copies import revision
 from gossip.drivers.copies.inbound import (
     Inbound,
     as_memory,
@@ -26,10 +28,10 @@ from gossip.hooks import Announced
 from gossip.replica import Replica
 from storage.errors import MnemeshError, ScopeErased
 from storage.group_commit import CommitItem, GroupCommit
-from storage.model import MemoryId, NodeId
+from storage.model import Memory, MemoryId, NodeId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows
-from storage.rows.memory import new_memories
+from storage.rows.memory import memories, new_memories, revisions
 from storage.rows.memory.memories import StoredMemory
 from storage.rows.memory.new_memories import NewMemory
 from storage.rows.mesh import deliveries, walk_steps
@@ -57,7 +59,7 @@ _Batch: TypeAlias = Sequence[Incoming]
 
 
 async def store_new(replica: Replica, copies: Sequence[Incoming]) -> set[Incoming]:
-    """Commit and index the copies whose memories are unknown here; returns those.
+    """Commit and index the copies that are new here; returns those.
 
     One copy that the database rejects leaves all of them out. Raises only temporary errors.
     """
@@ -91,14 +93,10 @@ async def store_alone(replica: Replica, copy: Incoming) -> StoredMemory | None:
 
 
 def _is_plain(replica: Replica, inbound: Inbound) -> bool:
-    """Whether a diff fits `insert_copies`, which has one model and origin for a row and its diff.
-
-    A new version does not, since this node may owe it to peers to which it has relayed the old one.
-    """
+    """Whether a diff fits a batch, which has one model and origin for a row and its diff."""
     record = inbound.record
     return (
-        record.kind != "revise"
-        and record.model == replica.model
+        record.model == replica.model
         and has_home(replica, record)
         and home_of(replica, record) == record.origin != replica.node.node_id
     )
@@ -130,27 +128,56 @@ async def _insert(
 ) -> tuple[set[MemoryId], list[StoredMemory]]:
     """The memories that passed the guard, and those of them that were stored."""
     now = replica.node.wall()
-    wanted = {
-        each.inbound: as_memory(replica, each.inbound, each.text, now, is_home=False)
-        for each in copies
-        if each.text is not None
-    }
-    new = [
-        NewMemory(memory, inbound.vector, diff=diff_row(replica, inbound, now))
-        for inbound, memory in wanted.items()
-    ]
+    wanted = {each.inbound.record.memory: each for each in copies if each.text is not None}
+    new = {key: _as_new(replica, each, now) for key, each in wanted.items()}
+    revised = [key for key, each in wanted.items() if each.inbound.record.kind == "revise"]
+    stored = await memories.by_ids(tx, revised, lock=True) if revised else []
+    older = {row.id: row for row in stored if _is_plain_successor(row, new[row.id].memory)}
+    rewritten = {key for key, row in older.items() if row.content != new[key].memory.content}
     rows = [each.inbound.as_earlier_row() for each in copies]
+    # Both statements get all scopes, so that the first one takes all locks in their order.
     scopes = earlier_rows.memory_scopes(replica.node.scopes.handle_key, rows)
     steps = [each.step for each in copies if each.step is not None]
-    ids = await new_memories.insert_copies(tx, replica.model, new, scopes, steps)
+
+    ids: set[MemoryId] = set()
+    if versions := [new[key] for key in older]:
+        ids = await new_memories.replace_copies(
+            tx, replica.model, versions, scopes, steps, rewritten
+        )
+        for key in ids:
+            revisions.log_edit(tx, older[key], new[key].memory)
+    if len(older) < len(copies):
+        unknown = [each for key, each in new.items() if key not in older]
+        ids |= await new_memories.insert_copies(tx, replica.model, unknown, scopes, steps)
     # Only now does the removal of a member wait for this transaction.
     if not all(_is_plain(replica, each.inbound) for each in copies):
         raise ScopeErased("a memory's home left the project")
-    added = [(inbound, memory) for inbound, memory in wanted.items() if memory.id in ids]
-    await replica.hooks.deliver(
-        tx, [Announced(memory, inbound.diff_id, inbound.q.raw) for inbound, memory in added]
-    )
+
+    added = [(each.inbound, new[key].memory) for key, each in wanted.items() if key in ids]
+    announced = [
+        Announced(memory, inbound.diff_id, inbound.q.raw, has_new_text=memory.id in rewritten)
+        for inbound, memory in added
+    ]
+    await replica.hooks.deliver(tx, announced)
+    # This node may have relayed an older version even if it has not stored that.
+    owed = [wanted[key].inbound.as_version(wanted[key].sender) for key in revised if key in ids]
+    await revision.send_to_holders(tx, replica.node, owed)
     return ids, [StoredMemory(memory, inbound.vector) for inbound, memory in added]
+
+
+def _as_new(replica: Replica, copy: Incoming, now: datetime) -> NewMemory:
+    assert copy.text is not None
+    memory = as_memory(replica, copy.inbound, copy.text, now, is_home=False)
+    return NewMemory(memory, copy.inbound.vector, diff=diff_row(replica, copy.inbound, now))
+
+
+def _is_plain_successor(old: Memory, new: Memory) -> bool:
+    """Whether a version is newer than a row, and changes neither its owners nor its state."""
+    owners = old.agent_id, old.project_id, old.user_id
+    is_current = old.deleted_at is None and (old.superseded_by is None or old.corrected)
+    return (
+        is_current and old.hlc < new.hlc and owners == (new.agent_id, new.project_id, new.user_id)
+    )
 
 
 async def _check_and_store(tx: Tx, replica: Replica, copy: Incoming) -> StoredMemory | None:

@@ -54,6 +54,7 @@ from storage.rows.knowledge import derived_memories
 from storage.rows.memory import corrections, history, memories, revisions
 from storage.rows.memory.memories import StoredMemory
 from storage.rows.mesh import diffs, withdrawals
+from storage.rows.mesh.outbox import Version
 from storage.users import check_user_id
 
 CREATED_AHEAD_MS = 86_400_000
@@ -112,6 +113,11 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
             project_epoch=record.project_epoch,
             user_id=records.or_none(record.meta.user_id),
         )
+
+    def as_version(self, sender: NodeId | None) -> Version:
+        """What the holders of an older version are told."""
+        record = self.record
+        return Version(record.memory, record.project, self.hlc, record.origin, sender)
 
     def for_walk(self) -> WalkDiff:
         """The fields that `Walk` reads."""
@@ -333,14 +339,7 @@ async def store_diff(
     announced = Announced(memory, inbound.diff_id, inbound.q.raw, has_new_text=has_new_text)
     await replica.hooks.deliver(tx, [announced])
     if record.kind == "revise":
-        await revision.send_to_holders(
-            tx,
-            replica.node,
-            memory.id,
-            record.project,
-            memory.hlc,
-            exclude=[record.origin] if sender is None else [record.origin, sender],
-        )
+        await revision.send_to_holders(tx, replica.node, [inbound.as_version(sender)])
     return StoredMemory(memory, inbound.vector)
 
 
@@ -494,9 +493,8 @@ async def apply_withdrawal(
             await withdrawals.note_held(tx, row)
         await tombstone.purge_with_derived(tx, replica.node, older, actor=actor)
     await diffs.purge_older(tx, record.memory, version)
-    await revision.send_to_holders(
-        tx, replica.node, record.memory, record.project, version, exclude=[record.origin, peer]
-    )
+    withdrawn = Version(record.memory, record.project, version, record.origin, peer)
+    await revision.send_to_holders(tx, replica.node, [withdrawn])
     return [row.id for row in older]
 
 

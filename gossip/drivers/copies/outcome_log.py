@@ -2,7 +2,7 @@
 
 Until its outcome is written, a recipient counts as a possible holder, so deletions reach it. A
 crash that loses outcomes therefore costs only a repeat: the memory lacks a confirmed holder, and
-`SecondCopies` asks again.
+`SecondCopies` asks again if `gossip.min_copies` requires one.
 """
 
 from __future__ import annotations
@@ -13,24 +13,14 @@ from datetime import datetime
 from typing import Final
 
 import msgspec
-import trio
 
 from gossip.cores.walk_events import RecordDelivery, Refusal
-from gossip.drivers.links.busy_database import is_busy
+from gossip.drivers.collected_acks import CollectedAcks
 from gossip.replica import Replica
-from storage.errors import MnemeshError
 from storage.identity import clock
-from storage.local_node import Notifier
 from storage.postgres.pool import Tx
 from storage.rows.mesh import deliveries, outbox
 from storage.rows.mesh.deliveries import PeerDelivery
-
-COLLECT_S: Final = 0.25
-"""How long the first outcome waits for others."""
-PAGE: Final = 1_024
-"""Outcomes in one transaction."""
-MAX_WAITING: Final = 50_000
-"""Number of unwritten outcomes at which links are no longer read, and timeouts are left out."""
 
 KEPT: Final = frozenset({"stored", "dup"})
 """The statuses which say that the peer has the memory."""
@@ -49,24 +39,17 @@ FINAL_REFUSALS: Final = frozenset({Refusal.TOMBSTONED, Refusal.SERVED_TOMBSTONED
 """Refusals after which no new version is sent again; FENCED: its agent or project was erased."""
 
 
-class OutcomeLog:
-    """The outcomes that are not written yet, in their order."""
+class OutcomeLog(CollectedAcks[RecordDelivery]):
+    """The outcomes that are not written yet."""
 
     def __init__(self, replica: Replica) -> None:
+        super().__init__(replica.node.health, "gossip.outcomes")
         self._replica = replica
-        self._waiting: list[RecordDelivery] = []
-        self._added = Notifier()
-        self._writing = trio.Lock()
-        self._is_database_busy = False
-
-    def __len__(self) -> int:
-        return len(self._waiting)
 
     def add_timeouts(self, timeouts: Sequence[RecordDelivery]) -> None:
         """Note copies that were given up. A timeout changes no holder, so it may be left out."""
-        if timeouts and len(self._waiting) < MAX_WAITING:
-            self._waiting += timeouts
-            self._added.notify()
+        if timeouts:
+            self.add_if_room(timeouts)
 
     async def add_answers(self, answers: Sequence[RecordDelivery]) -> None:
         """Note a peer's answers, for the reader of its link.
@@ -74,42 +57,16 @@ class OutcomeLog:
         The answer that a copy was not kept is written at once. The peer may fetch that copy next,
         and a late entry would be taken for the answer to the second copy.
         """
-        if len(self._waiting) >= MAX_WAITING:
-            await self.flush()
-        self._waiting += answers
-        self._added.notify()
+        await self.add(answers)
         if self._is_database_busy or all(each.status in KEPT for each in answers):
             return
         await self._flush_unless_busy()
 
-    async def run(self) -> None:
-        """Write until cancelled."""
-        while True:
-            while not self._waiting:
-                await self._added.event.wait()
-            await trio.sleep(COLLECT_S)
-            with self._replica.node.health.attempt("gossip.outcomes"):
-                await self._flush_unless_busy()
-
-    async def flush(self) -> None:
-        """Write the outcomes that wait now; after an error they go on waiting."""
+    async def _write(self, page: Sequence[RecordDelivery]) -> None:
         replica = self._replica
-        async with self._writing:
-            for _ in range(0, len(self._waiting), PAGE):
-                page = self._waiting[:PAGE]
-                changed = await replica.db.transact(record_outcomes, page, replica.node.wall())
-                del self._waiting[: len(page)]
-                self._is_database_busy = False
-                for status, n in Counter(changed).items():
-                    replica.hooks.count("deliveries_total", status, n)
-
-    async def _flush_unless_busy(self) -> None:
-        try:
-            await self.flush()
-        except MnemeshError as error:
-            if not is_busy(error):
-                raise
-            self._is_database_busy = True  # `run` tries again
+        changed = await replica.db.transact(record_outcomes, page, replica.node.wall())
+        for status, n in Counter(changed).items():
+            replica.hooks.count("deliveries_total", status, n)
 
 
 async def record_outcomes(tx: Tx, outcomes: Sequence[RecordDelivery], now: datetime) -> list[str]:

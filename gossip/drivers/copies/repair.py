@@ -7,7 +7,7 @@ copies neither start nor continue a walk.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta
 from functools import cache
 
@@ -29,6 +29,7 @@ from gossip.drivers.copies.inbound import (
 )
 from gossip.drivers.links.channel import PeerChannel
 from gossip.replica import Replica
+from gossip.wire.field_limits import IDS_PER_FETCH
 from gossip.wire.hello import KNOWS_USERS, compares
 from gossip.wire.messages import (
     AckStatus,
@@ -40,7 +41,7 @@ from gossip.wire.messages import (
 )
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
-from storage.model import Memory, NodeId, OutboxItem, Scope, ScopeKind
+from storage.model import Hlc, Memory, MemoryId, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.memory import memories
@@ -74,8 +75,7 @@ async def serve_fetch(
     """
     ready = await _prepare(replica, channel, request.ids, offered)
     sent = {each.diff_id for each in ready}
-    copies = [Copy(each.body, each.sig, REPAIR_HOP, repair=True) for each in ready]
-    await channel.send_all(copies)
+    await channel.send_all([*map(_as_repair, ready)])
     await channel.send(
         FetchDone(len(sent), tuple(each for each in request.ids if each not in sent))
     )
@@ -95,19 +95,31 @@ async def _prepare(
     return await replica.db.read_committed(_still_shared, replica, ready)
 
 
-async def send_revision(replica: Replica, channel: PeerChannel, item: OutboxItem) -> None:
-    """Send the newest version of a memory to a holder, as `serve_fetch` does.
+async def send_revisions(
+    replica: Replica, channel: PeerChannel, versions: Mapping[MemoryId, Hlc]
+) -> None:
+    """Send the newest versions of memories to a holder, as `serve_fetch` does.
 
-    Nothing is sent, and the outbox row is done, when the version is gone: a newer one, a withdrawal
+    Nothing is sent, and the outbox row is done, when a version is gone: a newer one, a withdrawal
     (revoked sharing) or a tombstone has its own row.
     """
-    diff_id = await replica.db.read(diffs.of_version, item.subject, clock.from_bytes(item.body))
-    if diff_id is None:
-        gone = [(channel.peer_id, item.subject, item.body)]
+    found = await replica.db.read_committed(diffs.of_versions, versions)
+    gone = [
+        (channel.peer_id, memory_id, clock.to_bytes(version))
+        for memory_id, version in versions.items()
+        if memory_id not in found
+    ]
+    if gone:
         await replica.db.transact(outbox.mark_revised, gone, replica.node.wall())
-        return
-    for signed in await replica.db.transact(_record_served, replica, channel, [diff_id]):
-        await channel.send(Copy(signed.body, signed.sig, REPAIR_HOP, True))
+    ids = [*found.values()]
+    for start in range(0, len(ids), IDS_PER_FETCH):
+        part = ids[start : start + IDS_PER_FETCH]
+        ready = await replica.db.transact(_record_served, replica, channel, part)
+        await channel.send_all([*map(_as_repair, ready)])
+
+
+def _as_repair(signed: SignedDiff) -> Copy:
+    return Copy(signed.body, signed.sig, REPAIR_HOP, repair=True)
 
 
 async def wants(replica: Replica, inbound: Inbound) -> bool:

@@ -10,17 +10,17 @@ is sent. All functions run in the caller's transaction, which has locked the row
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from storage.errors import NotHome
 from storage.identity import clock, records
 from storage.identity.records import WithdrawalBody
 from storage.local_node import LocalNode
-from storage.model import Hlc, Memory, MemoryId, NodeId, ProjectId
+from storage.model import Memory
 from storage.postgres.pool import Tx
-from storage.rows.mesh import deliveries, diffs, outbox, withdrawals
+from storage.rows.mesh import diffs, outbox, withdrawals
 from storage.rows.mesh.diffs import DiffRow
-from storage.rows.mesh.outbox import OutboxTopic
+from storage.rows.mesh.outbox import Version
 from storage.rows.mesh.withdrawals import Withdrawal
 
 
@@ -28,7 +28,7 @@ async def announce(tx: Tx, node: LocalNode, diff: DiffRow) -> None:
     """Replace the stored diffs of a memory with a new version, and queue it for all holders."""
     await diffs.purge_of_memories(tx, [diff.memory_id])
     await diffs.insert(tx, diff)
-    await send_to_holders(tx, node, diff.memory_id, diff.project_id, diff.hlc)
+    await send_to_holders(tx, node, [Version(diff.memory_id, diff.project_id, diff.hlc)])
 
 
 async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:
@@ -36,6 +36,7 @@ async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:
 
     Raises NotHome unless this node hosts their agent.
     """
+    versions = {}
     for row in rows:
         key = node.keys.agent(row.agent_id)
         if key is None or row.project_id is None:
@@ -52,32 +53,14 @@ async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:
         )
         wire = records.sign_record(key, records.DOMAIN_DIFF, body)
         await withdrawals.put(tx, as_row(body, wire))
-        await send_to_holders(tx, node, row.id, row.project_id, row.hlc)
+        versions[row.id] = Version(row.id, row.project_id, row.hlc)
+    await send_to_holders(tx, node, [*versions.values()])
     await diffs.purge_of_memories(tx, [row.id for row in rows])
 
 
-async def send_to_holders(
-    tx: Tx,
-    node: LocalNode,
-    memory_id: MemoryId,
-    project_id: ProjectId,
-    version: Hlc,
-    *,
-    exclude: Collection[NodeId] = (),
-) -> None:
-    """Add an outbox row for each peer with a copy, except those in `exclude`."""
-    holders = await deliveries.holders_of(tx, [memory_id])
-    peers = {holder.peer_id for holder in holders if holder.state != "none"}  # none: no copy
-    await outbox.enqueue(
-        tx,
-        OutboxTopic.REVISION,
-        sorted(peers - {node.node_id, *exclude}),
-        memory_id,
-        clock.to_bytes(version),
-        project_id=project_id,
-        now=node.wall(),
-        replace=True,
-    )
+async def send_to_holders(tx: Tx, node: LocalNode, versions: Sequence[Version]) -> None:
+    """Add an outbox row for each peer with a copy, except a version's origin and sender."""
+    await outbox.enqueue_versions(tx, versions, node.node_id, node.wall())
 
 
 def as_row(body: WithdrawalBody, wire: bytes) -> Withdrawal:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 import random
 from collections import OrderedDict, defaultdict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import groupby, starmap
@@ -20,6 +20,7 @@ import trio
 
 from erasure.erasure_context import Count
 from gossip.cores.skipped import UNDECIDED, SkippedRecords
+from gossip.drivers.deletions.deletion_acks import DeletionAck, DeletionAcks
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.pending_replies import REPLY_S
 from gossip.settings import OutboxSettings
@@ -39,7 +40,7 @@ from gossip.wire.messages import (
 from storage.errors import InvalidInput
 from storage.identity import clock, records
 from storage.local_node import LocalNode, Notifier
-from storage.model import NodeId, OutboxItem
+from storage.model import Hlc, MemoryId, NodeId, OutboxItem
 from storage.postgres.cached_read import CachedRead
 from storage.postgres.pool import Database, Tx
 from storage.rows.mesh import outbox, repair, withdrawals
@@ -71,6 +72,7 @@ class Outbox:
     def __post_init__(self) -> None:
         self.waiting = CachedRead(self.db, outbox.waiting_peers, "outbox")
         self.changed = Notifier()
+        self.acks = DeletionAcks(self.db, self.node, self.changed)
         # deletions of this node that a peer refused; a later acknowledgement removes them
         self.refused: defaultdict[NodeId, SkippedRecords] = defaultdict(SkippedRecords)
 
@@ -106,18 +108,18 @@ class SentTombstones:
 
 
 class OutboxSender:
-    """Sends the rows of one peer over a link. `send_revision` sends a memory's new version."""
+    """Sends the rows of one peer over a link. `send_revisions` sends new versions."""
 
     def __init__(
         self,
         shared: Outbox,
         channel: PeerChannel,
-        send_revision: Callable[[OutboxItem], Awaitable[None]],
+        send_revisions: Callable[[Mapping[MemoryId, Hlc]], Awaitable[None]],
     ) -> None:
         self.offered: dict[bytes, bytes] = {}  # the offered records of the last batch, by id
         self._shared = shared
         self._channel = channel
-        self._send_revision = send_revision
+        self._send_revisions = send_revisions
         self._sent = SentTombstones()
         self._in_flight: set[bytes] = set()  # ids of the last batch without an answer
         self._answered = Notifier()
@@ -135,13 +137,16 @@ class OutboxSender:
             version = shared.waiting.version
             now = shared.node.wall()
             if version != seen or (retry_at is not None and now >= retry_at):
-                seen = version
+                await shared.acks.flush_for(self._channel.peer_id)
+                seen = shared.waiting.version
                 retry_at = None
                 if self._channel.peer_id in await shared.waiting.get():
                     rows, retry_at = await shared.db.read_committed(self._read, now)
                     if rows:
                         await self._send_batch(rows, is_backlog=not was_idle)
                         was_idle = False
+                        if len(rows) == BATCH:  # more may be due
+                            seen = None
                         continue
             was_idle = True
             with trio.move_on_after(math.inf if retry_at is None else POLL_S):
@@ -155,8 +160,7 @@ class OutboxSender:
         answered = [(each, reason) for each, reason in message.refused if each in sent]
         final = [each for each, reason in answered if reason not in UNDECIDED]
         acked = [sent.pop(each) for each in (*message.ids, *final) if each in sent]
-        if acked:
-            await shared.db.transact(_mark_acked, peer, acked, shared.node.wall())
+        await shared.acks.add([DeletionAck(peer, *each) for each in acked])
         for record_id in message.ids:
             shared.refused[peer].settle(record_id)
         for record_id, reason in answered:
@@ -247,12 +251,13 @@ class OutboxSender:
 
     async def _send_versions(self, items: Sequence[OutboxItem], is_backlog: bool) -> None:
         """Send the withdrawal of each version, else its diff, where the peer checks tombstones."""
-        found = await self._shared.db.read(_withdrawals_of, items)
-        if withdrawn := [(item, wire) for item, wire in found if wire is not None]:
+        versions = {item.subject: clock.from_bytes(item.body) for item in items}
+        wires = await self._shared.db.read_committed(withdrawals.wires_of, versions)
+        if withdrawn := [(item, wires[item.subject]) for item in items if item.subject in wires]:
             await self._send_records(withdrawn, is_backlog)
-        for item, wire in found:
-            if wire is None and not self._channel.tombstones_only:
-                await self._send_revision(item)
+        revised = {key: version for key, version in versions.items() if key not in wires}
+        if revised and not self._channel.tombstones_only:
+            await self._send_revisions(revised)
 
     async def _send_document(self, item: OutboxItem) -> None:
         """Skip one whose answer is awaited: a link loses nothing, and repeats slow the peer."""
@@ -275,22 +280,3 @@ class OutboxSender:
             wait = min(settings.retry_max_s, settings.retry_min_s * 2 ** min(attempts + 1, 20))
             wait *= shared.rng.uniform(0.8, 1.2)
             await outbox.mark_sent(tx, list(items), now + timedelta(seconds=wait))
-
-
-async def _withdrawals_of(
-    tx: Tx, items: Sequence[OutboxItem]
-) -> list[tuple[OutboxItem, bytes | None]]:
-    return [
-        (item, await withdrawals.wire_of(tx, item.subject, clock.from_bytes(item.body)))
-        for item in items
-    ]
-
-
-async def _mark_acked(
-    tx: Tx, peer: NodeId, acked: Sequence[tuple[bytes, bytes | None]], now: datetime
-) -> None:
-    forgotten = [subject for subject, version in acked if version is None]
-    if forgotten:
-        await outbox.mark_done(tx, OutboxTopic.TOMBSTONE, peer, forgotten, now)
-    withdrawn = [(peer, subject, version) for subject, version in acked if version is not None]
-    await outbox.mark_revised(tx, withdrawn, now)

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 import trio
 
 from erasure import journal, ledger_copies, notices, receipts, tombstone, tree_heads
 from erasure.selection import is_fenced
-from erasure.tombstone import SignedTombstone
+from erasure.tombstone import ForgetResult, SignedTombstone
 from gossip.cores.limits import PeerEvent
 from gossip.cores.skipped import DRIFT
 from gossip.cores.twins import TWIN
@@ -28,6 +28,7 @@ from gossip.wire.field_limits import MAX_OBJECT, MAX_TOMB
 from gossip.wire.hello import KEEPS_LEDGERS
 from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Topic
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
+from storage.group_commit import CommitItem, GroupCommit
 from storage.identity import clock, records
 from storage.identity.clock import ObserveResult
 from storage.identity.record_verification import WrongOwner, verify_record
@@ -54,6 +55,13 @@ MALFORMED = frozenset({InvalidRecord.code, NonCanonical.code})
 
 SignedWithdrawal: TypeAlias = tuple[WithdrawalBody, SignedRecord, bytes]
 """A withdrawal, its signed form and the bytes of that."""
+
+
+class _Page(NamedTuple):
+    """Verified tombstones from one peer."""
+
+    peer: NodeId
+    stones: Sequence[SignedTombstone]
 
 
 @dataclass(slots=True)
@@ -103,6 +111,8 @@ class Deletions:
     retry_unverified: Callable[[], None]
     outbox_due: Notifier
     has_twin: Callable[[NodeId], bool]
+    _commits: GroupCommit[_Page, ForgetResult] = field(default_factory=GroupCommit, init=False)
+    """Shared by all links. Copies have their own, so that no deletion queues behind them."""
 
     async def apply(self, peer: NodeId, wires: Sequence[bytes]) -> dict[bytes, str]:
         """Apply a page of tombstones, withdrawals and fences; returns why any were refused.
@@ -193,16 +203,27 @@ class Deletions:
                 del refused[each.wire]
         if not valid:
             return refused
-        done = await replica.db.transact(tombstone.apply_tombstones, replica.node, valid, peer=peer)
-        refused |= dict.fromkeys(done.void, WrongOwner.code)  # they name the wrong agent or project
-        self.relay.drop_memories([(each.body.target, each.body.agent) for each in valid])
-        for each in valid:
-            if each.wire not in refused:
-                self.digests.after_tombstone(self.replica, each.body)
-        if done.held:  # the memories that this node had
-            await replica.hooks.forgotten(done.held)
+        item = CommitItem[_Page, ForgetResult](_Page(peer, valid), is_dropped=lambda: False)
+        await self._commits.submit([item], self._commit, self._publish)
+        if item.error is not None:
+            raise item.error
+        assert item.result is not None
+        return refused | dict.fromkeys(item.result.void, WrongOwner.code)
+
+    async def _commit(self, pages: Sequence[_Page]) -> list[tuple[_Page, ForgetResult]]:
+        return await self.replica.db.transact(_apply_pages, self.replica, pages)
+
+    async def _publish(self, applied: Sequence[tuple[_Page, ForgetResult]]) -> list[ForgetResult]:
+        """Remove what committed tombstones name from memory."""
+        for page, done in applied:
+            self.relay.drop_memories([(each.body.target, each.body.agent) for each in page.stones])
+            for each in page.stones:
+                if each.wire not in done.void:
+                    self.digests.after_tombstone(self.replica, each.body)
+        if held := [memory_id for _, done in applied for memory_id in done.held]:
+            await self.replica.hooks.forgotten(held)
         self.outbox_due.notify()
-        return refused
+        return [done for _, done in applied]
 
     def _note_refused(
         self, peer: NodeId, wires: Sequence[bytes], refused: Mapping[bytes, str]
@@ -282,6 +303,18 @@ class Deletions:
             if wire in refused and await replica.db.read(is_fenced, replica.erasure, body, agent):
                 del refused[wire]
         return refused | ahead
+
+
+async def _apply_pages(
+    tx: Tx, replica: Replica, pages: Sequence[_Page]
+) -> list[tuple[_Page, ForgetResult]]:
+    if len(pages) > 1:  # locking page by page would break the order of locks
+        ids = [each.body.target for page in pages for each in page.stones]
+        await tombstones.lock_memories(tx, ids)
+    return [
+        (page, await tombstone.apply_tombstones(tx, replica.node, page.stones, peer=page.peer))
+        for page in pages
+    ]
 
 
 def _verify_all(

@@ -611,6 +611,21 @@ CREATE FUNCTION public.link_held_at(d public.entity_dependencies, as_of timestam
                    d.archived_at, as_of)
 $$;
 
+CREATE FUNCTION public.lock_for_tombstones(ids bytea[]) RETURNS void
+    LANGUAGE plpgsql
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    PERFORM FROM graphs
+    WHERE (agent_id, user_key(user_id)) IN (SELECT agent_id, user_key(user_id) FROM memories WHERE id = ANY (ids))
+    ORDER BY graph_id FOR UPDATE;
+    PERFORM FROM memories WHERE id = ANY (ids) ORDER BY id FOR UPDATE;
+    PERFORM pg_advisory_xact_lock(776115);
+END
+$$;
+
 CREATE FUNCTION public.mark_clusters_dirty(ids bigint[]) RETURNS void
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog', 'public'
@@ -967,6 +982,22 @@ BEGIN
             OFFSET 0
         ) removal WHERE removal.stamp >= given.seen
     );
+END
+$$;
+
+CREATE FUNCTION public.replaceable_memories(ids bytea[]) RETURNS bytea[]
+    LANGUAGE plpgsql
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock_shared(776115);
+    RETURN ARRAY(
+        SELECT m.id::bytea FROM memories m
+        WHERE m.id = ANY (ids) AND NOT is_held(m.id, m.agent_id, m.project_id)
+          AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id OFFSET 0)
+          AND NOT EXISTS (SELECT FROM withdrawals w WHERE w.memory_id = m.id OFFSET 0));
 END
 $$;
 

@@ -5,8 +5,8 @@ A tombstone covers one memory, a fence an erased scope: an agent, a project or a
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
-from dataclasses import asdict, dataclass, fields
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, fields, replace
 from datetime import datetime
 
 import msgspec
@@ -52,6 +52,15 @@ class TombstoneStatus(msgspec.Struct, frozen=True):
     wire: bytes | None
 
 
+class Applied(msgspec.Struct, frozen=True):
+    """What `apply` did with a tombstone."""
+
+    is_new: bool
+    had_row: bool
+    is_purged: bool  # the row was deleted
+    peers: Sequence[NodeId]  # those that may have a copy
+
+
 class Fence(msgspec.Struct, frozen=True):
     """Refuses rows of a scope up to an epoch or up to a timestamp, permanently."""
 
@@ -91,12 +100,53 @@ async def insert_all(tx: Tx, tombstones: Sequence[Tombstone]) -> list[int]:
     if not tombstones:
         return []
     await lock(tx)
-    names = [each.name for each in fields(Tombstone)]
-    columns = {name: [getattr(each, name) for each in tombstones] for name in names}
-    new = [row["place"] - 1 for row in await tx.fetch(SQL.insert_tombstones, **columns)]
+    rows = await tx.fetch(SQL.insert_tombstones, **_columns(tombstones))
+    new = [row["place"] - 1 for row in rows]
     if new:
         tx.log_deletion("tombstones", [tombstones[index] for index in new])
     return new
+
+
+async def lock_memories(tx: Tx, ids: Sequence[MemoryId]) -> None:
+    """Lock the knowledge graphs and rows of memories, and then do as `lock`."""
+    await tx.execute(SQL.lock_memories, ids=list(ids))
+
+
+async def apply(
+    tx: Tx, tombstones: Sequence[Tombstone], now: datetime, changed_by: str, *, are_checked: bool
+) -> dict[int, Applied]:
+    """Insert a peer's tombstones and `purge` their plain copies in one statement; by index.
+
+    Call `lock_memories` first. Unless the tombstones `are_checked`, the statement leaves out those
+    that may name the wrong agent or project.
+    """
+    rows = await tx.fetch(
+        SQL.apply, **_columns(tombstones), now=now, changed_by=changed_by, are_checked=are_checked
+    )
+    applied = {place - 1: Applied(*facts) for place, *facts in rows}
+    new = [
+        replace(tombstones[index], purged_at=None if each.had_row else now)
+        for index, each in applied.items()
+        if each.is_new
+    ]
+    if new:
+        tx.log_deletion("tombstones", new)
+    if gone := [tombstones[index].memory_id for index, each in applied.items() if each.is_purged]:
+        tx.log_deletion("purged", gone)
+    return applied
+
+
+async def peers_with_copies(
+    tx: Tx, agents: Mapping[MemoryId, Handle]
+) -> dict[MemoryId, Sequence[NodeId]]:
+    """The holders of memories, each given with its agent, and the peers that sent them here."""
+    rows = await tx.fetch(SQL.peers_with_copies, ids=[*agents], handles=[*agents.values()])
+    return {row["memory_id"]: row["peers"] for row in rows}
+
+
+def _columns(tombstones: Sequence[Tombstone]) -> dict[str, list[object]]:
+    names = [each.name for each in fields(Tombstone)]
+    return {name: [getattr(each, name) for each in tombstones] for name in names}
 
 
 async def insert_erased(

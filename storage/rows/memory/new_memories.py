@@ -154,11 +154,6 @@ async def insert_copies(
     `scopes` and `steps` may also name memories that are only forwarded. Returns the ids of all that
     were neither deleted nor known here. Copies have no history and no content hash.
     """
-    ordered = sorted(memories, key=lambda new: new.memory.id)  # so that two batches cannot deadlock
-    if are_short(ordered):
-        arguments = _row_arguments(model, ordered)
-    else:
-        arguments = await asyncio.to_thread(_row_arguments, model, ordered)
     forwarded = {each.memory_id for each in steps} - {each.memory.id for each in memories}
     rows = await tx.fetch(
         SQL.insert_copies,
@@ -166,11 +161,38 @@ async def insert_copies(
         steps=steps,
         forwarded=list(forwarded),
         as_variants=True,
-        is_importing=len(memories) >= BULK_COPIES,
         with_events=False,
-        **arguments,
+        **await _copy_arguments(model, memories),
     )
     return {row["id"] for row in rows}
+
+
+async def replace_copies(
+    tx: Tx,
+    model: str,
+    memories: Sequence[NewMemory],
+    scopes: Sequence[MemoryScope],
+    steps: Sequence[WalkStep],
+    rewritten: Collection[MemoryId],
+) -> set[MemoryId]:
+    """As `insert_copies`, for new versions of locked rows; those `rewritten` have a new text.
+
+    It also leaves out the memories that were once withdrawn, or are under a legal hold.
+    """
+    arguments = await _copy_arguments(model, memories)
+    rows = await tx.fetch(
+        SQL.replace_copies, scopes=scopes, steps=steps, rewritten=list(rewritten), **arguments
+    )
+    return {row["id"] for row in rows}
+
+
+async def _copy_arguments(model: str, memories: Sequence[NewMemory]) -> dict[str, Any]:
+    ordered = sorted(memories, key=lambda new: new.memory.id)  # so that two batches cannot deadlock
+    if are_short(ordered):
+        arguments = _row_arguments(model, ordered)
+    else:
+        arguments = await asyncio.to_thread(_row_arguments, model, ordered)
+    return arguments | {"is_importing": len(memories) >= BULK_COPIES}
 
 
 def part_id(group: str, number: int) -> str:

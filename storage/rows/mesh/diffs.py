@@ -9,13 +9,13 @@ twice, but lets any holder pass it on.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
 import msgspec
 
-from storage.model import AgentId, Handle, Hlc, MemoryId, NodeId, ProjectId
+from storage.model import AgentId, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.memory.memories import StoredMemory, from_row
@@ -112,10 +112,10 @@ async def by_ids(tx: Tx, ids: Sequence[bytes]) -> list[SignedDiff]:
     return [SignedDiff(**dict(row)) for row in await tx.fetch(SQL.by_ids, ids=list(ids))]
 
 
-async def of_version(tx: Tx, memory_id: MemoryId, version: Hlc) -> bytes | None:
-    """The id of a diff of one version of a memory, None without any."""
-    found = await tx.fetchval(SQL.of_version, memory_id=memory_id, version=version)
-    return None if found is None else bytes(found)
+async def of_versions(tx: Tx, versions: Mapping[MemoryId, Hlc]) -> dict[MemoryId, bytes]:
+    """The id of a diff for each of these versions that has any."""
+    rows = await tx.fetch(SQL.of_versions, ids=[*versions], versions=[*versions.values()])
+    return {row["memory_id"]: row["diff_id"] for row in rows}
 
 
 async def page(
@@ -201,13 +201,6 @@ async def lock_versions(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, Hlc]:
 async def purge_of_memories(tx: Tx, ids: Sequence[MemoryId]) -> int:
     """Delete the diffs of memories; returns their number."""
     return len(await tx.fetch(SQL.purge_of_memories, ids=list(ids)))
-
-
-async def purge_unstored(tx: Tx, keys: Sequence[tuple[MemoryId, Handle]]) -> int:
-    """Delete the diffs of (memory, hashed agent id) pairs not stored here; returns their number."""
-    ids = [key[0] for key in keys]
-    handles = [key[1] for key in keys]
-    return await tx.execute(SQL.purge_unstored, ids=ids, handles=handles)
 
 
 async def purge_older(tx: Tx, memory_id: MemoryId, version: Hlc) -> None:

@@ -11,8 +11,10 @@ from collections.abc import Collection, Sequence
 from datetime import datetime
 from enum import StrEnum
 from hashlib import sha256
+from typing import NamedTuple
 
-from storage.model import MemoryId, NodeId, OutboxItem, ProjectId
+from storage.identity import clock
+from storage.model import Hlc, MemoryId, NodeId, OutboxItem, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 
@@ -31,6 +33,16 @@ class OutboxTopic(StrEnum):
 
 
 _PRIORITY = {topic: rank for rank, topic in enumerate(OutboxTopic)}
+
+
+class Version(NamedTuple):
+    """A new version or the withdrawal of a memory, with the peers that need not be told."""
+
+    memory_id: MemoryId
+    project_id: ProjectId
+    hlc: Hlc
+    origin: NodeId | None = None
+    sender: NodeId | None = None
 
 
 async def enqueue(
@@ -87,6 +99,24 @@ async def enqueue_all(
     )
 
 
+async def enqueue_versions(
+    tx: Tx, versions: Sequence[Version], node_id: NodeId, now: datetime
+) -> None:
+    """Add a frame for each peer with a copy. No two versions may be of the same memory."""
+    if versions:
+        await tx.execute(
+            SQL.insert_versions,
+            memory_ids=[each.memory_id for each in versions],
+            project_ids=[each.project_id for each in versions],
+            versions=[clock.to_bytes(each.hlc) for each in versions],
+            origins=[each.origin for each in versions],
+            senders=[each.sender for each in versions],
+            node_id=node_id,
+            priority=_PRIORITY[OutboxTopic.REVISION],
+            now=now,
+        )
+
+
 async def waiting_peers(tx: Tx) -> frozenset[NodeId]:
     """The peers that have unacknowledged frames."""
     return frozenset(row["peer"] for row in await tx.fetch(SQL.waiting_peers))
@@ -123,6 +153,13 @@ async def mark_done(
         SQL.mark_done, topic=topic.value, peer=peer, subjects=list(subjects), now=now
     )
     return len(rows)
+
+
+async def mark_forgotten(tx: Tx, known: Sequence[tuple[NodeId, MemoryId]], now: datetime) -> None:
+    """Record that peers have the tombstones of these memories."""
+    if known:
+        peers, memory_ids = zip(*known, strict=True)
+        await tx.execute(SQL.mark_forgotten, peers=peers, memory_ids=memory_ids, now=now)
 
 
 async def mark_revised(

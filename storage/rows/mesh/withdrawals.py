@@ -6,7 +6,7 @@ together, see `tombstones.page`.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
 
@@ -58,10 +58,10 @@ async def known_version(tx: Tx, memory_id: MemoryId, agent_id: AgentId) -> Hlc |
     return None if found is None else int(found)
 
 
-async def wire_of(tx: Tx, memory_id: MemoryId, version: Hlc) -> bytes | None:
-    """The signed record of one version, None unless it is the newest withdrawal."""
-    found = await tx.fetchval(SQL.wire_of_version, memory_id=memory_id, hlc=version)
-    return None if found is None else bytes(found)
+async def wires_of(tx: Tx, versions: Mapping[MemoryId, Hlc]) -> dict[MemoryId, bytes]:
+    """The signed records of those versions that are the newest withdrawals of their memories."""
+    rows = await tx.fetch(SQL.wires_of_versions, ids=[*versions], versions=[*versions.values()])
+    return {row["memory_id"]: row["wire"] for row in rows}
 
 
 async def drop(tx: Tx, ids: Sequence[MemoryId]) -> None:

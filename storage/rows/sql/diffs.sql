@@ -16,9 +16,10 @@ RETURNING diff_id;
 SELECT diff_id, kind, project_id, agent_id, agent_epoch, project_epoch, memory_id, hlc, model, q8, body, sig, expires_at
 FROM diffs WHERE diff_id = ANY (:ids::bytea[]);
 
--- name: of_version
--- A diff of one version of a memory.
-SELECT diff_id FROM diffs WHERE memory_id = :memory_id AND hlc = :version LIMIT 1;
+-- name: of_versions
+-- A diff of each given version of a memory.
+SELECT g.memory_id, d.diff_id FROM unnest(:ids::bytea[], :versions::bigint[]) AS g (memory_id, version),
+LATERAL (SELECT diff_id FROM diffs WHERE memory_id = g.memory_id AND hlc = g.version LIMIT 1) d;
 
 -- name: page
 -- Diffs of a project after an (hlc, id) cursor, kept ones and those of tombstoned memories left out.
@@ -83,12 +84,6 @@ SELECT id, hlc FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR UPDA
 -- name: purge_of_memories
 -- Delete the diffs of memories; a diff contains the text.
 DELETE FROM diffs WHERE memory_id = ANY (:ids::bytea[]) RETURNING diff_id;
-
--- name: purge_unstored
--- Delete the diffs of memories that have no row here, only those that the given agent sent.
-DELETE FROM diffs d USING unnest(:ids::bytea[], :handles::bytea[]) AS ended (memory_id, agent_handle), scopes s
-WHERE d.memory_id = ended.memory_id AND s.kind = 'agent' AND s.handle = ended.agent_handle AND s.ext_id = d.agent_id
-  AND NOT EXISTS (SELECT FROM memories m WHERE m.id = d.memory_id);
 
 -- name: purge_older
 -- Delete the diffs of versions of a memory before a timestamp.

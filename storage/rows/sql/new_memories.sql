@@ -32,6 +32,42 @@ WITH admitted AS MATERIALIZED (
 ), {save_steps}
 SELECT id FROM walking;
 
+-- name: replace_copies
+-- As `insert_copies`, for new versions of rows that the caller has locked. The memories that are `rewritten` have a new
+-- text, and so lose their vectors. During a re-embedding nothing passes, since a trigger then deletes vectors, too.
+WITH admitted AS MATERIALIZED (
+    SELECT unnest(replaceable_memories(undeleted_memories(:scopes::memory_scope[]))) AS id
+    EXCEPT SELECT unnest(walked_memories((SELECT :steps::walk_step[])))
+), inserted AS MATERIALIZED (
+    SELECT b.* FROM unnest((SELECT :memories::new_memory[])) AS b
+    WHERE b.id = ANY (ARRAY(SELECT id FROM admitted)) AND {may_be_stored} AND NOT EXISTS (SELECT FROM reembeddings)
+), walking AS (
+    UPDATE memories m SET
+        scope_label = g.scope_label, content = g.content, original = g.original, normalized_content = g.normalized_content,
+        content_hash = g.content_hash, hash_version = g.hash_version, words = g.words::tsvector, indexed_chars = g.indexed_chars,
+        standing = (:weights::smallint[])[array_position(:standing::bytea[], g.id::bytea)],
+        type = g.type, tags = g.tags, who = g.who, importance = g.importance, pinned = g.pinned,
+        visibility = g.visibility, source_visibility = coalesce(m.source_visibility, m.visibility),
+        created_at = g.created_at, expires_at = g.expires_at, announced_at = g.announced_at, updated_at = g.updated_at,
+        updated_by = g.updated_by, origin_node = g.origin_node, agent_epoch = g.agent_epoch, project_epoch = g.project_epoch,
+        hlc = g.hlc, source_type = g.source_type, source_id = g.source_id, metadata = g.metadata, sequence = g.sequence,
+        position = g.position, corrects = g.corrects
+    FROM inserted g WHERE m.id = g.id AND m.id = ANY (ARRAY(SELECT id::bytea FROM inserted))
+    RETURNING m.id
+), vectors AS (
+    INSERT INTO embeddings (memory_id, agent_id, project_id, model, vector)
+    SELECT id, agent_id, project_id, model, vector FROM inserted
+    ON CONFLICT (memory_id, model) DO UPDATE SET vector = excluded.vector, cluster_id = NULL
+    WHERE embeddings.memory_id = ANY (:rewritten::bytea[])
+), other_vectors AS (
+    DELETE FROM embeddings e USING inserted g
+    WHERE e.memory_id = ANY (:rewritten::bytea[]) AND e.memory_id = g.id AND e.model <> g.model
+), older_diffs AS (
+    DELETE FROM diffs d USING inserted g
+    WHERE d.memory_id = ANY (ARRAY(SELECT id::bytea FROM inserted)) AND d.memory_id = g.id AND d.hlc < g.hlc
+), {store_diffs}, {save_steps}
+SELECT id FROM walking;
+
 -- name: request_digest
 -- The digest of the request that stored a row under its idempotency key.
 SELECT request_digest FROM memories WHERE id = :id;

@@ -26,9 +26,7 @@ SELECT min(not_before) FROM outbox WHERE peer = :peer AND state IN ('ready', 'se
 -- Add a frame for a peer, or replace the body of the one about the same subject and send it again.
 INSERT INTO outbox (topic, peer, project_id, subject, body, priority, not_before, created_at)
 VALUES (:topic, :peer, :project_id, :subject, :body, :priority, :now, :now)
-ON CONFLICT (topic, peer, subject) DO UPDATE
-    SET body = excluded.body, state = 'ready', attempts = 0, not_before = excluded.not_before, done_at = NULL
-    WHERE outbox.body <> excluded.body
+{replace_frame}
 RETURNING id;
 
 -- name: ready
@@ -58,6 +56,24 @@ UPDATE outbox SET state = 'done', done_at = :now,
 WHERE topic = :topic AND peer = :peer AND subject = ANY (:subjects::bytea[]) AND state <> 'done'
   AND (topic NOT IN ('ledger.head', 'erasure.document') OR state = 'sent')
 RETURNING id;
+
+-- name: mark_forgotten
+-- Record that peers have the tombstones of memories.
+UPDATE outbox SET state = 'done', done_at = :now
+WHERE state <> 'done' AND id = ANY (ARRAY(
+    SELECT (SELECT o.id FROM outbox o WHERE o.topic = 'gossip.tombstone' AND o.peer = g.peer AND o.subject = g.memory_id)
+    FROM unnest(:peers::bytea[], :memory_ids::bytea[]) AS g (peer, memory_id)));
+
+-- name: insert_versions
+-- Queue versions of memories for their holders, in place of older ones. The state `none` means that a peer has no copy.
+INSERT INTO outbox (topic, peer, project_id, subject, body, priority, not_before, created_at)
+SELECT 'gossip.revision', h.peer_id, g.project_id, g.memory_id, g.version, :priority, :now, :now
+FROM unnest(:memory_ids::bytea[], :project_ids::bytea[], :versions::bytea[], :origins::bytea[], :senders::bytea[])
+    AS g (memory_id, project_id, version, origin, sender),
+LATERAL (SELECT peer_id FROM holders WHERE memory_id = g.memory_id AND state <> 'none' OFFSET 0) h
+WHERE h.peer_id <> :node_id::bytea AND h.peer_id IS DISTINCT FROM g.origin AND h.peer_id IS DISTINCT FROM g.sender
+ORDER BY g.memory_id, h.peer_id
+{replace_frame};
 
 -- name: mark_revised
 -- Record that peers know versions of memories, unless newer ones are to be sent.

@@ -23,12 +23,7 @@ RETURNING recv_seq;
 -- name: insert_tombstones
 -- Insert tombstones in the given order; returns the place, from 1, of each one that was not known.
 WITH given AS MATERIALIZED (
-    SELECT g.*, nextval('recv_seq') AS recv_seq
-    FROM unnest(:memory_id::bytea[], :agent_handle::bytea[], :project_id::bytea[], :hlc::bigint[],
-                :origin_node::bytea[], :home_node::bytea[], :cause::text[], :erasure_id::text[], :wire::bytea[],
-                :created_at::timestamptz[], :purged_at::timestamptz[]) WITH ORDINALITY
-        AS g (memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id, wire,
-              created_at, purged_at, place)
+    SELECT g.*, nextval('recv_seq') AS recv_seq FROM {given_tombstones}
 ), inserted AS (
     INSERT INTO tombstones (memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id, wire,
                             recv_seq, created_at, purged_at)
@@ -38,6 +33,51 @@ WITH given AS MATERIALIZED (
     RETURNING recv_seq
 )
 SELECT place FROM given WHERE recv_seq IN (SELECT recv_seq FROM inserted) ORDER BY place;
+
+-- name: lock_memories
+-- Take all locks that `apply` needs.
+SELECT lock_for_tombstones(:ids::bytea[]);
+
+-- name: apply
+-- Check and insert a peer's tombstones, and delete the plain copies that they name. Unless `are_checked`, a tombstone
+-- is left out if its memory's row is not known to be of the same agent and project. Rows are left to the caller if they
+-- are soft-deleted, erased or under a hold, or if their agent lives here or has a knowledge graph here.
+WITH given AS MATERIALIZED (
+    SELECT g.*, nextval('recv_seq') AS recv_seq, author.id AS agent_id, m.id IS NOT NULL AS has_row,
+           m.id IS NOT NULL AND m.deleted_at IS NULL AND g.cause <> 'erase'
+           AND NOT EXISTS (SELECT FROM agents a WHERE a.agent_id = m.agent_id OFFSET 0)
+           AND NOT EXISTS (SELECT FROM graphs k WHERE k.agent_id = m.agent_id OFFSET 0)
+           AND NOT (EXISTS (SELECT FROM erasure_holds WHERE released_at IS NULL)
+                    AND is_held(m.id, m.agent_id, m.project_id)) AS is_plain
+    FROM {given_tombstones}
+    LEFT JOIN LATERAL (SELECT id, agent_id, project_id, deleted_at FROM memories WHERE id = g.memory_id OFFSET 0) m ON true
+    LEFT JOIN LATERAL (SELECT ext_id AS id FROM scopes WHERE kind = 'agent' AND handle = g.agent_handle OFFSET 0) author ON true
+    WHERE :are_checked::boolean OR m.id IS NULL OR (m.agent_id = author.id AND m.project_id = g.project_id)
+), plain AS MATERIALIZED (
+    SELECT memory_id FROM given GROUP BY memory_id HAVING bool_and(is_plain)
+), doomed AS MATERIALIZED (
+    SELECT ARRAY(SELECT memory_id FROM plain) AS ids
+), inserted AS (
+    INSERT INTO tombstones (memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id, wire,
+                            recv_seq, created_at, purged_at)
+    SELECT memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id, wire, recv_seq, created_at,
+           CASE WHEN NOT has_row OR memory_id IN (SELECT memory_id FROM plain) THEN :now::timestamptz END
+    FROM given
+    ON CONFLICT (memory_id, agent_handle, project_id) DO NOTHING
+    RETURNING recv_seq
+), unstored AS (  -- a diff may be here although its memory was not stored
+    DELETE FROM diffs
+    WHERE memory_id = ANY (ARRAY(SELECT memory_id FROM given WHERE NOT has_row))
+      AND ((memory_id, agent_id) IN (SELECT memory_id, agent_id FROM given)) IS TRUE
+), {purge_doomed}
+SELECT t.place, t.recv_seq IN (SELECT recv_seq FROM inserted) AS is_new, t.has_row,
+       t.memory_id IN (SELECT id FROM gone) AS is_purged, {peers_with_copies} AS peers
+FROM given t ORDER BY t.place;
+
+-- name: peers_with_copies
+-- The peers that need the tombstones of these memories.
+SELECT t.memory_id, {peers_with_copies} AS peers
+FROM unnest((SELECT :ids::bytea[]), (SELECT :handles::bytea[])) AS t (memory_id, agent_handle);
 
 -- name: insert_erased
 -- Insert unsigned tombstones for the memories of an erasure that still exist. An agent whose raw id
@@ -113,36 +153,8 @@ WHERE EXISTS (SELECT FROM erasure_holds WHERE released_at IS NULL)
   AND id = ANY (:ids::bytea[]) AND is_held(id, agent_id, project_id);
 
 -- name: purge
--- Delete memories with their vectors, diffs, the logged recalls that found them, and their texts
--- and reasons in the history and in the operations on the knowledge graph; pending operations are
--- rejected. With `changed_by`, record each deletion as an event. The sub-selects hide the number of
--- ids from the planner, which would scan a whole table for many.
-WITH gone AS (
-    DELETE FROM memories WHERE id = ANY (:ids::bytea[]) RETURNING id, agent_id, project_id, user_id, updated_by
-), vectors AS (
-    DELETE FROM embeddings WHERE memory_id = ANY (:ids::bytea[])
-), announcements AS (
-    DELETE FROM diffs WHERE memory_id = ANY (:ids::bytea[])
-), stones AS (
-    UPDATE tombstones SET purged_at = :now WHERE memory_id = ANY (:ids::bytea[]) AND purged_at IS NULL
-), texts AS (
-    UPDATE memory_history SET old_content = NULL, new_content = NULL, reason = NULL
-    WHERE memory_id = ANY (:ids::bytea[])
-), recalls AS (
-    DELETE FROM recall_log WHERE memory_ids && (SELECT :ids::bytea[])
-), operations AS (
-    UPDATE ontology_proposals
-    SET payload = '{}', rationale = '', evidence = '[]',
-        status = CASE status WHEN 'pending' THEN 'rejected' ELSE status END,
-        result = CASE status WHEN 'applied' THEN result ELSE '{"reason":"its text was forgotten"}' END
-    WHERE memory_ids && (SELECT :ids::bytea[])
-), deletions AS (
-    INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, changed_by, created_at)
-    SELECT id, agent_id, project_id, user_id, 'deleted', :changed_by, :now FROM gone
-    WHERE :changed_by::text IS NOT NULL
-      -- A copy's event would keep the id of a user whose erasure is already complete here.
-      AND (user_id IS NULL OR updated_by <> 'peer')
-)
+-- Delete memories with all that quotes them; returns those that existed.
+WITH doomed AS MATERIALIZED (SELECT :ids::bytea[] AS ids), {purge_doomed}
 SELECT id FROM gone;
 
 -- name: mark_purged

@@ -23,9 +23,10 @@ WHERE w.memory_id = ANY (:ids::bytea[])
 SELECT greatest((SELECT m.hlc FROM memories m WHERE m.id = :memory_id AND m.agent_id = :agent_id),
                 (SELECT w.hlc FROM withdrawals w WHERE w.memory_id = :memory_id AND w.agent_id = :agent_id));
 
--- name: wire_of_version
--- The signed withdrawal of a memory with this timestamp.
-SELECT wire FROM withdrawals WHERE memory_id = :memory_id AND hlc = :hlc;
+-- name: wires_of_versions
+-- The signed withdrawals of the given versions.
+SELECT g.memory_id, w.wire FROM unnest(:ids::bytea[], :versions::bigint[]) AS g (memory_id, version),
+LATERAL (SELECT wire FROM withdrawals WHERE memory_id = g.memory_id AND hlc = g.version LIMIT 1) w;
 
 -- name: delete_withdrawals
 -- Delete the withdrawals of the given memories.

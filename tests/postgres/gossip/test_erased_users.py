@@ -67,7 +67,7 @@ async def test_copies_from_a_node_that_missed_the_fence_do_not_survive(
         return await b.remember(theirs, text, user_id=ANN, visibility=Visibility.GLOBAL)
 
     async def push(row: Memory) -> None:
-        diff_id = await b.services.db.read(diffs.of_version, row.id, row.hlc)
+        diff_id = (await b.services.db.read(diffs.of_versions, {row.id: row.hlc}))[row.id]
         (signed,) = await b.services.db.read(diffs.by_ids, [diff_id or b""])
         copy = repair.Received(trusted_diff(signed.body, signed.sig), row.content)
         await repair.store_copies(a.mesh.replica, b.id, [copy])

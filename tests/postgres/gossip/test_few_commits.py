@@ -12,6 +12,7 @@ import trio
 from erasure import tombstone
 from gossip import views
 from gossip.cores.walk_events import RecordDelivery
+from gossip.drivers import collected_acks
 from gossip.drivers.copies import copy_sender, copy_store, outcome_log, second_copies
 from gossip.drivers.copies.copy_store import Incoming
 from gossip.drivers.copies.inbound import trusted_diff
@@ -132,7 +133,7 @@ async def test_copies_from_several_links_share_a_commit_and_each_is_stored_once(
 async def test_acks_that_a_crash_loses_cost_only_a_repeat(town, monkeypatch):
     a, b, writer = await pair(town)
     with monkeypatch.context() as patch:
-        patch.setattr(outcome_log, "COLLECT_S", 600)
+        patch.setattr(collected_acks, "COLLECT_S", 600)
         kept, doomed = [await a.remember(writer, text) for text in ("kept", "doomed")]
 
         async def are_collected():
@@ -159,7 +160,7 @@ async def test_outcomes_stay_bounded_while_the_database_is_busy(town, monkeypatc
         raise DatabaseUnavailable(sqlstate=LOCK_TIMEOUT)
 
     with monkeypatch.context() as patch:
-        patch.setattr(outcome_log, "MAX_WAITING", 4)
+        patch.setattr(collected_acks, "MAX_WAITING", 4)
         patch.setattr(outcome_log, "record_outcomes", time_out)
         await log.add_answers(answers)
         log.add_timeouts([RecordDelivery(bytes(32), b.id, "timeout")])

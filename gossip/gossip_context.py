@@ -24,6 +24,7 @@ from gossip.drivers.deletions.position_exchange import Positions
 from gossip.drivers.deletions.quarantine_driver import QuarantineDriver
 from gossip.drivers.deletions.tombstone_repair import TombstoneRepair
 from gossip.drivers.deletions.tombstone_walks import TombstoneWalks
+from gossip.drivers.earlier_releases.full_lists import FullLists
 from gossip.drivers.interests.profile_exchange import ProfileExchange
 from gossip.drivers.links.hellos import Hellos
 from gossip.drivers.links.links import Links
@@ -144,6 +145,7 @@ class GossipContext:
     def _build_membership(self) -> None:
         network = self.replica, self.links, self.members
         self.cards = CardExchange(*network, self.retry_unverified)
+        self.full_lists = FullLists(self.replica, self.cards, self.diff_lists)
         self.project_keys = ProjectKeyExchange(*network, self.retry_unverified)
         self.roster_exchange = RosterExchange(*network, self.project_keys)
         self.profile_exchange = ProfileExchange(*network, self.diff_repair, self.repair_due)

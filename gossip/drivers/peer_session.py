@@ -20,7 +20,9 @@ from gossip.cores.limits import Admission, PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
 from gossip.drivers.copies.content_fetch import FETCH_S, ContentFetcher, serve_content
 from gossip.drivers.copies.copy_exchange import CopyExchange
+from gossip.drivers.copies.copy_sender import CopySender
 from gossip.drivers.copies.diff_lists import RETRY_MS
+from gossip.drivers.earlier_releases.single_copies import SingleCopySender
 from gossip.drivers.links.busy_database import retry_if_busy
 from gossip.drivers.links.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.links.pending_replies import FetchTracker, PendingReplies
@@ -33,7 +35,7 @@ from gossip.gossip_context import GossipContext
 from gossip.members import speaks_overlay
 from gossip.questions.question_exchange import QuestionExchange
 from gossip.wire.codec import WireError
-from gossip.wire.hello import shares_roster
+from gossip.wire.hello import shares_roster, takes_batches
 from gossip.wire.messages import (
     Ack,
     Acks,
@@ -117,6 +119,8 @@ class PeerSession:
         mono = self.mesh.replica.mono_ms()
         self.queue = SendQueue(self.channel, mesh.replica.hooks.count)
         self.content = ContentFetcher(self.channel)
+        is_batched = takes_batches(self.channel.own, self.channel.hello)
+        sender = CopySender if is_batched else SingleCopySender
         self.copies = CopyExchange(
             mesh.replica,
             mesh.walks,
@@ -125,6 +129,7 @@ class PeerSession:
             self.queue,
             self.content,
             self.fetching,
+            sender(mesh.walks, self.channel, self.queue),
         )
         self.access = AccessExchange(mesh.replica, mesh.membership, self.channel)
         self.questions = QuestionExchange(

@@ -14,14 +14,15 @@ from gossip.drivers.copies import repair
 from gossip.drivers.copies.comparison_server import ComparisonServer
 from gossip.drivers.copies.diff_lists import RETRY_MS
 from gossip.drivers.copies.diff_repair import DiffPuller, Pulled
-from gossip.drivers.copies.diff_signing import reannounce
 from gossip.drivers.deletions import outbox_sync
 from gossip.drivers.deletions.outbox_sender import OutboxSender
 from gossip.drivers.deletions.position_exchange import PositionExchange
 from gossip.drivers.deletions.tombstone_repair import TombstonePuller
+from gossip.drivers.earlier_releases import whole_pulls
 from gossip.drivers.links.busy_database import retry_if_busy
 from gossip.drivers.links.channel import PeerChannel
 from gossip.gossip_context import GossipContext
+from gossip.wire.hello import compares, shares_deltas
 from gossip.wire.messages import (
     Busy,
     Compare,
@@ -79,8 +80,11 @@ class RepairSession:
         self._channel = channel
         self._post = post
         self._enqueue = enqueue
-        self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply)
-        self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
+        self._shares_deltas = shares_deltas(channel.own, channel.hello)
+        tombstones = TombstonePuller if self._shares_deltas else whole_pulls.WholeTombstonePuller
+        diffs = DiffPuller if self._shares_deltas else whole_pulls.WholeDiffPuller
+        self._tombstones = tombstones(mesh.tombstone_repair, channel, self._apply)
+        self._diffs = diffs(mesh.diff_repair, channel, fetch)
         self._comparisons = ComparisonServer(mesh.replica, mesh.cards, channel)
         self._positions = PositionExchange(mesh.replica, mesh.positions, channel)
         revise = partial(repair.send_revisions, mesh.replica, channel)
@@ -238,9 +242,16 @@ class RepairSession:
         )
 
     async def _serve_tombstones(self, request: TombPull) -> None:
+        mesh = self._mesh
+        channel = self._channel
         await self._positions.tell(request.project)
-        if not self._mesh.positions.is_refused(self._channel.peer_id, request.project):
-            await self._mesh.tombstone_repair.serve(self._channel, request)
+        is_refused = mesh.positions.is_refused(channel.peer_id, request.project)
+        if is_refused or request.project not in channel.shared_projects:
+            return
+        if self._shares_deltas:
+            await mesh.tombstone_repair.serve(channel, request)
+        else:
+            await whole_pulls.serve_tombstones(mesh.tombstone_repair, channel, request)
 
     def _take_pull(self, request: Pull | PullSince) -> None:
         """Queue a pull; those that start at the beginning are rate limited."""
@@ -254,9 +265,11 @@ class RepairSession:
     async def _serve_page(self, request: Pull | PullSince) -> None:
         mesh = self._mesh
         channel = self._channel
-        page = await mesh.diff_lists.serve(
-            channel, request, partial(reannounce, mesh.replica, mesh.cards)
-        )
+        page: Page | PageSince | Busy
+        if isinstance(request, PullSince) and compares(channel.own, channel.hello):
+            page = await mesh.diff_lists.serve(channel, request)
+        else:
+            page = await mesh.full_lists.serve(channel, request)
         if isinstance(page, Page | PageSince) and page.last:
             is_repeated = isinstance(page, Page)  # such pages also list what the peer has
             if is_repeated or not (page.ids or (isinstance(page, PageSince) and page.withheld)):

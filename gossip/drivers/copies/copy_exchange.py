@@ -62,8 +62,9 @@ class CopyExchange:
         messages: SendQueue,
         content: ContentFetcher,
         fetching: FetchTracker,
+        sender: CopySender,
     ) -> None:
-        self.sender = CopySender(walks, channel, messages)
+        self.sender = sender
         self._replica = replica
         self._walks = walks
         self._cards = cards

@@ -19,8 +19,6 @@ from storage.model import AgentId, Hlc
 
 MAX_WAITING = 16_384
 """Capacity for the copies of bursts, and again for single ones."""
-UNBATCHED_PER_S, UNBATCHED_BURST = 40, 100
-"""Pace for a peer without the feature `batches`, which refuses more than 50 copies a second."""
 
 
 class QueuedCopy(msgspec.Struct, frozen=True):
@@ -38,9 +36,7 @@ class CopyQueue:
     singles: Lanes[AgentId, QueuedCopy] = field(default_factory=Lanes)
     bursts: Lanes[AgentId, QueuedCopy] = field(default_factory=Lanes)
     changed: Notifier = field(default_factory=Notifier)
-    pace: TokenBucket = field(
-        default_factory=lambda: TokenBucket(UNBATCHED_PER_S, UNBATCHED_BURST, 0)
-    )
+    pace: TokenBucket | None = None  # for a peer that refuses copies above a rate
     unlinked_ms: int | None = None  # since when copies have waited without a link
 
     def __len__(self) -> int:

@@ -25,16 +25,14 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.send_queue import SendQueue
 from gossip.wire.codec import PAGE_BYTES, paginate
 from gossip.wire.field_limits import CARDS_PER_PAGE, COPIES_PER_FRAME
-from gossip.wire.hello import KNOWS_USERS, takes_batches
-from gossip.wire.messages import Cards, Copies, Copy, Hop, WalkCopy
+from gossip.wire.hello import KNOWS_USERS
+from gossip.wire.messages import Cards, Copies, WalkCopy
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.mesh import withdrawals
 
 WINDOW = 256
 """Most unanswered copies of bursts. Twice as many are allowed with single ones."""
-UNBATCHED_WINDOW = 16
-"""The same for a peer that stores each copy before it reads on."""
 ANSWER_MS = 10_000
 """Time after which an unanswered copy no longer counts against the window."""
 SMALL_BATCH = 16
@@ -56,7 +54,6 @@ class CopySender:
         self._messages = messages
         self._peer = channel.peer_id
         self._queue = walks.queue(channel.peer_id)
-        self._takes_batches = takes_batches(channel.own, channel.hello)
         self._unanswered: dict[bytes, tuple[SendCopy, int]] = {}  # with monotonic send times
         self._small_batches = TokenBucket(
             SMALL_BATCHES_PER_S, SMALL_BATCHES_BURST, walks.replica.mono_ms()
@@ -78,7 +75,7 @@ class CopySender:
         try:
             while True:
                 changed = self._queue.changed.event
-                if batch := self._take():
+                if batch := self._take(self._replica.now().mono_ms):
                     await self._send(batch)
                 elif self._queue:
                     with trio.move_on_after(BLOCKED_POLL_S):
@@ -88,28 +85,25 @@ class CopySender:
         finally:
             self._walks.link_ended(self._peer, [send for send, _ in self._unanswered.values()])
 
-    def _take(self) -> list[QueuedCopy]:
-        queue = self._queue
-        mono = self._replica.now().mono_ms
-        window = WINDOW
-        limit = COPIES_PER_FRAME
-        if not self._takes_batches:
-            window = UNBATCHED_WINDOW
-            limit = queue.pace.available(mono)
-        elif 0 < len(queue) < SMALL_BATCH and not self._small_batches.available(mono):
+    def _take(self, mono_ms: int) -> list[QueuedCopy]:
+        if 0 < len(self._queue) < SMALL_BATCH and not self._small_batches.available(mono_ms):
             return []
+        batch = self._take_within(WINDOW, COPIES_PER_FRAME, mono_ms)
+        if 0 < len(batch) < SMALL_BATCH:
+            self._small_batches.take(1, mono_ms)
+        return batch
+
+    def _take_within(self, window: int, limit: int, mono_ms: int) -> list[QueuedCopy]:
+        """Up to `limit` copies for which the window has room."""
+        queue = self._queue
         if len(self._unanswered) >= window:
-            late = mono - ANSWER_MS
+            late = mono_ms - ANSWER_MS
             self._unanswered = {
                 key: (send, at) for key, (send, at) in self._unanswered.items() if at > late
             }
         room = window - len(self._unanswered)
         batch = queue.singles.take(min(limit, room + window))
         batch += queue.bursts.take(min(limit, room) - len(batch))
-        if not self._takes_batches:
-            queue.pace.charge(len(batch), mono)
-        elif 0 < len(batch) < SMALL_BATCH:
-            self._small_batches.take(1, mono)
         return batch
 
     async def _send(self, batch: Sequence[QueuedCopy]) -> None:
@@ -129,13 +123,11 @@ class CopySender:
             replica.hooks.count("send_failed_total", "gone", len(gone))
             walks.give_up(peer, gone)
             self.answered(gone)
-        if self._takes_batches:
-            for frame in _frames(list(copies.values())):
-                await self._channel.send(Copies(frame))
-            return
-        for copy in copies.values():
-            hop = Hop(*structs.astuple(copy.branch)[: len(Hop.__struct_fields__)])
-            await self._channel.send(Copy(copy.body, copy.sig, hop, False))
+        await self._write([*copies.values()])
+
+    async def _write(self, copies: Sequence[WalkCopy]) -> None:
+        for frame in _frames(copies):
+            await self._channel.send(Copies(frame))
 
     async def _send_cards(self, batch: Sequence[QueuedCopy]) -> None:
         """Send the authors' cards once; a forwarded copy can overtake the one from their home."""
@@ -186,9 +178,12 @@ class CopySender:
         profile = self._replica.profiles.get(self._peer, diff.project_id)
         if profile is None or profile.version == queued.profile_version:
             return False
-        has_task = self._takes_batches and not is_leaf(queued.send.hop)
         inbound = trusted_diff(diff.body, diff.sig)
-        return not has_task and not profile.wants(inbound.q, inbound.traits)
+        return not self._will_forward(queued) and not profile.wants(inbound.q, inbound.traits)
+
+    def _will_forward(self, queued: QueuedCopy) -> bool:
+        """Whether the peer is to pass a copy on to others."""
+        return not is_leaf(queued.send.hop)
 
 
 async def _deleted(tx: Tx, cached: Sequence[RelayedDiff]) -> set[bytes]:

@@ -1,13 +1,11 @@
 """Answers the pulls of peers with the ids of the diffs that they want; see `diff_repair.py`.
 
-Peers with the feature `compare` get only the diffs that have not expired, and find older memories
-by comparison. Earlier releases send a `full` pull instead, for which this node has to guess what
-they lack.
+Peers get only the diffs that have not expired, and find older memories by comparison.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
@@ -20,11 +18,11 @@ from gossip.drivers.interests.wanted import Offer, wanted_by
 from gossip.drivers.links.channel import PeerChannel
 from gossip.replica import Replica
 from gossip.wire.hello import EMBEDS_COPIES, KNOWS_USERS, compares
-from gossip.wire.messages import Busy, Page, PageOfVersions, PageSince, Pull, PullSince
+from gossip.wire.messages import Busy, PageOfVersions, PageSince, Pull, PullSince
 from storage.identity import clock
-from storage.model import Hlc, MemoryId, NodeId, ProjectId
+from storage.model import Hlc, MemoryId
 from storage.postgres.cached_read import CachedRead
-from storage.rows.mesh import diffs, repair
+from storage.rows.mesh import repair
 from storage.rows.mesh.diffs import DiffSummary
 from storage.rows.mesh.repair import NumberedDiff
 
@@ -55,68 +53,42 @@ class DiffLists:
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
         self._newest = CachedRead(replica.db, repair.last_diffs, "diffs", "members")
-        self._signed_ms: dict[tuple[NodeId, ProjectId], int] = {}  # monotonic
-        self._owed: set[tuple[NodeId, ProjectId]] = set()  # full pulls since then
 
     async def serve(
-        self,
-        channel: PeerChannel,
-        request: Pull | PullSince,
-        sign_expired: Callable[[ProjectId, Profile], Awaitable[object]],
-    ) -> Page | PageSince | Busy:
+        self, channel: PeerChannel, request: PullSince, kept_since: Hlc = MAX_HLC
+    ) -> PageSince | Busy:
         """The next ids of diffs that match the peer's profile, at most 512.
 
-        Returns Busy in quarantine or while that version of the profile is unknown here, since an
-        empty page would mean that nothing is missing. `sign_expired` signs diffs for this node's
-        memories that have none; it runs at most once an hour for each peer and project.
+        The expired diffs of copies are listed from the version `kept_since` on.
         """
-        replica = self._replica
+        profile = self.profile_for(channel, request)
+        if profile is None:
+            return Busy(RETRY_MS)  # an empty page would mean that nothing is missing
+        return await self._list_since(channel, request, profile, kept_since)
+
+    def profile_for(self, channel: PeerChannel, request: Pull | PullSince) -> Profile | None:
+        """The profile that a pull names; None in quarantine, or if that version is unknown."""
         peer = channel.peer_id
         project = request.project
-        profile = replica.profiles.get(peer, project)
-        if (
-            project not in channel.shared_projects
-            or not replica.quarantines.may_send_to(project, peer)
-            or profile is None
-            or profile.version != request.profile_version
-        ):
-            return Busy(RETRY_MS)
-        if request.full and (isinstance(request, PullSince) or not request.after):
-            self._owed.add((peer, project))
-        await self._sign_if_owed((peer, project), partial(sign_expired, project, profile))
-        with_users = KNOWS_USERS in channel.hello.features
-        if isinstance(request, Pull):
-            return await self._list_all(peer, request, profile, with_users)
-        return await self._list_since(channel, request, profile, with_users)
-
-    async def _sign_if_owed(
-        self, pair: tuple[NodeId, ProjectId], sign: Callable[[], Awaitable[object]]
-    ) -> None:
-        now = self._replica.mono_ms()
-        if pair not in self._owed or now - self._signed_ms.get(pair, now - HOUR_MS) < HOUR_MS:
-            return
-        self._signed_ms[pair] = now
-        try:
-            await sign()
-        except BaseException:
-            del self._signed_ms[pair]
-            raise
-        self._owed.discard(pair)
+        profile = self._replica.profiles.get(peer, project)
+        if profile is None or profile.version != request.profile_version:
+            return None
+        is_shared = project in channel.shared_projects
+        return (
+            profile if is_shared and self._replica.quarantines.may_send_to(project, peer) else None
+        )
 
     async def _list_since(
-        self, channel: PeerChannel, request: PullSince, profile: Profile, with_users: bool
+        self, channel: PeerChannel, request: PullSince, profile: Profile, kept_since: Hlc
     ) -> PageSince:
-        is_comparing = compares(channel.own, channel.hello)
         project = request.project
         upto = request.after_seq
         top, issued = (await self._newest.get()).get(project, (0, upto))
-        listing = _Listing(self._replica, profile)
+        listing = Listing(self._replica, profile)
         if upto > issued:  # this database went back in time
             return PageSince(project, upto, (), (), 0, True, False)
-        if upto < top:
-            await self._replica.db.changes.wait_for_writers(
-                "diffs"
-            )  # they may hold numbers below `top`
+        if upto < top:  # writers may hold numbers below `top`
+            await self._replica.db.changes.wait_for_writers("diffs")
         read = partial(
             repair.diffs_since,
             upto=top,
@@ -124,9 +96,9 @@ class DiffLists:
             node_id=self._replica.node.node_id,
             peer_id=channel.peer_id,
             fresh_hlc=fresh_since(self._replica),
-            kept_since=MAX_HLC if is_comparing else self._kept_since(),
+            kept_since=kept_since,
             now=self._replica.node.wall(),
-            with_users=with_users,
+            with_users=KNOWS_USERS in channel.hello.features,
             model=profile.model if EMBEDS_COPIES in channel.hello.features else None,
         )
         for _ in range(SCANS_PER_PAGE):
@@ -141,38 +113,9 @@ class DiffLists:
         ids = tuple(listing.wanted)
         revised = tuple(listing.revised)
         fields = project, request.after_seq, ids, revised, upto, upto >= top, listing.withheld
-        if is_comparing and ids:
+        if ids and compares(channel.own, channel.hello):
             return PageOfVersions(*fields, comparison.pack(listing.wanted.values()))
         return PageSince(*fields)
-
-    async def _list_all(
-        self, peer: NodeId, request: Pull, profile: Profile, with_users: bool
-    ) -> Page:
-        project = request.project
-        listing = _Listing(self._replica, profile)
-        place = diffs.START
-        if len(request.after) == 40:
-            place = min(int.from_bytes(request.after[:8], "big"), MAX_HLC), request.after[8:]
-        while True:
-            if request.full:
-                old = peer, self._kept_since(), self._replica.node.wall(), with_users
-                rows = await self._replica.db.read(diffs.full_page, project, place, SCAN_PAGE, *old)
-            else:
-                rows = await self._replica.db.read(
-                    diffs.page, project, place, SCAN_PAGE, with_users
-                )
-            last = await listing.fill(rows)
-            if last is not None or len(rows) < SCAN_PAGE:
-                cursor = clock.to_bytes(last.hlc) + last.diff_id if last else b""
-                return Page(
-                    project, tuple(listing.wanted), tuple(listing.revised), cursor, not last
-                )
-            place = rows[-1].hlc, rows[-1].diff_id
-
-    def _kept_since(self) -> Hlc:
-        """The oldest copies that an earlier release takes from anyone but their home."""
-        oldest_ms = self._replica.now().wall_ms - self._replica.tombstones_kept_d * DAY_MS + HOUR_MS
-        return clock.from_millis(max(0, oldest_ms))
 
 
 def _in_model(row: NumberedDiff, model: str) -> NumberedDiff:
@@ -184,7 +127,7 @@ def _in_model(row: NumberedDiff, model: str) -> NumberedDiff:
 
 
 @dataclass(slots=True)
-class _Listing:
+class Listing:
     """The ids of one page."""
 
     replica: Replica

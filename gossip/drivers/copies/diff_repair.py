@@ -5,8 +5,7 @@ nothing while nothing changes. The mark holds for one set of interests; when the
 starts over. Diffs expire, and a mark says nothing about what either node has lost since. So a
 comparison follows the pull after a start, an absence or a change of interests, and about daily.
 
-A peer without the feature `compare` gets a `full` pull in place of each comparison. One without
-`deltas` lists all live diffs in every round.
+A peer without the feature `compare` gets a `full` pull in place of each comparison.
 """
 
 from __future__ import annotations
@@ -32,8 +31,8 @@ from gossip.drivers.links.transfers import Transfers
 from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.field_limits import IDS_PER_FETCH
-from gossip.wire.hello import KNOWS_USERS, compares, shares_deltas
-from gossip.wire.messages import Busy, Page, PageOfVersions, PageSince, Pull, PullSince
+from gossip.wire.hello import KNOWS_USERS, compares
+from gossip.wire.messages import Busy, Page, PageOfVersions, PageSince, PullSince
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.memory import memories
@@ -206,11 +205,7 @@ class DiffPuller:
         if profile is not None and mark is not None:
             full = is_due and not exchange.is_comparable
             with self.pages.expecting():
-                if shares_deltas(self._channel.own, self._channel.hello):
-                    pulled = await self._pull_since(profile, exchange, mark, full=full)
-                else:
-                    pulled = await self._pull_all(profile, exchange, full=full)
-                    progress.missing = pulled.asked - pulled.kept  # no cursor returns to them
+                pulled = await self._pull_since(profile, exchange, mark, full=full)
         if pulled.retry_ms is not None:
             return pulled
         exchange.pulled_ms = wall_ms
@@ -290,25 +285,6 @@ class DiffPuller:
         if new != old:
             await self._replica.db.transact(repair.set_diffs, self._channel.peer_id, project, new)
         return new
-
-    async def _pull_all(self, profile: Profile, exchange: Exchange, *, full: bool) -> Pulled:
-        project = profile.project
-        pulled = Pulled()
-        cursor = b""
-        for _ in range(MAX_PAGES):
-            await self._channel.send(Pull(project, profile.version, cursor, full))
-            page = await self.pages.get()
-            if isinstance(page, Busy):
-                pulled.retry_ms = page.retry_ms
-                return pulled
-            await self._obtain(page, pulled, exchange)
-            if page.last:
-                return pulled
-            if not isinstance(page, Page) or page.project != project or page.next <= cursor:
-                break
-            cursor = page.next
-        pulled.cut = True
-        return pulled
 
     async def _obtain(self, page: Page | PageSince, pulled: Pulled, exchange: Exchange) -> bool:
         """Fetch what a page lists and this node lacks; True if all of it is stored now."""

@@ -13,11 +13,8 @@ from datetime import datetime, timedelta
 import numpy as np
 from numpy.typing import NDArray
 
-from gossip.cores.affinity import from_q8, quantise_stored, quantise_wire
-from gossip.cores.profile import Profile
-from gossip.cores.traits import Traits
+from gossip.cores.affinity import quantise_stored
 from gossip.drivers.copies.inbound import not_erased
-from gossip.drivers.members.card_exchange import CardExchange
 from gossip.replica import Replica
 from storage.errors import InvalidInput, NotHome
 from storage.identity import clock, records
@@ -153,37 +150,6 @@ def encode_diff(
     )
 
 
-async def reannounce(
-    replica: Replica, cards: CardExchange, project: ProjectId, profile: Profile
-) -> int:
-    """Sign diffs for memories that a peer wants but that have no diff; returns their number.
-
-    This is for peers before 0.7, which cannot say what they lack. `profile` lists their interests.
-    Memories that the peer has confirmed are omitted, or each of its starts would fetch them all.
-    """
-    made = 0
-    after = b""
-    while True:
-        page = await replica.db.read(
-            memories.unannounced,
-            project,
-            replica.node.node_id,
-            profile.node_id,
-            replica.model,
-            replica.node.wall(),
-            after,
-            PAGE,
-        )
-        wanted = [each for each in page if _wanted(profile, each)]
-        if wanted:
-            writers = {(each.memory.agent_id, project) for each in wanted}
-            await cards.issue_missing(writers)  # agents' signed public keys
-            made += await replica.db.transact(sign_again, replica, wanted)
-        if len(page) < PAGE:
-            return made
-        after = page[-1].memory.id
-
-
 async def sign_for_new_model(replica: Replica) -> None:
     """Replace this node's diffs from before a re-embedding; peers refuse their vectors."""
     after = b""
@@ -193,12 +159,6 @@ async def sign_for_new_model(replica: Replica) -> None:
         revised = {stored.memory.id for stored, is_revision in page if is_revision}
         await replica.db.transact(sign_again, replica, [stored for stored, _ in page], revised)
         after = page[-1][0].memory.id
-
-
-def _wanted(profile: Profile, stored: StoredMemory) -> bool:
-    wire = stored.vector.astype(WIRE_DTYPE).tobytes()
-    q = from_q8(quantise_wire(wire, "f16").raw)
-    return profile.wants(q, Traits.of_memory(stored.memory))
 
 
 async def sign_again(

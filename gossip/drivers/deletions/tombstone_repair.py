@@ -4,8 +4,6 @@ A node numbers the records that it stores, and a peer asks for those after its s
 answer lists ids, and the peer fetches the records that it lacks and that no other link is fetching.
 Marks per origin would save the 16 bytes per record and link, but one member's word would then move
 the mark for all links. Here a peer can only leave gaps in its own list.
-
-Peers without the feature `deltas` send and get whole records.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ from gossip.drivers.links.pending_replies import PendingReplies
 from gossip.drivers.links.transfers import Transfers
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import IDS_PER_PAGE, TOMBS_PER_PAGE
-from gossip.wire.hello import KNOWS_USERS, shares_deltas
+from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import (
     TombFetch,
     TombIds,
@@ -115,7 +113,14 @@ class TombstoneRepair:
         return True
 
     async def serve(self, channel: PeerChannel, request: TombPull) -> None:
-        """Answer a pull; it runs no SQL if neither side has a new record.
+        """Answer a pull in a shared project; it runs no SQL if neither side has a new record."""
+        answer, _ = await self.answer(channel, request)
+        await channel.send(answer)
+
+    async def answer(
+        self, channel: PeerChannel, request: TombPull
+    ) -> tuple[TombIds, list[tuple[int, bytes]]]:
+        """The answer to a pull, and the numbered records that it lists.
 
         If the requested number exceeds this node's last, this node was restored from a backup: the
         answer contains the smaller number, and the peer pulls again from 0.
@@ -123,8 +128,6 @@ class TombstoneRepair:
         peer = channel.peer_id
         project = request.project
         after = request.after_seq
-        if project not in channel.shared_projects:
-            return
         marks = await self.marks.get()
         in_sync = self._is_in_sync(project, peer, marks)  # first: `top` must cover what it promises
         top = await self._newest.get()
@@ -133,22 +136,12 @@ class TombstoneRepair:
             await self.db.transact(repair.set_acked, peer, project, acked)
         read = partial(tombstones.page, with_users=KNOWS_USERS in channel.hello.features)
         upto = min(after, top)
-        while True:
-            page = await self.db.read(read, project, upto, TOMB_PAGE) if upto < top else []
-            is_last = len(page) < TOMB_PAGE
-            # Sequence numbers commit in order, so a last page has everything up to `top`.
-            upto = max(top if is_last else 0, page[-1][0] if page else 0)
-            if shares_deltas(channel.own, channel.hello):
-                ids = tuple(record_id(wire) for _, wire in page)
-                await channel.send(TombIds(project, after, ids, upto, is_last, in_sync))
-                return
-            sent = 0
-            for wires in paginate([wire for _, wire in page], TOMBS_PER_PAGE):
-                sent += len(wires)
-                await channel.send(Tombs(wires, page[sent - 1][0]))
-            if is_last:
-                await channel.send(TombSynced(project, upto, in_sync))
-                return
+        page = await self.db.read(read, project, upto, TOMB_PAGE) if upto < top else []
+        is_last = len(page) < TOMB_PAGE
+        # Sequence numbers commit in order, so a last page has everything up to `top`.
+        upto = max(top if is_last else 0, page[-1][0] if page else 0)
+        ids = tuple(record_id(wire) for _, wire in page)
+        return TombIds(project, after, ids, upto, is_last, in_sync), page
 
     async def serve_fetch(
         self, channel: PeerChannel, request: TombFetch, offered: Mapping[bytes, bytes]
@@ -207,9 +200,6 @@ class TombstonePuller:
                     saved = 0
                     was_restored = True
                     continue
-                if isinstance(end, TombSynced):
-                    await self._advance(project, end.upto_seq, {})
-                    return end.in_sync
                 _, refused = await self._obtain(end.ids)
                 await self._advance(project, end.upto_seq, refused)
                 if end.last:
@@ -225,16 +215,15 @@ class TombstonePuller:
         marks = await self._shared.marks.get()
         return marks.get((self._channel.peer_id, project), Marks()).received
 
-    async def _receive(self, project: ProjectId, after: int) -> TombIds | TombSynced:
-        """The end of an answer; whole records that precede it are applied."""
+    async def _receive(self, project: ProjectId, after: int) -> TombIds:
+        """The answer to a pull; late answers to earlier ones are dropped."""
         while True:
-            message = await self.lists.get()
-            if isinstance(message, Tombs):
-                await self._advance(project, message.upto_seq, await self._apply(message.records))
-            elif message.project == project and (
-                isinstance(message, TombSynced) or message.after_seq == after
+            answer = await self.lists.get()
+            if isinstance(answer, TombIds) and (answer.project, answer.after_seq) == (
+                project,
+                after,
             ):
-                return message
+                return answer
 
     async def _advance(self, project: ProjectId, seq: int, refused: Mapping[bytes, str]) -> None:
         shared = self._shared

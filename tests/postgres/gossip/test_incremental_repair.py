@@ -184,12 +184,9 @@ async def test_a_page_skips_neither_a_late_commit_nor_a_copy_in_flight(
     assert channel is not None
     assert profile is not None
 
-    async def sign_nothing(*_: object) -> None:
-        await trio.lowlevel.checkpoint()
-
     async def page(after: int) -> Any:
         request = PullSince(project, profile.version, after, False)
-        return await a.mesh.diff_lists.serve(channel, request, sign_nothing)
+        return await a.mesh.diff_lists.serve(channel, request)
 
     first = await page(0)
     assert (len(first.ids), first.withheld, first.last) == (2, False, True)

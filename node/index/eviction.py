@@ -75,11 +75,14 @@ class Eviction:
         await self._write_accesses()
         graph = self._residency.graph
         check = trio.from_thread.check_cancelled
+        if graph.has_wrong_index and graph.is_deleting_in_bulk():
+            return evicted  # searches scan the vectors until the deletion has ended
         if graph.needs_rebuild():
             await trio.to_thread.run_sync(graph.rebuild, check, graph.needs_rebuild)
         elif before - len(graph) > INLINE_RESIDENTS:
             await trio.to_thread.run_sync(graph.release_rows)
-        if len(graph) > FEW_RESIDENTS and not self._residency.is_importing:
+        is_changing = self._residency.is_importing or graph.is_deleting_in_bulk()
+        if len(graph) > FEW_RESIDENTS and not is_changing:
             await trio.to_thread.run_sync(graph.tune, check)
         return evicted
 

@@ -80,6 +80,7 @@ class HotGraph:
         purger = Purger(self._state, writer, rebuilder)
         self.purge = purger.purge  # removes every byte of memories, and reports what it found
         self.occupants = purger.occupants
+        self.is_deleting_in_bulk = purger.is_deleting_in_bulk
 
     def report_durations(
         self, *, search: Callable[[float], None], rebuild: Callable[[float], None]

@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from storage.hot.image import zero_dead_slots
 from storage.hot.rebuild import Rebuilder
 from storage.hot.reports import PurgeReport
 from storage.hot.state import HotState
 from storage.hot.writer import Writer, parts_of
-from storage.vectors.linked_index import LabelIndex
 
 INSERTS_PER_OVERWRITE: Final = 16
 """Vectors that a rebuild inserts in the time that overwriting one slot takes."""
 FEW_SLOTS: Final = 64
 """Up to this many slots are overwritten one by one, however small the graph is."""
 COPIED_SLOTS: Final = 50_000
-"""Largest index that is copied to overwrite many slots; the GIL is held for 1 to 4 µs a slot."""
+"""Largest index that is copied to drop many slots; the GIL is held for 1 to 4 µs a slot."""
+BULK_GAP_S: Final = 5.0
+"""Purges of more than FEW_SLOTS that follow each other within this time count as one deletion."""
 REPLAY_S: Final = 0.005
 """Seconds between polls while a running rebuild may still hold a removed vector."""
 
@@ -30,6 +31,8 @@ class Purger:
         self._state = state
         self._writer = writer
         self._rebuilder = rebuilder
+        self._bulk_slots = 0
+        self._bulk_ends_at = -math.inf
 
     def purge(
         self, ids: Iterable[bytes], *, rebuild: bool, check: Callable[[], object] = lambda: None
@@ -38,9 +41,9 @@ class Purger:
 
         With `rebuild` the other residents move to a new index in shuffled order: that also drops
         the links that hnswlib made because of the removed vectors. Without it few slots are
-        overwritten one by one. Many are overwritten in a copy of a small index, and a large index
-        is rebuilt. `check` cancels a rebuild by raising. Raises IndexFault too; idempotent, so the
-        caller can retry.
+        overwritten one by one. For many, a large index is rebuilt, and a small one is replaced by a
+        flat copy until the next rebuild. `check` cancels a rebuild by raising. Raises IndexFault
+        too; idempotent, so the caller can retry.
         """
         state = self._state
         slots: dict[bytes, int] = {}
@@ -57,15 +60,20 @@ class Purger:
         while (shadow := state.shadow) is not None and any(map(shadow.may_hold, chosen)):
             time.sleep(REPLAY_S)
         found = sum(slots.values())
+        if len(chosen) > FEW_SLOTS:
+            self._note_bulk(found)
         if not found and not (rebuild and is_being_linked):
             return PurgeReport("untouched", slots, vectors)
-        many = found > max(FEW_SLOTS, state.index.live // INSERTS_PER_OVERWRITE)
-        if rebuild or (many and state.index.used > COPIED_SLOTS):
+        is_small = state.index.used <= COPIED_SLOTS
+        spent = self._bulk_slots if is_small and len(chosen) > FEW_SLOTS else found
+        many = spent > max(FEW_SLOTS, state.index.live // INSERTS_PER_OVERWRITE)
+        if rebuild or (many and not is_small):
             # A rebuild that was running may have inserted the vectors, and overwritten them.
             is_new = self._rebuilder.rebuild(check, lambda: rebuild or self.occupants(chosen))
             return PurgeReport("rebuilt" if is_new else "overwritten", slots, vectors)
         if many:
-            self._overwrite_dead_slots()
+            with state.write_lock, state.lock:
+                state.drop_links()
         else:
             self._writer.forget(chosen)
         return PurgeReport("overwritten", slots, vectors)
@@ -85,17 +93,12 @@ class Purger:
                         found.add(memory_id)
         return found
 
-    def _overwrite_dead_slots(self) -> None:
-        """Replace the index by a copy with zeros in all dead slots.
+    def _note_bulk(self, slots: int) -> None:
+        if not self.is_deleting_in_bulk():
+            self._bulk_slots = 0
+        self._bulk_slots += slots
+        self._bulk_ends_at = time.monotonic() + BULK_GAP_S
 
-        Searches do not pass through these, so they compare all vectors until the next rebuild.
-        """
-        state = self._state
-        with state.write_lock, state.lock:
-            if state.index.is_flat:  # it became so meanwhile, which dropped the dead slots
-                return
-            copy = zero_dead_slots(state.index.state())
-            unlinked = state.index.unlinked
-            state.index = LabelIndex.restored(copy, state.index.live, state.settings)
-            state.index.is_disconnected = True
-            state.index.unlinked = unlinked
+    def is_deleting_in_bulk(self) -> bool:
+        """Whether more large purges are likely, which would waste a rebuild or a trial."""
+        return time.monotonic() < self._bulk_ends_at

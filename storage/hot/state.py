@@ -143,12 +143,12 @@ class HotState:
     @property
     def has_usable_graph(self) -> bool:
         """Whether a search can follow the links."""
-        return not (self.index.is_flat or self.index.is_disconnected)
+        return not self.index.is_flat
 
     @property
     def has_wrong_index(self) -> bool:
-        """Whether the links must be made, mended or dropped."""
-        return self.index.is_disconnected or self.choice.wants_graph == self.index.is_flat
+        """Whether the links must be made or dropped."""
+        return self.choice.wants_graph == self.index.is_flat
 
     def general_labels(self) -> NDArray[np.int64]:
         """The labels of the residents without a user."""
@@ -158,6 +158,11 @@ class HotState:
     def drop_unwanted_links(self) -> None:
         """Replace the HNSW index by a flat one if it is, or will soon be, only scanned."""
         if not self.index.is_flat and not self.choice.wants_graph:
+            self.drop_links()
+
+    def drop_links(self) -> None:
+        """Replace the HNSW index by a flat one, which has only the live vectors."""
+        if not self.index.is_flat:
             self.index = FlatIndex.of(self.index, self.rows.live_labels(), self.settings)
 
     def _link_if_small(self) -> None:

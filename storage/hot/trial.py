@@ -26,6 +26,8 @@ from storage.hot.columns import ROW_MASK
 from storage.hot.state import HotState
 
 WANTED: Final = 10
+TIMED_PROBES: Final = 25
+"""The fewest probes from which the time of a search is taken."""
 COMPARED_ROWS: Final = 4_096
 """Codes compared per lock acquisition."""
 TIE: Final = 1e-3
@@ -77,27 +79,39 @@ class Trial:
         outliers = labels[np.argsort(self._best_cosines)[:RARE_RESIDENTS]]
         self._rare = [self._new_probe(outliers, RARE_WEIGHTS) for _ in range(count)]
 
-    def measure(self, *searches: Search) -> list[Measured] | None:
-        """The result of each search; None if no probe of some kind is still resident."""
-        usual = self._run_in_turns(searches, self._usual)
-        rare = self._run_in_turns(searches, self._rare)
+    def measure(self, *searches: Search, least_recall: float = 0.0) -> list[Measured] | None:
+        """The result of each search; None if no probe of some kind is still resident.
+
+        It ends early once the first search has missed too much to reach `least_recall`.
+        """
+        usual: list[list[Measured]] = [[] for _ in searches]
+        rare: list[list[Measured]] = [[] for _ in searches]
+        most_missed = (1 - least_recall) * len(self._usual)
+        missed_usual = missed_rare = 0.0
+        for usual_probe, rare_probe in zip(self._usual, self._rare, strict=True):
+            missed_usual += self._run_in_turns(searches, usual_probe, usual)
+            missed_rare += self._run_in_turns(searches, rare_probe, rare)
+            if max(missed_usual, missed_rare) > most_missed and len(usual[0]) >= TIMED_PROBES:
+                break
         if not (all(usual) and all(rare)):
             return None
         return [*map(_summary, usual, rare)]
 
     def _run_in_turns(
-        self, searches: Sequence[Search], probes: Sequence[_Probe]
-    ) -> list[list[Measured]]:
-        """The results by search. By taking turns, all suffer alike from the machine's load."""
-        results_by_search: list[list[Measured]] = [[] for _ in searches]
-        for probe in probes:
-            for search, results in zip(searches, results_by_search, strict=True):
-                self._check()
-                pause()
-                with self._state.lock:
-                    if self._state.rows.are_live(probe.labels).all():
-                        results.append(self._run(search, probe))
-        return results_by_search
+        self, searches: Sequence[Search], probe: _Probe, results: Sequence[list[Measured]]
+    ) -> float:
+        """Append each search's result; returns the share of the nearest that the first one missed.
+
+        By taking turns, all suffer alike from the machine's load.
+        """
+        before = len(results[0])
+        for search, its_results in zip(searches, results, strict=True):
+            self._check()
+            pause()
+            with self._state.lock:
+                if self._state.rows.are_live(probe.labels).all():
+                    its_results.append(self._run(search, probe))
+        return sum(1 - each.recall for each in results[0][before:])
 
     def _run(self, search: Search, probe: _Probe) -> Measured:
         """Time one search, and count its correct hits. Needs the lock."""

@@ -166,7 +166,8 @@ class Tuner:
         verdict = partial(_verdict, state.settings, size)
         trial = Trial(state, self._labels(), TRIAL_PROBES, check)
         for ef in EFS:
-            measured = trial.measure(partial(self._by_graph, index, ef), self._scan)
+            by_graph = partial(self._by_graph, index, ef)
+            measured = trial.measure(by_graph, self._scan, least_recall=LEAST_RECALL)
             if measured is None:
                 return None
             graph, scan = measured

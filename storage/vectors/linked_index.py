@@ -68,8 +68,6 @@ class LabelIndex:
         self.capacity = capacity
         self.limit = settings.slot_limit
         self.live = 0
-        self.is_disconnected = False
-        """Whether so many slots were zeroed at once that a search may not reach all live ones."""
         self.unlinked = UnlinkedVectors(dim)
         """Vectors that take no slot, and that `nearest` does not find. `live` leaves them out."""
         self._dim = dim
@@ -93,7 +91,6 @@ class LabelIndex:
         index.capacity = state["max_elements"]
         index.limit = settings.slot_limit
         index.live = live
-        index.is_disconnected = False
         index.unlinked = UnlinkedVectors(state["dim"])
         index._dim = state["dim"]
         index._slot_bytes = _slot_bytes(state["dim"], settings)
@@ -209,10 +206,10 @@ class LabelIndex:
     def nearest(self, unit: NDArray[np.float32], count: int, ef: int) -> NDArray[np.int64] | None:
         """The labels of up to `count` neighbours of a unit vector, the nearest first.
 
-        None when fewer than `count` are reachable from the entry point, or may be: the caller then
-        scans the vectors.
+        None when fewer than `count` are reachable from the entry point: the caller then scans
+        the vectors.
         """
-        if self.is_disconnected or not self.live:
+        if not self.live:
             return None
         self.hnsw.set_ef(ef)  # hnswlib searches with max(ef, k)
         try:

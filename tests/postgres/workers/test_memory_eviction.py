@@ -249,3 +249,21 @@ async def test_descriptions_and_upper_summaries_outlast_the_ceiling_and_idleness
     await evict_all_others()
     assert [exempt[each] for each in exempt if each in small.graph] == ["agent"]
     assert len(small.graph) == small.graph.stats().exempt == 1
+
+
+async def test_the_graph_is_linked_again_when_a_large_deletion_has_ended(
+    small: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("storage.hot.purge.FEW_SLOTS", 2)
+    monkeypatch.setattr("storage.hot.purge.BULK_GAP_S", 600)
+    agent = await small.agent("a1")
+    rows = [await small.store(agent, f"kappa{number}") for number in range(12)]
+    await ending.forget(small.context, agent, [row.id for row in rows[:5]])
+    await eviction(small).tick()
+    assert small.graph.serving().name == "scan"
+    assert await small.found(agent, rows[-1].content) >= {rows[-1].id}
+
+    monkeypatch.setattr("storage.hot.purge.BULK_GAP_S", 0)
+    await ending.forget(small.context, agent, [row.id for row in rows[5:10]])
+    await eviction(small).tick()
+    assert small.graph.serving().name == "graph"

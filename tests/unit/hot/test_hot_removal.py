@@ -157,23 +157,40 @@ def large(monkeypatch):
     monkeypatch.setattr("storage.hot.purge.COPIED_SLOTS", 0)
 
 
-def test_after_a_purge_of_many_all_are_compared_until_a_rebuild(graph, resident, rng, saved):
+def test_after_a_purge_of_many_the_vectors_are_scanned_until_a_rebuild(graph, resident, rng, saved):
     hot = graph(dim=32, exact_limit=0)
-    vectors = rng.normal(size=(301, 32)).astype(np.float32)
-    hot.insert([resident(n) for n in range(300)], vectors[:300])
+    vectors = rng.normal(size=(801, 32)).astype(np.float32)
+    hot.insert([resident(n) for n in range(800)], vectors[:800])
     stored = [hot.vector(one).tobytes() for one in ids(*range(300))]
 
     def found():
-        return [hot.search(vector, 1)[0].resident.id for vector in vectors[290:]]
+        return [hot.search(vector, 1)[0].resident.id for vector in vectors[790:]]
 
     assert hot.purge(ids(*range(290)), rebuild=False).mode == "overwritten"
-    hot.insert([resident(300)], vectors[300:])
+    hot.insert([resident(800)], vectors[800:])
 
+    assert [hot.vector(one) is not None for one in ids(289, 290)] == [False, True]
+    assert not hot.occupants(ids(*range(290)))
+    assert (found(), hot.serving().name) == (ids(*range(790, 801)), "scan")
+    assert hot.needs_rebuild()
+    hot.rebuild()
+    assert (found(), hot.serving().name) == (ids(*range(790, 801)), "graph")
     image = saved(hot)
     assert [vector in image for vector in stored] == [False] * 290 + [True] * 10
-    assert (found(), hot.needs_rebuild()) == (ids(*range(290, 301)), True)
-    hot.rebuild()
-    assert (found(), hot.needs_rebuild()) == (ids(*range(290, 301)), False)
+
+
+@pytest.mark.parametrize(("gap_s", "method"), [(600, "scan"), (0, "graph")])
+def test_large_purges_count_together_if_they_follow_each_other(
+    graph, resident, rng, monkeypatch, gap_s, method
+):
+    monkeypatch.setattr("storage.hot.purge.BULK_GAP_S", gap_s)
+    hot = graph(dim=8)
+    hot.insert([resident(n) for n in range(1_500)], rng.normal(size=(1_500, 8)))
+    hot.purge(ids(*range(70)), rebuild=False)
+    assert hot.serving().name == "graph"
+    hot.purge(ids(*range(70, 140)), rebuild=False)
+    assert (hot.serving().name, hot.is_deleting_in_bulk()) == (method, gap_s > 0)
+    assert not hot.occupants(ids(*range(140)))
 
 
 def test_a_purge_of_many_during_a_rebuild_leaves_no_vector(graph, resident, rng, saved):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import count
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -124,7 +125,7 @@ def test_the_graph_stays_while_it_adds_at_most_a_millisecond(
     allow(MOST_ADDED_S)
     graph_ms = scan_ms + added_ms / tuner.SLOWDOWN_IN_RECALL
     measured = [Measured(1, graph_ms / 1000), Measured(1, scan_ms / 1000)]
-    monkeypatch.setattr(Trial, "measure", lambda *_: measured)
+    monkeypatch.setattr(Trial, "measure", lambda *_, **__: measured)
     graph = new_graph()
     grow(graph, 400)
     graph.tune()
@@ -197,3 +198,14 @@ def test_a_forced_scan_is_measured_but_never_linked():
     grow(graph, 400)
     graph.tune()
     assert graph.serving()[:2] == ("scan", pytest.approx(1, abs=0.05))
+
+
+def test_a_search_that_cannot_pass_is_not_tried_to_the_end():
+    graph = new_graph()
+    grow(graph, 400)
+    trial = Trial(graph._state, graph._state.general_labels(), 100, lambda: None)
+    blind = Mock(return_value=np.empty(0, np.int64))
+    exact = Mock(side_effect=lambda unit: graph.searcher.general(unit, count=10))
+    assert trial.measure(blind, least_recall=0.98)[0].recall == 0
+    assert trial.measure(exact, least_recall=0.98)[0].recall >= 0.98
+    assert (blind.call_count, exact.call_count) == (50, 200)

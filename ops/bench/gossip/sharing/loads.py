@@ -15,9 +15,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from node.process.periodic import RECHECK_S
+from ops.bench.bench_node import resident_mib
 from ops.bench.gossip.sharing.cost import Cost
 from ops.bench.gossip.sharing.member import Member, cpu_of
 from ops.bench.gossip.sharing.team import Team
+from storage.hot.purge import BULK_GAP_S
 
 SIZE: Final = 4_000
 """Memories of each load that writes batches. The other loads shrink with it, but do not grow."""
@@ -26,6 +29,9 @@ PRIVATE_SINGLES: Final = 600
 OCCASIONAL_SINGLES: Final = 40
 OCCASIONAL_PAUSE_S: Final = 0.2
 CONCURRENT_SINGLES: Final = 1_200
+QUERY_CHARACTERS: Final = 60
+RECALL_PAUSE_S: Final = 0.25
+QUIET_RECALLS_S: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,10 +70,12 @@ class _Meter:
         self._cpu_before = cpu_of(self._members())
         self._begun = time.monotonic()
 
-    async def finish(self, count: int, **details: float) -> Cost:
+    async def finish(self, count: int, *, wait_s: float = 0, **details: float) -> Cost:
         seconds = time.monotonic() - self._begun
+        await asyncio.sleep(wait_s)
         await self._team.settle()
         members = self._members()
+        details["node_mib"] = max(map(resident_mib, self._team.nodes))
         return Cost(count, len(members), seconds, cpu_of(members) - self._cpu_before, details)
 
     def _members(self) -> Sequence[Member]:
@@ -92,7 +100,7 @@ async def run_load(name: str, team: Team, plan: Plan, texts: Sequence[str]) -> C
         case "newcomer":
             return await _newcomer(team)
         case "forget":
-            return await _forget(team, plan.size)
+            return await _forget(team, plan)
     raise ValueError(f"{name} is not a load")
 
 
@@ -172,15 +180,38 @@ async def _newcomer(team: Team) -> Cost:
     start_s = node.start()
     newcomer = await team.add_member(node)
     start_cpu_s = cpu_of([newcomer]).total_s
-    await newcomer.database.wait_for(list(team.shared))
+    catching_up = asyncio.create_task(newcomer.database.wait_for(list(team.shared)))
+    busy_ms = await _recall_until(catching_up, newcomer, team)
     cost = await meter.finish(len(team.shared), start_s=start_s, start_cpu_s=start_cpu_s)
     await team.wait_for_links()
-    return replace(cost, nodes=1)
+    quiet_ms = await _recall_until(
+        asyncio.create_task(asyncio.sleep(QUIET_RECALLS_S)), newcomer, team
+    )
+    recalls = {
+        "median_recall_ms": statistics.median(busy_ms),
+        "longest_recall_ms": max(busy_ms),
+        "quiet_recall_ms": statistics.median(quiet_ms),
+    }
+    return replace(cost, nodes=1, details=cost.details | recalls)
 
 
-async def _forget(team: Team, burst_size: int) -> Cost:
+async def _recall_until(task: asyncio.Task[None], member: Member, team: Team) -> list[float]:
+    """Recall now and then until a task has ended; returns the milliseconds that each took."""
+    times_ms = []
+    for text in itertools.cycle(team.shared.values()):
+        begun = time.monotonic()
+        await member.client.recall(text[:QUERY_CHARACTERS])
+        times_ms.append(1000 * (time.monotonic() - begun))
+        await asyncio.wait([task], timeout=RECALL_PAUSE_S)
+        if task.done():
+            break
+    await task
+    return times_ms
+
+
+async def _forget(team: Team, plan: Plan) -> Cost:
     """Forget every second memory of the burst, which was the last load to write."""
-    burst = list(team.shared)[-burst_size:]
+    burst = list(team.shared)[-plan.size :]
     ids = burst[::2]
     for memory_id in ids:
         del team.shared[memory_id]
@@ -188,4 +219,5 @@ async def _forget(team: Team, burst_size: int) -> Cost:
     meter = _Meter(team)
     await team.members[0].forget(ids)
     await team.wait_for(ids, present=False)
-    return await meter.finish(len(ids))
+    # After a large deletion, a node waits for more before it links its vectors again.
+    return await meter.finish(len(ids), wait_s=plan.shortened(round(BULK_GAP_S + RECHECK_S)))

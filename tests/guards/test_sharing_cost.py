@@ -98,7 +98,10 @@ class Meter:
         while True:
             before = self._totals()
             await trio.sleep(QUIET_S)
-            is_busy = any(node.services.db._in_use for node in self.nodes)
+            is_busy = any(
+                node.services.db._in_use or node.mesh.walks.outcomes or node.mesh.outbox.acks
+                for node in self.nodes
+            )
             if self._totals() == before and not is_busy:
                 return before
 
@@ -121,17 +124,21 @@ def assert_within(costs, most):
 
 
 @pytest.mark.parametrize(
-    ("peers", "is_heard", "at_author", "at_receiver", "forget_at_author"),
+    ("peers", "is_heard", "at_author", "at_receiver", "forget_at_author", "forget_at_receiver"),
     [
-        (1, False, Cost(5, 2, 2), Cost(3, 1, 1), Cost(21, 2, 6)),
-        (4, False, Cost(5, 2, 2), Cost(3, 1, 1), Cost(36, 5, 15)),
-        (1, True, Cost(9, 2, 2), Cost(5, 1, 1), Cost(21, 2, 6)),
+        (1, False, Cost(3, 2, 3), Cost(3, 1, 1), Cost(20, 2, 6), Cost(5, 1, 2)),
+        (4, False, Cost(3, 2, 3), Cost(3, 1, 1), Cost(23, 2, 9), Cost(5, 1, 2)),
+        (11, False, Cost(3, 2, 3), Cost(5, 2, 3), Cost(25, 2, 11), Cost(16, 2, 10)),
+        (1, True, Cost(7, 2, 3), Cost(5, 1, 1), Cost(20, 2, 6), Cost(5, 1, 2)),
     ],
 )
 async def test_a_shared_memory_and_its_tombstone_cost_no_more_than_listed(
-    town, monkeypatch, peers, is_heard, at_author, at_receiver, forget_at_author
+    town, monkeypatch, peers, is_heard, at_author, at_receiver, forget_at_author, forget_at_receiver
 ):
-    """With `is_heard`, an agent on each node also gets the memory in its feed."""
+    """With `is_heard`, an agent on each node also gets the memory in its feed.
+
+    Among eleven peers, some receivers also forward it and record the answers.
+    """
     town.time_limit.deadline += 120
     meter = Meter(monkeypatch)
     nodes = [await town.node(f"n{number}", settings=SETTINGS) for number in range(1 + peers)]
@@ -170,4 +177,4 @@ async def test_a_shared_memory_and_its_tombstone_cost_no_more_than_listed(
     assert_within(shared[:1], at_author)
     assert_within(shared[1:], at_receiver)
     assert_within(forgotten[:1], forget_at_author)
-    assert_within(forgotten[1:], Cost(16, 1, 2))
+    assert_within(forgotten[1:], forget_at_receiver)

@@ -18,7 +18,7 @@ from gossip.cores.walk_events import RecordDelivery, Refusal
 from gossip.drivers.collected_acks import CollectedAcks
 from gossip.replica import Replica
 from storage.identity import clock
-from storage.postgres.pool import Tx
+from storage.postgres.pool import Database
 from storage.rows.mesh import deliveries, outbox
 from storage.rows.mesh.deliveries import PeerDelivery
 
@@ -64,14 +64,20 @@ class OutcomeLog(CollectedAcks[RecordDelivery]):
 
     async def _write(self, page: Sequence[RecordDelivery]) -> None:
         replica = self._replica
-        changed = await replica.db.transact(record_outcomes, page, replica.node.wall())
+        changed = await record_outcomes(replica.db, page, replica.node.wall())
         for status, n in Counter(changed).items():
             replica.hooks.count("deliveries_total", status, n)
 
 
-async def record_outcomes(tx: Tx, outcomes: Sequence[RecordDelivery], now: datetime) -> list[str]:
-    """Append delivery rows and update the holders; returns the statuses that changed something."""
-    last = await deliveries.last_to_peers(tx, [(each.diff_id, each.peer) for each in outcomes])
+async def record_outcomes(
+    db: Database, outcomes: Sequence[RecordDelivery], now: datetime
+) -> list[str]:
+    """Append delivery rows and update the holders; returns the statuses that changed something.
+
+    It needs no transaction, since it takes no lock and can be repeated after any step.
+    """
+    copies = [(each.diff_id, each.peer) for each in outcomes]
+    last = await db.read_committed(deliveries.last_to_peers, copies)
     rows: list[PeerDelivery] = []
     states = {}
     known_versions = []
@@ -93,6 +99,7 @@ async def record_outcomes(tx: Tx, outcomes: Sequence[RecordDelivery], now: datet
         is_final = status != "refused" or outcome.reason in FINAL_REFUSALS
         if was_served and version is not None and is_final:
             known_versions.append((outcome.peer, before.memory_id, clock.to_bytes(version)))
-    await outbox.mark_revised(tx, known_versions, now)
-    await deliveries.record_answers(tx, rows, states, now)
+    if known_versions:
+        await db.transact(outbox.mark_revised, known_versions, now)
+    await deliveries.record_answers(db, rows, states, now)
     return [row.status for row in rows]

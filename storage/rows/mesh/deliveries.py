@@ -12,7 +12,7 @@ from typing import TypeAlias
 import msgspec
 
 from storage.model import AgentId, Hlc, Holder, MemoryId, NodeId, ProjectId
-from storage.postgres.pool import Tx
+from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
 from storage.rows.mesh.diffs import SignedDiff
 
@@ -56,11 +56,11 @@ async def record_served(tx: Tx, peer: NodeId, served: Sequence[SignedDiff], now:
 
 
 async def record_answers(
-    tx: Tx, answers: Sequence[PeerDelivery], states: HolderStates, now: datetime
+    db: Database, answers: Sequence[PeerDelivery], states: HolderStates, now: datetime
 ) -> None:
-    """Append the answers of peers in order, and set the states of copies that follow from them."""
+    """Commit the answers of peers in order, with the states of copies that follow from them."""
     if answers:
-        await tx.execute(
+        await db.autocommit(
             SQL.record_answers,
             diff_ids=[each.diff_id for each in answers],
             answered_ids=[each.memory_id for each in answers],

@@ -13,7 +13,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from math import isqrt, sqrt
+from math import isfinite, isqrt, sqrt
 from typing import Any
 
 import msgspec
@@ -61,9 +61,9 @@ def quantise(vector: NDArray[np.floating]) -> Quantised:
     wide = np.asarray(vector, dtype=np.float64)
     if wide.ndim != 1 or not 0 < wide.size <= MAX_DIM:
         raise InvalidInput(f"embedding: expected one row of 1 to {MAX_DIM} components")
-    if not np.isfinite(wide).all():
+    largest = float(np.abs(wide).max())  # NaN if any component is
+    if not isfinite(largest):
         raise InvalidInput("embedding: a component is not finite")
-    largest = float(np.abs(wide).max())
     if largest == 0.0:
         raise InvalidInput("embedding: a zero vector has no direction")
     return _with_norm(np.rint(wide * INT8_MAX / largest).astype(np.int8))

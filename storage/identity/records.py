@@ -348,6 +348,11 @@ def decode_diff(body: bytes) -> DiffBody:
 
     Raises InvalidRecord.
     """
+    return decode_diff_and_vector(body)[0]
+
+
+def decode_diff_and_vector(body: bytes) -> tuple[DiffBody, NDArray[np.float32]]:
+    """As `decode_diff`, with the diff's `vector`."""
     diff = decode(body, DiffBody, max_bytes=48 * 1024)
     if (diff.content is None) == (diff.content_ref is None):
         raise InvalidRecord("a diff has either content or a content reference")
@@ -356,8 +361,7 @@ def decode_diff(body: bytes) -> DiffBody:
         raise InvalidRecord(f"inline content above {INLINE_BYTES} bytes")
     if len(diff.emb) % (2 if diff.emb_dtype == "f16" else 4):
         raise InvalidRecord("the embedding is cut")
-    vector(diff)
-    return diff
+    return diff, vector(diff)
 
 
 def decode_deletion(body: bytes) -> TombstoneBody | WithdrawalBody | FenceBody | UserFence:
@@ -401,7 +405,7 @@ def vector(diff: DiffBody) -> NDArray[np.float32]:
     half = np.finfo(np.float16)
     if not half.smallest_subnormal <= np.abs(values).max() <= half.max:  # also for NaN
         raise InvalidRecord("the embedding is not a usable vector")
-    length = float(np.linalg.norm(values))
+    length = float(np.sqrt(values.dot(values)))
     if abs(length - 1) > 0.01:  # more than rounding
         values = (values / length).astype(np.float16).astype(np.float32)
     return values

@@ -42,6 +42,7 @@ NOT_SAID: Final = frozenset({"chunk", "store-item", "session-summary"})
 """The source types of memories that are nobody's own words."""
 
 _WORD: Final = re.compile(r"[a-zß]+")
+_LETTERS_AND_SPACES: Final = bytes(code if _WORD.match(chr(code)) else 0x20 for code in range(256))
 _QUOTED: Final = re.compile(
     r"```.*?(?:```|\Z)|^(?:[ \t]*>|\t| {4})[^\n]*|<(\w[\w-]*)[^<>\n]*>[^<]*</\1>"
     r"|\"[^\"]{25,}\"|“[^”]{25,}”|„[^“]{25,}“|«[^»]{25,}»|(?<!\w)'(?:i|my)\b.{15,300}?'(?!\w)"
@@ -95,7 +96,6 @@ class _Language:
     """The compiled form of a grammar."""
 
     def __init__(self, grammar: Grammar) -> None:
-        self.common = frozenset(_WORD.findall(grammar.common))
         self.cues: dict[str, list[tuple[Cue, re.Pattern[str]]]] = defaultdict(list)
         for cue in grammar.cues:
             rest = re.compile(cue.rest)
@@ -113,10 +113,15 @@ class _Language:
 
 
 @cache
-def _languages() -> list[_Language]:
-    return [_Language(each) for each in GRAMMARS]
+def _language(number: int) -> _Language:
+    """One of GRAMMARS, compiled when a text in that language is first read."""
+    return _Language(GRAMMARS[number])
 
 
+_COMMON_WORDS: Final = [frozenset(_WORD.findall(each.common)) for each in GRAMMARS]
+_CUE_WORDS: Final = [
+    frozenset(word for cue in grammar.cues for word in cue.first.split()) for grammar in GRAMMARS
+]
 _FIRST_WORDS: Final = {
     is_note: frozenset(
         word
@@ -190,23 +195,40 @@ def _find(text: str, is_note: bool) -> Iterator[StandingStatement]:
 
 def _in_part(text: str, offset: int, is_note: bool) -> Iterator[StandingStatement]:
     first_words = _FIRST_WORDS[is_note]
-    if first_words.isdisjoint(_WORD.findall(text)):
+    if first_words.isdisjoint(_words(text)):
         return
     text = _QUOTED.sub(lambda found: "\0" * len(found[0]), text)
     if ":" in text:
         text = _without_paste(text)
     for sentence in _sentences(text):
-        words = frozenset(_WORD.findall(sentence[0]))
-        if first_words.isdisjoint(words) or _CODE.search(sentence[0]):
+        words = frozenset(_words(sentence[0]))
+        found = (
+            [] if first_words.isdisjoint(words) else _in_its_language(sentence[0], words, is_note)
+        )
+        if found and not _CODE.search(sentence[0]):
+            at = offset + sentence.start()
+            yield from (one._replace(start=at + one.start, end=at + one.end) for one in found)
+
+
+def _in_its_language(
+    sentence: str, words: frozenset[str], is_note: bool
+) -> list[StandingStatement]:
+    """The statements of a sentence in the first of its likely languages that finds any."""
+    counts = [len(words & common) for common in _COMMON_WORDS]
+    most = max(counts)
+    for number, count in enumerate(counts):
+        is_likely = count == most or (is_note and most == 1)
+        if not is_likely or words.isdisjoint(_CUE_WORDS[number]):
             continue
-        counts = [len(words & each.common) for each in _languages()]
-        most = max(counts)
-        for language, count in zip(_languages(), counts, strict=True):
-            is_likely = count == most or (is_note and most == 1)
-            if is_likely and (found := [*_in_sentence(sentence[0], language, is_note)]):
-                at = offset + sentence.start()
-                yield from (one._replace(start=at + one.start, end=at + one.end) for one in found)
-                break
+        if found := [*_in_sentence(sentence, _language(number), is_note)]:
+            return found
+    return []
+
+
+def _words(text: str) -> list[str]:
+    if text.isascii():  # several times as fast as the pattern
+        return text.encode().translate(_LETTERS_AND_SPACES).decode().split()
+    return _WORD.findall(text)
 
 
 def _sentences(text: str) -> Iterator[re.Match[str]]:

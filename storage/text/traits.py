@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from string import digits
 from typing import Final
 from zlib import crc32
 
@@ -64,9 +65,10 @@ def _read(text: str) -> tuple[int, int]:
     traits = 0
     for word in _BY_WORD.keys() & words_of(text):
         traits |= _BY_WORD[word]
-    if dates.HAS_YEAR.search(text):
+    has_digit = not text.isascii() or any(map(text.__contains__, digits))  # saves two searches
+    if has_digit and dates.HAS_YEAR.search(text):
         traits |= MAY_NAME_DATE
-    if dates.TIME_IN_DIGITS.search(text):
+    if has_digit and dates.TIME_IN_DIGITS.search(text):
         traits |= _IN_ANY_LANGUAGE
     return traits, signature(prefixes(text))
 

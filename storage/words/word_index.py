@@ -89,8 +89,11 @@ class Buffer:
         """Add a document by its terms."""
         document = self.size
         keys = found.keys
+        postings = self._postings
+        shifted = document << _WEIGHT_BITS
         for key, weight in zip(keys, found.key_weights, strict=True):
-            self._postings[key].append(document << _WEIGHT_BITS | min(weight, MAX_WEIGHT))
+            # A call of `min` would be a third of this loop.
+            postings[key].append(shifted | (weight if weight < MAX_WEIGHT else MAX_WEIGHT))
         self._count += len(keys)
         self._keys.append(keys)
         self._documents.setdefault(memory_id, []).append(document)

@@ -137,10 +137,10 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
 
 def trusted_diff(body: bytes, sig: bytes) -> Inbound:
     """Parse a diff that this node has signed or verified before."""
-    record = records.decode_diff(body)
+    record, vector = records.decode_diff_and_vector(body)
     diff_id = records.record_id(records.DOMAIN_DIFF, body)
     q = quantise_wire(record.emb, record.emb_dtype)
-    return Inbound(diff_id, body, sig, record, q, records.vector(record))
+    return Inbound(diff_id, body, sig, record, q, vector)
 
 
 def verify_copy(
@@ -177,9 +177,8 @@ def read_diff(replica: Replica, body: bytes, sig: bytes, peer: NodeId) -> Inboun
     The signature is not checked; `verify_diff` does that.
     """
     try:
-        record = records.decode_diff(body)
+        record, vector = records.decode_diff_and_vector(body)
         q = quantise_wire(record.emb, record.emb_dtype)
-        vector = records.vector(record)
         _check_storable(record)
     except NonCanonical as error:
         raise CopyRefused(Refusal.NONCANONICAL) from error

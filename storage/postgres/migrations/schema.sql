@@ -2716,8 +2716,6 @@ ALTER INDEX public.graphs_user_digest ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX holders_agent ON public.holders USING btree (agent_id, peer_id);
 
-CREATE INDEX holders_peer ON public.holders USING btree (peer_id);
-
 CREATE INDEX holders_project ON public.holders USING btree (project_id, peer_id);
 
 CREATE INDEX issued_tokens_lasting ON public.issued_tokens USING btree (expires_at) WHERE ((expires_at - created_at) > '1 day'::interval);

@@ -57,9 +57,8 @@ FROM (SELECT DISTINCT project_id FROM members) p;
 -- diffs of copies from before `kept_since` or of the peer's own memories. A memory that is signed only
 -- for other models than `model` comes with this node's vector.
 SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.hlc, d.kind,
-       coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user,
-       coalesce((SELECT {is_binding} FROM memories m WHERE m.id = d.memory_id), false) AS is_binding,
-       (:with_users OR (SELECT u.user_id FROM memories u WHERE u.id = d.memory_id) IS NULL)
+       stored.user_id IS NOT NULL AS of_user, coalesce(stored.is_binding, false) AS is_binding,
+       (:with_users OR stored.user_id IS NULL)
        AND (SELECT true FROM tombstones t WHERE t.memory_id = d.memory_id LIMIT 1) IS NULL
        AND (d.drop_after < 'infinity'
             OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
@@ -71,9 +70,11 @@ SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.hlc, d.kind,
            WHERE e.memory_id = d.memory_id AND e.model = :model
              AND NOT EXISTS (SELECT FROM diffs k WHERE k.memory_id = d.memory_id AND k.model = :model))
        END AS vector
-FROM diffs d
-WHERE d.project_id = :project_id AND d.seq > :after AND d.seq <= :upto
-ORDER BY d.seq LIMIT :limit;
+FROM (
+    SELECT * FROM diffs WHERE project_id = :project_id AND seq > :after AND seq <= :upto ORDER BY seq LIMIT :limit
+) d
+LEFT JOIN LATERAL (SELECT m.user_id, {is_binding} AS is_binding FROM memories m WHERE m.id = d.memory_id OFFSET 0) stored ON true
+ORDER BY d.seq;
 
 -- name: whereabouts
 -- The vectors of memories, and the peers that are known to have copies.

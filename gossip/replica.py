@@ -40,6 +40,8 @@ class Replica:
     tombstones_kept_d: int = 90  # days after which tombstones may be collected
     profiles: KnownProfiles = field(default_factory=KnownProfiles)  # of peers and of this node
     copy_commits: GroupCommit[Any, Any] = field(default_factory=GroupCommit)  # of all links
+    catching_up: trio.Lock = field(default_factory=trio.Lock)
+    """Links take turns in storing large fetches, since several at once would starve recalls."""
     quarantines: Quarantines = field(init=False)
     scores: PeerScores = field(init=False)
 

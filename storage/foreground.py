@@ -63,6 +63,12 @@ class Foreground:
             self._counted = now
             self._paid = max(self._paid, before) + (now - before) / PAUSED_SHARE
 
+    async def give_way(self) -> None:
+        """In a trio task, let other tasks run, and sleep while a recall does."""
+        await trio.lowlevel.checkpoint()
+        for seconds in self.sleeps():
+            await trio.sleep(seconds)
+
 
 PAUSES_FOR: Final[ContextVar[Foreground | None]] = ContextVar("pauses for", default=None)
 """Set in background work, by `LocalNode.in_background`. `Tx` then pauses after each statement."""

@@ -39,8 +39,8 @@ class StreamEnded(WireError):
 class FrameReader:
     """Reads the frames of one stream, for one caller at a time.
 
-    Reads no byte past a frame. A cancelled `read` loses nothing; the next one continues under the
-    same deadline.
+    Reads no byte past a frame until `read_ahead` is called. A cancelled `read` loses nothing; the
+    next one continues under the same deadline.
     """
 
     def __init__(self, stream: trio.abc.ReceiveStream, max_bytes: int = MAX_FRAME) -> None:
@@ -49,6 +49,12 @@ class FrameReader:
         self._header = bytearray()
         self._body = bytearray()
         self._began: float | None = None
+        self._reads_ahead = False
+        self._ahead = bytearray()
+
+    def read_ahead(self) -> None:
+        """From now on take up to 16 KiB at a time, since a read costs more than a small frame."""
+        self._reads_ahead = True
 
     async def read(self, *, frame_s: float, idle_s: float) -> bytes:
         """The body of the next frame.
@@ -83,7 +89,14 @@ class FrameReader:
         self._began = None
         return frame
 
-    async def _receive(self, max_bytes: int) -> bytes | bytearray:
+    async def _receive(self, max_bytes: int) -> bytearray:
+        if not self._ahead:
+            self._ahead += await self._receive_some(_READ_BYTES if self._reads_ahead else max_bytes)
+        data = self._ahead[:max_bytes]
+        del self._ahead[:max_bytes]
+        return data
+
+    async def _receive_some(self, max_bytes: int) -> bytes | bytearray:
         try:
             data = await self._stream.receive_some(min(max_bytes, _READ_BYTES))
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:

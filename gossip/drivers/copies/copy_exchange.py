@@ -1,7 +1,7 @@
 """The copies and their acks on one link.
 
 Batches wait in a bounded inbox for a task of their own, so that the link's reader stays free for
-pings and tombstones while they are stored. That task takes turns between single memories, bursts
+pings, tombstones and the answers to recalls. That task takes turns between single memories, bursts
 and repair. It pauses after copies that this node did not store, which no honest peer sends many of.
 """
 
@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
+from typing import NamedTuple
 
 import msgspec
 import trio
@@ -19,6 +20,7 @@ from gossip.cores.walk_events import PENALTIES, RecvAck, Refusal, SendAck
 from gossip.drivers.copies import repair
 from gossip.drivers.copies.content_fetch import ContentFetcher
 from gossip.drivers.copies.copy_sender import WINDOW, CopySender
+from gossip.drivers.copies.copy_store import MAX_GROUPED
 from gossip.drivers.copies.inbound import CopyRefused, Inbound, verify_copy
 from gossip.drivers.copies.walk_driver import BATCH, Arrival, WalkDriver
 from gossip.drivers.links.busy_database import retry_if_busy
@@ -37,7 +39,7 @@ from storage.rows.mesh import diffs
 INBOX = 2 * WINDOW
 """Number of waiting copies above which the link is not read; an honest peer sends no more."""
 VERIFIED_AT_ONCE = 16
-"""Copies that are verified before other tasks run; about 4 ms."""
+"""Copies that are verified before recalls and other tasks run; about 4 ms."""
 
 
 class _Read(msgspec.Struct, frozen=True):
@@ -48,6 +50,14 @@ class _Read(msgspec.Struct, frozen=True):
     sig: bytes
     hop: Hop
     read_ms: int  # monotonic
+
+
+class _Repaired(NamedTuple):
+    """A copy from outside a walk that has not been checked yet."""
+
+    diff_id: bytes
+    copy: Copy | Keep
+    was_asked_for: bool
 
 
 class CopyExchange:
@@ -75,7 +85,7 @@ class CopyExchange:
         self._fetching = fetching  # the copies that repair has asked for
         self._singles: deque[_Read] = deque()
         self._bursts: deque[_Read] = deque()
-        self._repaired: deque[repair.Received] = deque()
+        self._repaired: deque[_Repaired] = deque()
         self._inbox_changed = Notifier()
         self._is_collecting = False
 
@@ -87,7 +97,7 @@ class CopyExchange:
             case Copies():
                 await self._take_batch(message)
             case Copy(repair=True) | Keep():
-                await self._take_repaired(message, is_admitted, nursery)
+                await self._take_repaired(message)
             case Copy():
                 read = self._read(message.body, message.sig, message.hop)
                 await self._receive([read], nursery, is_admitted=is_admitted)
@@ -114,7 +124,9 @@ class CopyExchange:
                 if count := min(IDS_PER_FETCH, len(self._repaired)):
                     repaired = [self._repaired.popleft() for _ in range(count)]
                     self._inbox_changed.notify()
-                    await self._store_repaired(repaired)
+                    is_large = count > MAX_GROUPED
+                    async with self._replica.catching_up if is_large else nullcontext():
+                        await self._receive_repaired(repaired, nursery)
                 if self._replica.grade(self._peer) is PeerGrade.DISCONNECT:
                     await self._channel.aclose("low_score")
 
@@ -157,12 +169,12 @@ class CopyExchange:
                 else:
                     arrivals.append(Arrival(inbound, read.hop, read.read_ms, content))
             if place % VERIFIED_AT_ONCE == 0:
-                await trio.lowlevel.checkpoint()
+                await self._replica.node.foreground.give_way()
         self._answer(refused, batch)
         await self._store(arrivals, batch)
 
     def _verify(
-        self, body: bytes, sig: bytes, *, is_admitted: bool, asked: bool = False
+        self, body: bytes, sig: bytes, *, is_admitted: bool = True, asked: bool = False
     ) -> Inbound:
         """Raises CopyRefused."""
         is_barred = self._replica.grade(self._peer) in (PeerGrade.REPAIR_ONLY, PeerGrade.DISCONNECT)
@@ -211,16 +223,32 @@ class CopyExchange:
 
     # Repair, new versions for holders, and second copies
 
-    async def _take_repaired(
-        self, copy: Copy | Keep, is_admitted: bool, nursery: trio.Nursery
-    ) -> None:
+    async def _take_repaired(self, copy: Copy | Keep) -> None:
         diff_id = records.record_id(records.DOMAIN_DIFF, copy.body)
         asked = self._fetching.claim(diff_id)
+        self._repaired.append(_Repaired(diff_id, copy, asked))
+        if not (asked and self._is_collecting) or len(self._repaired) >= IDS_PER_FETCH:
+            await self._await_room()
+
+    async def _receive_repaired(self, batch: Sequence[_Repaired], nursery: trio.Nursery) -> None:
+        ready = []
+        for place, each in enumerate(batch, 1):
+            if received := await retry_if_busy(self._check_repaired, each, nursery):
+                ready.append(received)
+            if place % VERIFIED_AT_ONCE == 0:
+                await self._replica.node.foreground.give_way()
+        await self._store_repaired(ready)
+
+    async def _check_repaired(
+        self, read: _Repaired, nursery: trio.Nursery
+    ) -> repair.Received | None:
+        """The copy if it can be stored now; None if it is refused, or its text must be fetched."""
+        diff_id, copy, asked = read
         try:
-            inbound = self._verify(copy.body, copy.sig, is_admitted=is_admitted, asked=asked)
+            inbound = self._verify(copy.body, copy.sig, asked=asked)
         except CopyRefused as error:
             self._refuse_repaired(diff_id, error.refusal)
-            return
+            return None
         record = inbound.record
         must_keep = self._must_keep(copy, inbound, asked=asked)
         if not (asked or must_keep or record.kind == repair.REVISE):
@@ -234,9 +262,8 @@ class CopyExchange:
         ):
             nursery.start_soon(self._repair_long, inbound, must_keep)
         else:
-            self._repaired.append(repair.Received(inbound, record.content, must_keep))
-            if not (asked and self._is_collecting) or len(self._repaired) >= IDS_PER_FETCH:
-                await self._await_room()
+            return repair.Received(inbound, record.content, must_keep)
+        return None
 
     @contextmanager
     def collecting(self) -> Iterator[None]:

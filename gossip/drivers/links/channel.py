@@ -120,6 +120,7 @@ class PeerChannel:
         self.opened_at = self.received_at = trio.current_time()
         self._stream = stream
         self._reader = reader
+        reader.read_ahead()
         self._allowed = allowed
         self._limits = limits
         self._close_socket = close_socket

@@ -143,3 +143,16 @@ async def test_write_to_a_closed_stream_raises(clock):
     await theirs.aclose()
     with pytest.raises(StreamEnded):
         await write_frame(ours, b"x", 1)
+
+
+async def test_reading_ahead_keeps_frames_of_any_size_apart(clock):
+    ours, theirs = memory_stream_pair()
+    bodies = [bytes([size % 251]) * size for size in (1, 16_373, 3, 40_000, 2, 2)]
+    for body in bodies:
+        await write_frame(ours, body, 1)
+    await ours.aclose()
+    reader = FrameReader(theirs)
+    reader.read_ahead()
+    assert [await reader.read(frame_s=1, idle_s=1) for _ in bodies] == bodies
+    with pytest.raises(StreamEnded):
+        await reader.read(frame_s=1, idle_s=1)

@@ -27,6 +27,7 @@ from erasure.certificates import (
 )
 from erasure.erasure_context import ErasureContext, ErasureRun, LedgerForked, Role, State
 from erasure.log_entries import LedgerKind, log_id
+from erasure.logged_scopes import anonymise_erased
 from erasure.offline import hashes
 from erasure.offline.schema import (
     LEFT_BYTES,
@@ -495,7 +496,7 @@ async def _close(tx: Tx, ctx: ErasureContext, erasure_id: str, key: Ed25519Priva
     for one in missing:
         await erasures.settle_recipient(tx, erasure_id, one.node_id, "unreachable", None, now)
     await erasures.set_state(tx, erasure_id, State.CLOSED.value)
-    await scopes.clear_raw_id(tx, row.scope_id)
+    await anonymise_erased(tx, ctx.node, row.scope_id)
     return True
 
 

@@ -7,6 +7,7 @@ import msgspec
 from storage.local_node import LocalNode
 from storage.model import Handle, Scope, ScopeKind
 from storage.postgres.pool import Tx
+from storage.rows.deletion import scopes, user_scopes
 from storage.user_scope import UserScope, masked
 
 
@@ -39,3 +40,13 @@ class LoggedScope(msgspec.Struct, frozen=True, array_like=True):
 def log_restriction(tx: Tx, node: LocalNode, user: UserScope, *, restricted: bool) -> None:
     """Log that a user's restriction was placed or lifted."""
     tx.log_deletion("user_restricted", (LoggedScope.of(node, user), restricted))
+
+
+async def anonymise_erased(tx: Tx, node: LocalNode, scope_id: int) -> None:
+    """Remove the raw id of an erased scope, and log that this ends the restrictions of its users.
+
+    They follow the erasure's fence in the log, so a restore would otherwise place them again.
+    """
+    for user in await user_scopes.restricted_in_closed(tx, scope_id):
+        log_restriction(tx, node, user, restricted=False)
+    await scopes.clear_raw_id(tx, scope_id)

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from erasure import addenda, backup_keys, removal, tree_heads
 from erasure.addenda import LateChange
 from erasure.erasure_context import ErasureContext, ErasureRun, State, reached
+from erasure.logged_scopes import anonymise_erased
 from erasure.offline import hashes
 from erasure.offline.schema import AddendumKind
 from erasure.tier_registry import (
@@ -138,7 +139,7 @@ async def _remove_released(
     if removed:
         change = LateChange(AddendumKind.HOLD_RELEASE, RELEASED, removed)
         await addenda.add(tx, ctx, row, key, change)
-        await scopes.clear_raw_id(tx, row.scope_id)
+        await anonymise_erased(tx, ctx.node, row.scope_id)
     if orphans := await derived_memories.erase(tx, named):
         removed = await _keep_leaves(tx, erasure_id, leaf_key, orphans)
         await addenda.add(tx, ctx, row, key, LateChange(AddendumKind.SUPPLEMENT, ORPHANED, removed))

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from erasure import users
-from erasure.logged_scopes import LoggedScope
+from erasure.logged_scopes import LoggedScope, log_restriction
 from node.memory.agent_removal import remove_agent, retire_agent
 from node.memory.modify import Changes, modify
 from storage.errors import Conflict, MnemeshError
@@ -129,6 +129,8 @@ async def _user(services: Services, _: bytes, state: Any) -> None:
     async def restrict(tx: Tx, user: UserScope) -> None:
         row = await users.lock(tx, services.local, user)
         await user_scopes.set_restricted(tx, row.scope_id, restricted=True)
+        # A repeated erasure may just have logged the end of this restriction.
+        log_restriction(tx, services.local, user, restricted=True)
 
     if isinstance(user := msgspec.convert(state, LoggedScope).scope(services.local), UserScope):
         await services.db.transact(restrict, user)

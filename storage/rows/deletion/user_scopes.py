@@ -143,6 +143,12 @@ async def end_restrictions(tx: Tx, erased: Scope) -> None:
     await anonymise(tx)
 
 
+async def restricted_in_closed(tx: Tx, scope_id: int) -> list[UserScope]:
+    """The restricted users of an agent or project that was erased and has not been reopened."""
+    rows = await tx.fetch(SQL.restricted_in_closed, scope_id=scope_id)
+    return [user for row in rows if (user := stored_scope(*row)) is not None]
+
+
 async def count_held(tx: Tx, erased: Scope) -> int:
     """The scopes of users within an erased scope that keep their digest for a legal hold."""
     user = erased if isinstance(erased, UserScope) else None

@@ -59,6 +59,12 @@ WHERE user_digest IS NOT NULL AND restricted AND user_digest = coalesce(:user::b
                     AND s.owner_id IN (m.agent_id, m.project_id)
                     AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id));
 
+-- name: restricted_in_closed
+-- The users whose restrictions `clear_ext_id` of scopes.sql ends.
+WITH closed AS (SELECT ext_id FROM scopes WHERE scope_id = :scope_id AND open_epoch IS NULL)
+SELECT owner_kind, owner_id, user_digest FROM scopes
+WHERE user_digest IS NOT NULL AND restricted AND open_epoch IS NOT NULL AND owner_id = (SELECT ext_id FROM closed);
+
 -- name: count_held
 -- The number of scopes among the same ones that are under a legal hold.
 SELECT count(*) FROM scopes s

@@ -205,6 +205,24 @@ async def test_no_history_with_an_encrypted_backup_serves_what_was_erased(
         await RollbackHistory(site, stack).run(f"{BEFORE} {history}")
 
 
+@pytest.mark.parametrize("way", ["backup", "copy"])
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "erase_project restrict_user:2 revoke_node",  # without the peer, the erasure is closed
+        "hold erase_project restrict_user:2 release",
+    ],
+)
+async def test_a_restriction_that_ended_with_an_erased_project_does_not_return(
+    site: Site, way: str, steps: str
+) -> None:
+    site.use_keyring()
+    async with AsyncExitStack() as stack:
+        history = RollbackHistory(site, stack)
+        await history.run(f"remember {way} {steps} restrict_user:5 go_back")
+        assert len(await history.edge.world.rows("SELECT 1 FROM scopes WHERE restricted")) == 1
+
+
 async def test_short_runs_apply_retention_before_and_after_a_restore(site: Site) -> None:
     site.use_keyring()
     async with AsyncExitStack() as stack:

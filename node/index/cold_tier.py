@@ -228,7 +228,7 @@ class ColdTier:
     async def follow(self) -> None:
         """`tick`, unless the only news is a few rows that searches find in the hot graph.
 
-        Indexing one row takes nearly as long as indexing twenty, so these wait for more.
+        Each step has a fixed cost, a query and a new segment, so these wait for more.
         """
         is_recent = time.monotonic() - self._followed_at < TRICKLE_S
         if is_recent and self.is_built and self.index.unsaved < 1:

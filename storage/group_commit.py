@@ -1,12 +1,13 @@
 """Group commit, as in PostgreSQL: items that wait during a commit share the next one.
 
 A commit waits for the disk, and a hundred rows take hardly longer than one. The first waiting task
-commits for all. Publishing (the caller's work after a commit) overlaps with the next commit and
-keeps the order of commits.
+commits for all. Publishing (the caller's work after a commit) overlaps with the next commit and,
+by default, keeps the order of commits.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Generic, TypeVar
@@ -48,11 +49,11 @@ class _PendingCommit(Generic[I, R]):
 class GroupCommit(Generic[I, R]):
     """Batches submissions and runs one commit at a time; for the tasks of one trio event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, publishes_in_order: bool = True) -> None:
         self.commits = 0
         self._committing = False
         self._pending: list[_PendingCommit[I, R]] = []
-        self._publishing = trio.Lock()
+        self._publishing = trio.CapacityLimiter(1 if publishes_in_order else math.inf)
 
     async def submit(
         self,

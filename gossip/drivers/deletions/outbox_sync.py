@@ -111,8 +111,11 @@ class Deletions:
     retry_unverified: Callable[[], None]
     outbox_due: Notifier
     has_twin: Callable[[NodeId], bool]
-    _commits: GroupCommit[_Page, ForgetResult] = field(default_factory=GroupCommit, init=False)
-    """Shared by all links. Copies have their own, so that no deletion queues behind them."""
+
+    def __post_init__(self) -> None:
+        # All links share it. Copies have their own, so that no deletion queues behind them. Nor
+        # does a memory stay visible while the vectors of earlier ones are overwritten.
+        self._commits = GroupCommit[_Page, ForgetResult](publishes_in_order=False)
 
     async def apply(self, peer: NodeId, wires: Sequence[bytes]) -> dict[bytes, str]:
         """Apply a page of tombstones, withdrawals and fences; returns why any were refused.

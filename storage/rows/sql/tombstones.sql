@@ -35,8 +35,8 @@ WITH given AS MATERIALIZED (
 SELECT place FROM given WHERE recv_seq IN (SELECT recv_seq FROM inserted) ORDER BY place;
 
 -- name: lock_memories
--- Take all locks that `apply` needs.
-SELECT lock_for_tombstones(:ids::bytea[]);
+-- Take all locks that `apply` needs. Its plan is kept, so it must read indexes even while the tables are small.
+SELECT lock_for_tombstones(:ids::bytea[]), set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true);
 
 -- name: apply
 -- Check and insert a peer's tombstones, and delete the plain copies that they name. Unless `are_checked`, a tombstone

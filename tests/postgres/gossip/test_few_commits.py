@@ -328,3 +328,28 @@ async def test_a_tombstone_whose_ack_a_crash_loses_is_sent_again(town, monkeypat
         await a.stop()
     await a.start()
     await until(lambda: a.value(IS_ACKNOWLEDGED), "the peer acknowledges it again")
+
+
+async def test_a_slow_removal_from_memory_delays_no_later_tombstone(town, monkeypatch):
+    a, b, writer = await pair(town)
+    found = await unsent(a, b, writer, "slow", "quick")
+    await copy_store.store_new(b.mesh.replica, [copy for _, copy in found])
+    slow, quick = [row for row, _ in found]
+    residency = b.context.residency
+    forget = residency.forget
+    has_begun, may_end = trio.Event(), trio.Event()
+
+    async def forget_slowly(ids):
+        if slow.id in ids:
+            has_begun.set()
+            with trio.fail_after(30):
+                await may_end.wait()
+        await forget(ids)
+
+    monkeypatch.setattr(residency, "forget", forget_slowly)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(b.mesh.deletions.apply, a.id, [tombstone_of(a, slow).wire])
+        await has_begun.wait()
+        await b.mesh.deletions.apply(a.id, [tombstone_of(a, quick).wire])
+        assert (slow.id in residency.graph, quick.id in residency.graph) == (True, False)
+        may_end.set()

@@ -18,7 +18,7 @@ from gossip import service, views
 from gossip.cores.liveness import PeerState
 from gossip.drivers.deletions.tombstone_repair import TombstonePuller, TombstoneRepair
 from gossip.drivers.members.strangers import FirstContacts
-from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
+from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombIds, TombPull
 from storage.errors import ScopeErased
 from storage.identity import records
 from storage.model import AgentProfile, Memory, Scope, ScopeKind
@@ -153,7 +153,7 @@ async def test_one_member_that_claims_to_be_in_sync_brings_no_deleted_memory_in(
         while True:
             message = await channel.receive()
             if isinstance(message, TombPull):
-                await channel.send(TombSynced(project, 0, True))
+                await channel.send(TombIds(project, message.after_seq, (), 0, True, True))
                 claims += 1
             elif isinstance(message, Ack) and message.status is AckStatus.REFUSED:
                 return message.reason

@@ -44,10 +44,11 @@ def join(first: Node, other: Node, project: str = "team") -> None:
 
 
 def configure(node: Node, **erasure: object) -> None:
-    """Settings for erasures; there are no backups."""
+    """Settings for erasures, without backups, and time for a slow member to answer a recall."""
     with (node.workspace / "agent.yaml").open("a", encoding="ascii") as file:
         settings = {"backup_window": "0d", "physical": "manual"} | erasure
         file.write(f"erasure: {json.dumps(settings)}\n")
+        file.write("ask: {deadline_ms: 30000}\n")
 
 
 def linked(node: Node) -> bool:

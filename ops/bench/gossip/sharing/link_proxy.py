@@ -49,9 +49,12 @@ class LinkProxy(socketserver.ThreadingTCPServer):
 
     def links_of(self, node_pid: int) -> Links:
         """Ask the operating system which of the node's incoming links pass through this proxy."""
+        node = psutil.Process(node_pid)
+        # psutil 6 renamed the method.
+        connections = getattr(node, "net_connections", None) or node.connections
         remote_ports = [
             each.raddr.port
-            for each in psutil.Process(node_pid).net_connections("tcp")
+            for each in connections("tcp")
             if each.status == psutil.CONN_ESTABLISHED and each.laddr.port == self.node_port
         ]
         delayed = sum(port in self.outgoing_ports for port in remote_ports)

@@ -22,13 +22,14 @@ from storage.postgres.install import FOLDER, WHEEL
 from tests.processors.query_log import vector_queries
 
 VECTOR_TESTS = (
-    "agents/test_interests.py::test_aggregates_of_memories_from_peers_are_no_interest",
     "embed/test_model_switch.py::test_an_erasure_clears_the_new_vectors_and_their_index",
     "memory/test_items.py::test_a_search_over_http_ranks_by_words_and_takes_any_query",
+    "memory/test_shared_items.py::test_each_user_has_keys_of_their_own",
     "privacy/test_data_subjects.py::test_memories_of_all_agents_are_found_with_the_reasons",
     "recall/test_recall_meaning.py::test_rewordings_leave_room_for_other_facts",
     "sessions/test_conversations.py::test_a_vital_answer_outlasts_the_newest_memories",
     "storage/test_vector_arithmetic.py",
+    "workers/test_consolidation.py::test_lineage_leads_from_a_memory_to_its_aggregate_and_back",
 )
 """Together they run every query that computes with vectors."""
 

@@ -69,7 +69,9 @@ class AccessExchange:
             for project, _, digest in self.channel.own.projects
             if projects[project].digest != digest
         ]
-        answers += [self.compare(Acl(*each)) for each in self.channel.hello.projects]
+        # The reader runs already. A list that it has requested was announced after the hello.
+        in_hello = [Acl(*each) for each in self.channel.hello.projects]
+        answers += [self.compare(each) for each in in_hello if each.project not in self._fetches]
         return [each for each in answers if each is not None]
 
     def overdue(self) -> list[AclPull]:

@@ -129,6 +129,8 @@ def fence_key(node: LocalNode, access: AccessList, scope: Scope) -> Ed25519Priva
     """
     if scope.kind is ScopeKind.AGENT:
         key = node.keys.agent(scope.id)
+        if key is None and node.keys.moving_agent_key(scope.id) is not None:
+            raise NoSigningKey("the agent is moving; finish the move, and erase on its new node")
     else:
         project = access.projects.get(scope.id)
         key = _project_key(node, project) if project is not None else None

@@ -89,7 +89,8 @@ class RollbackHistory:
         answer = await self.edge.request(
             method, path, **{"json" if method == "POST" else "params": given}
         )
-        if answer.is_client_error and answer.json()["error"].startswith("it was erased"):
+        refusals = ("it was erased", "the agent is moving; finish the move")
+        if answer.is_client_error and answer.json()["error"].startswith(refusals):
             raise Interrupted
         assert answer.status_code in (200, 201, 202, 404, 409, 410), (route, answer.text)
         if answer.is_error:

@@ -231,3 +231,13 @@ async def test_short_runs_apply_retention_before_and_after_a_restore(site: Site)
             "short_run go_back short_run"
         )
         assert len(await history.edge.world.rows("SELECT id FROM memories")) == 2
+
+
+async def test_the_erasure_of_a_user_of_a_moving_agent_says_where_to_go(site: Site) -> None:
+    async with AsyncExitStack() as stack:
+        history = RollbackHistory(site, stack)
+        await history.run("remember move")
+        request = {"by": "officer", "user_id": "uma", "agent_id": history._agent(0)}
+        answer = await history.edge.request("POST", "/api/erasures/user", json=request)
+        assert answer.json()["code"] == "no_signing_key"
+        assert "erase on its new node" in answer.json()["error"]

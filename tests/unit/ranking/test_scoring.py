@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import numpy as np
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from node.search.hits import scored_hit
@@ -84,6 +84,7 @@ def test_a_word_that_no_text_has_favours_meaning_unless_it_is_code(absent, is_ke
     st.floats(0, 1),
     st.dictionaries(st.sampled_from([*SIGNALS]), st.sampled_from([0.0, 100.0])),
 )
+@example([(0, 1, 2**-9), (0, 2, 0.0)], "tea", 2**-8, {"substance": 0.0, "words": 0.0})
 def test_scores_are_ordered_between_0_and_1_and_the_sum_of_their_shares(rows, text, alpha, changed):
     memories = [
         memory(
@@ -95,6 +96,6 @@ def test_scores_are_ordered_between_0_and_1_and_the_sum_of_their_shares(rows, te
     cosines = [cosine for *_, cosine in rows]
     hits = ranked(text, memories, cosines, alpha=alpha, weights=WEIGHTS | changed).values()
     scores = [each.score for each in hits]
-    assert scores == sorted(scores, reverse=True)
+    assert scores == sorted(scores, key=np.float32, reverse=True)  # the precision of the sort keys
     assert all(0 <= each <= 1 for each in scores)
     assert [sum(each.signals.values()) for each in hits] == pytest.approx(scores, abs=1e-5)

@@ -144,7 +144,7 @@ class GossipContext:
 
     def _build_membership(self) -> None:
         network = self.replica, self.links, self.members
-        self.cards = CardExchange(*network, self.retry_unverified)
+        self.cards = CardExchange(*network, self.retry_unverified, self.diff_repair.want_older)
         self.full_lists = FullLists(self.replica, self.cards, self.diff_lists)
         self.project_keys = ProjectKeyExchange(*network, self.retry_unverified)
         self.roster_exchange = RosterExchange(*network, self.project_keys)

@@ -46,6 +46,8 @@ class CardExchange:
     links: Links
     members: Members
     retry_unverified: Callable[[], None]
+    want_older: Callable[[ProjectId], None]  # has repair look at all memories again
+    _without_home: set[tuple[ProjectId, AgentId]] = field(default_factory=set, init=False)
     _announced_hlc: int = field(default=0, init=False)  # of the newest agent card sent to peers
 
     def messages_for(self, channel: PeerChannel) -> list[Cards]:
@@ -113,6 +115,7 @@ class CardExchange:
 
         Their cards and deletion records stay, so that a node that was offline receives them and its
         older cards and copies are refused. This node becomes the home of agents whose key it has.
+        When an agent has got a new home, its memories are wanted again.
         """
         replica = self.replica
         projects = replica.access.current.projects.values()
@@ -121,6 +124,10 @@ class CardExchange:
             for each in projects
             for agent_id in _agents_without_home(each)
         ]
+        # A member that was away may still have what was deleted here, and only a comparison tells.
+        for project_id, _ in self._without_home.difference(without_home):
+            self.want_older(project_id)
+        self._without_home = set(without_home)
         if not without_home:
             return
         keys = replica.node.keys

@@ -10,6 +10,7 @@ import pytest
 from erasure import driver, notices, requests
 from erasure.requests import EraseRequest
 from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind, Visibility
+from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
 from tests.support.mesh_copies import has_all, has_none
 from tests.support.moved_agents import adopted, moved
@@ -36,11 +37,20 @@ async def _town(town: Town) -> tuple[list[MeshNode], ProjectId, AgentProfile, li
     told = [await a.remember(writer, WORDS), await a.remember(writer, f"{WORDS} again")]
     for node in (b, c, d):
         await until(partial(has_all, node, *told), f"{node.name} has both")
+    for node in (a, c):
+        await until(partial(_has_read_all, node, d, project), f"{node.name} is in step with d")
     await d.stop()
     await adopted(b, await moved(a, writer, b))
     for node in (a, c):
         await until(partial(_lives_at, node, writer, b), f"{node.name} knows the new home")
     return nodes, project, writer, told
+
+
+async def _has_read_all(node: MeshNode, peer: MeshNode, project: ProjectId) -> bool:
+    """Whether only another comparison would show what the peer holds now."""
+    mark = await node.value(f"SELECT max(diffs_seq) FROM sync_marks WHERE peer_id = {lit(peer.id)}")
+    is_compared = node.mesh.diff_repair.exchanges[peer.id, project].comparisons.is_checked
+    return is_compared and mark == await peer.value("SELECT max(seq) FROM diffs")
 
 
 async def _lives_at(node: MeshNode, agent: AgentProfile, home: MeshNode) -> bool:

@@ -35,6 +35,8 @@ def slow_clock():
 
 async def test_each_kind_of_listener_hears_its_subject(tmp_path, database_target, slow_clock):
     async with quiet_node(tmp_path / "node", dsn_of(database_target)) as (services, _):
+        # The ids decide which of two similar texts is in the sample that sets the thresholds.
+        object.__setattr__(services.writing.node, "random_bytes", random.Random(0).randbytes)
         project = (await services.projects.create("bikes")).project_id
         rng = random.Random(0)
 

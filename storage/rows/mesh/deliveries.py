@@ -14,9 +14,13 @@ import msgspec
 from storage.model import AgentId, Hlc, Holder, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
+from storage.rows.memory import memories
 from storage.rows.mesh.diffs import SignedDiff
 
 SQL = load("deliveries")
+
+FEW_ANSWERS = 64
+"""Up to so many answers cost less than planning their statement again."""
 
 HolderStates: TypeAlias = Mapping[tuple[MemoryId, NodeId], str]
 
@@ -59,17 +63,25 @@ async def record_answers(
     db: Database, answers: Sequence[PeerDelivery], states: HolderStates, now: datetime
 ) -> None:
     """Commit the answers of peers in order, with the states of copies that follow from them."""
-    if answers:
-        await db.autocommit(
-            SQL.record_answers,
-            diff_ids=[each.diff_id for each in answers],
-            answered_ids=[each.memory_id for each in answers],
-            project_ids=[each.project_id for each in answers],
-            senders=[each.peer for each in answers],
-            statuses=[each.status for each in answers],
-            at=now,
-            **_state_arguments(states),
-        )
+    arguments = {
+        "diff_ids": [each.diff_id for each in answers],
+        "answered_ids": [each.memory_id for each in answers],
+        "project_ids": [each.project_id for each in answers],
+        "senders": [each.peer for each in answers],
+        "statuses": [each.status for each in answers],
+        "at": now,
+        **_state_arguments(states),
+    }
+    if len(answers) > FEW_ANSWERS:
+        await db.transact(_record_many_answers, arguments)
+    elif answers:
+        await db.autocommit(SQL.record_answers, **arguments)
+
+
+async def _record_many_answers(tx: Tx, arguments: Mapping[str, object]) -> None:
+    # A plan from before the burst, when the table was small, compares every row with every answer.
+    await tx.execute(memories.SQL.plan_for_values)
+    await tx.execute(SQL.record_answers, **arguments)
 
 
 async def last_to_peers(

@@ -58,10 +58,7 @@ def spherical_kmeans(vectors: Floats, count: int, seed: int = 0) -> Places:
     centroids = directions[rng.choice(len(vectors), min(count, len(vectors)), replace=False)]
     for _ in range(ROUNDS):
         chosen = nearest(directions, centroids)
-        sums = np.zeros_like(centroids)
-        np.add.at(sums, chosen, directions)
-        kept = np.bincount(chosen, minlength=len(centroids)) > 0
-        centroids = sums[kept]
+        centroids = np.stack([directions[chosen == each].sum(axis=0) for each in np.unique(chosen)])
     return nearest(directions, centroids)
 
 

@@ -49,6 +49,9 @@ MAX_SPLITS: Final = 1_000
 """Maximum clusters split per run."""
 SPLITS_PER_MOVE: Final = 32
 """Clusters that are split before the rows around them are moved."""
+FEW_SPLITS: Final = 8
+UNSETTLED_SHARE: Final = 0.05
+"""A run that splits more than a few clusters, and more than this share, writes no summaries."""
 SPLIT_NEIGHBOURS: Final = 6
 """Clusters around a new part whose rows may move."""
 REFINE_CLUSTERS: Final = 400
@@ -139,10 +142,12 @@ class Consolidation:
             recomputed = await self._recompute_dirty()
             placed = await self._place()
             split, moved = await self._split()
-            moved += await self._refine()
-            texts = await self._texts()
-            parents = await self._parents()
-            texts += await self._texts()
+            texts = parents = 0
+            if not self._is_growing_fast(split):
+                moved += await self._refine()
+                texts = await self._texts()
+                parents = await self._parents()
+                texts += await self._texts()
             beacons = await self._beacons()
             if any((recomputed, placed, split, moved)):
                 await self._clusters.refresh(self._db, self._model)
@@ -151,6 +156,10 @@ class Consolidation:
         if self._had_work:
             log.info("consolidation", extra={"data": asdict(done)})
         return done
+
+    def _is_growing_fast(self, split: int) -> bool:
+        """Whether the next run would undo most refinements and summaries, as during an import."""
+        return split > max(FEW_SPLITS, UNSETTLED_SHARE * len(self._clusters.routes))
 
     async def _drop_unshared(self) -> None:
         for _ in range(MAX_DROPPED // cluster_rows.RECOMPUTE_BATCH):

@@ -132,10 +132,11 @@ WHERE model = :model AND project_id IS NOT NULL AND aggregate_id IS NULL AND NOT
 ORDER BY cluster_id LIMIT :limit;
 
 -- name: medoid
--- The content of the live member nearest to a centroid, among those that do not expire.
+-- The content of the live member nearest to a centroid, among those that do not expire. The vectors are
+-- sorted first, so that usually one memory is read.
 SELECT m.content FROM (
-    SELECT e.memory_id, -dot_product(e.vector, :centroid::vector::halfvec) AS distance FROM embeddings e
-    WHERE e.cluster_id = ANY (:ids::bigint[]) OFFSET 0
+    SELECT e.memory_id, -dot_product(e.vector, (SELECT :centroid::vector::halfvec)) AS distance FROM embeddings e
+    WHERE e.cluster_id = ANY ((SELECT :ids::bigint[])::bigint[]) ORDER BY distance, e.memory_id OFFSET 0
 ) e CROSS JOIN LATERAL (SELECT m.* FROM live_rows m WHERE m.id = e.memory_id OFFSET 0) m
 WHERE m.superseded_by IS NULL AND m.expires_at IS NULL AND m.visibility = 'global'
   AND m.project_id = :project_id AND m.user_id IS NULL AND {is_searched}
@@ -173,6 +174,6 @@ UPDATE memories m SET kind = 'beacon', updated_at = :now FROM raised WHERE m.id 
 -- name: mark_diffs
 -- Mark the diffs of all members of clusters as summarised.
 INSERT INTO diff_marks (diff_id, mark)
-SELECT d.diff_id, :mark FROM embeddings e JOIN diffs d ON d.memory_id = e.memory_id
-WHERE e.cluster_id = ANY (:ids::bigint[])
+SELECT d.diff_id, :mark FROM embeddings e, LATERAL (SELECT diff_id FROM diffs WHERE memory_id = e.memory_id OFFSET 0) d
+WHERE e.cluster_id = ANY ((SELECT :ids::bigint[])::bigint[])
 ON CONFLICT DO NOTHING;

@@ -460,3 +460,17 @@ async def test_an_item_that_outgrows_the_size_limit_when_normalised_stops_no_run
         metadata='{"index":["a"]}',
     )
     assert (await worker(world, a1, k_min=1).tick()).texts == 1
+
+
+async def test_summaries_wait_for_the_run_after_fast_growth(world, monkeypatch):
+    monkeypatch.setattr(consolidating, "FEW_SPLITS", 0)
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    consolidation = worker(world, a1)
+    await topics(world, a1, project)
+    assert (await consolidation.tick()).texts == 1
+
+    await topics(world, a1, project, numbers=range(PER_TOPIC, 36))
+    growing = await consolidation.tick()
+    assert (growing.split, growing.texts) == (1, 0)
+    assert (await consolidation.tick()).texts >= len(await centroids(world)) > 1

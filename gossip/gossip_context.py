@@ -131,7 +131,7 @@ class GossipContext:
             db, marks, replica.quarantines, self.audience.neighbours, replica.mono_ms
         )
         self.diff_lists = DiffLists(replica)
-        self.diff_repair = DiffRepair(replica, self.members, marks, self.walks.expects_copies)
+        self.diff_repair = DiffRepair(replica, self.members, marks, self.walks.bursts)
         self.deletions = Deletions(
             replica,
             self.relay,

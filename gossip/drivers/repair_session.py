@@ -168,9 +168,10 @@ class RepairSession:
     def _early_retry_ms(self, pulled: Pulled) -> int | None:
         """When to fetch what is still missing, if that should not wait for the next round."""
         mesh = self._mesh
-        is_new = mesh.replica.mono_ms() - self._opened_ms < CATCH_UP_MS
+        now_ms = mesh.replica.mono_ms()
+        is_new = now_ms - self._opened_ms < CATCH_UP_MS
         waits = []
-        if pulled.again_ms is not None and (is_new or mesh.walks.expects_copies()):
+        if pulled.again_ms is not None and (is_new or mesh.walks.bursts.pauses_repair(now_ms)):
             waits.append(pulled.again_ms)
         if pulled.compare_ms is not None and pulled.compare_ms < CATCH_UP_MS:
             waits.append(pulled.compare_ms)

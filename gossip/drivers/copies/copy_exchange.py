@@ -140,7 +140,7 @@ class CopyExchange:
         for read, copy in zip(batch, message.copies, strict=True):
             (self._bursts if copy.branch.bulk else self._singles).append(read)
         if self._bursts:
-            self._walks.note_burst()
+            self._walks.bursts.note(self._replica.mono_ms())
         await self._await_room()
 
     async def _await_room(self) -> None:
@@ -205,7 +205,9 @@ class CopyExchange:
         acks, stored = await retry_if_busy(self._walks.receive, self._peer, arrivals)
         self._answer(acks, batch)
         if isinstance(hop := batch[0].hop, Branch) and hop.bulk:
-            self._walks.note_burst()
+            versions = [(each.inbound.record.agent, each.inbound.hlc) for each in arrivals]
+            # Repeated copies are no progress, or a peer could hold back repair with them.
+            self._walks.bursts.note(self._replica.mono_ms(), versions if stored else ())
         if wasted := len(arrivals) - stored:
             mono = self._replica.mono_ms()
             await trio.sleep(

@@ -26,12 +26,12 @@ from storage.rows.mesh import repair
 from storage.rows.mesh.diffs import DiffSummary
 from storage.rows.mesh.repair import NumberedDiff
 
-SCAN_PAGE = 1_000
-"""Diffs that are compared with the profile of a peer per batch."""
-SCANS_PER_PAGE = 8
-"""Batches after which a page ends even if it is not full."""
 PAGE_IDS = 512
 """Maximum number of ids in one answer to a pull."""
+SCAN_PAGE = PAGE_IDS
+"""Diffs that are compared with a profile per batch. Those beyond a full page are read again."""
+SCANS_PER_PAGE = 16
+"""Batches after which a page ends even if it is not full."""
 RETRY_MS = 1_000
 """Time after which a peer may repeat a request that cannot be answered now."""
 FLIGHT_MS = 30_000

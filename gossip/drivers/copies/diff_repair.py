@@ -13,17 +13,18 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from itertools import compress
+from itertools import compress, starmap
 
 import msgspec
 import trio
 
 from gossip.cores import comparison
+from gossip.cores.bursts import GAP_MS, ArrivingBursts
 from gossip.cores.comparison import Comparisons
 from gossip.cores.diff_cursor import TAU_TOLERANCE_PPM, DiffCursor, interests_hash
 from gossip.cores.profile import Profile
 from gossip.drivers.copies.comparer import Comparer, Postponed
-from gossip.drivers.copies.diff_lists import DAY_MS, HOUR_MS, RETRY_MS
+from gossip.drivers.copies.diff_lists import DAY_MS, HOUR_MS
 from gossip.drivers.deletions.tombstone_repair import SavedMarks
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.pending_replies import PendingReplies
@@ -99,7 +100,7 @@ class DiffRepair:
     replica: Replica
     members: Members
     marks: SavedMarks
-    expects_copies: Callable[[], bool]  # whether a burst is arriving here
+    bursts: ArrivingBursts
     fetched: int = 0  # memories that repair has brought since the start
 
     def __post_init__(self) -> None:
@@ -177,8 +178,8 @@ class DiffPuller:
             exchange.is_comparable = exchange.has_backlog = False
             exchange.comparisons = Comparisons(is_checked=True)
             return None
-        if self._shared.expects_copies():
-            return Pulled(again_ms=RETRY_MS)
+        if self._shared.bursts.pauses_repair(self._replica.mono_ms()):
+            return Pulled(again_ms=GAP_MS)
         if exchange.is_comparable != compares(channel.own, channel.hello):  # as after an upgrade
             exchange.is_comparable = not exchange.is_comparable
             exchange.doubt()
@@ -297,11 +298,21 @@ class DiffPuller:
                 pulled.asked += len(missing)
                 pulled.kept += await self._fetch(missing)
 
-        if page.ids or page.revised:
-            lacking = await db.read(_missing_ids, page)
-            exchange.has_backlog |= len(lacking) > IDS_PER_FETCH
-            await self._shared.transfers.obtain(self._channel.peer_id, lacking, take)
-        return pulled.asked - pulled.kept == gaps
+        if not (page.ids or page.revised):
+            return True
+        expected = self._expected_ids(page)
+        lacking = await db.read(_missing_ids, page)
+        due = [each for each in lacking if each not in expected]
+        exchange.has_backlog |= len(due) > IDS_PER_FETCH
+        await self._shared.transfers.obtain(self._channel.peer_id, due, take)
+        return len(due) == len(lacking) and pulled.asked - pulled.kept == gaps
+
+    def _expected_ids(self, page: Page | PageSince) -> set[bytes]:
+        """The ids of a page that a running burst will bring."""
+        if not isinstance(page, PageOfVersions):
+            return set()
+        versions = comparison.unpack(page.versions)
+        return {*compress(page.ids, starmap(self._shared.bursts.will_bring, versions))}
 
 
 async def _missing_ids(tx: Tx, page: Page | PageSince) -> list[bytes]:

@@ -28,6 +28,7 @@ from functools import cache
 import msgspec
 
 from gossip.audience import Audience
+from gossip.cores.bursts import ArrivingBursts
 from gossip.cores.limits import PeerEvent
 from gossip.cores.member_order import MemberOrder
 from gossip.cores.profile import View
@@ -79,10 +80,6 @@ from storage.rows.mesh.walk_steps import WalkStep
 
 BATCH = 128
 """Maximum number of diffs in one transaction."""
-BURST_GAP_MS = 3_000
-"""Time without a copy after which a peer's burst is over."""
-MAX_BURST_MS = 60_000
-"""Longest time for which the bursts of peers postpone repair."""
 MAX_OWED = 200_000
 """Most copies for one peer that are counted after they were left to repair."""
 
@@ -151,6 +148,7 @@ class WalkDriver:
         self.replica = replica
         self.relay = relay
         self.outcomes = OutcomeLog(replica)
+        self.bursts = ArrivingBursts()
         self._members = members
         self._audience = audience
         self._queues: defaultdict[NodeId, CopyQueue] = defaultdict(CopyQueue)
@@ -161,7 +159,6 @@ class WalkDriver:
         self._owed: defaultdict[NodeId, dict[bytes, ProjectId]] = defaultdict(dict)
         # the copies that each peer has read, but neither committed nor refused yet
         self._uncommitted: defaultdict[NodeId, set[bytes]] = defaultdict(set)
-        self._burst_ms: tuple[int, int] | None = None  # first and last copy of peers' bursts
 
     def queue(self, peer: NodeId) -> CopyQueue:
         """The copies that wait for a peer."""
@@ -214,19 +211,6 @@ class WalkDriver:
         self._owed.pop(peer, None)
         self._uncommitted.pop(peer, None)
         self.core.round_trips.forget(peer)
-
-    def expects_copies(self) -> bool:
-        """Whether a burst is arriving, so that repair would fetch copies that are on their way."""
-        if self._burst_ms is None:
-            return False
-        (first, last), now = self._burst_ms, self.replica.now().mono_ms
-        return now - last < BURST_GAP_MS and now - first < MAX_BURST_MS
-
-    def note_burst(self) -> None:
-        """Record that copies of a peer's burst have just been read or stored."""
-        now = self.replica.now().mono_ms
-        first, last = self._burst_ms or (now, now)
-        self._burst_ms = first if now - last < BURST_GAP_MS else now, now
 
     # Events
 
@@ -309,6 +293,7 @@ class WalkDriver:
     async def run_timers(self) -> None:
         """Resend or give up the copies whose ack is overdue, and those that got no link."""
         now = self.replica.now().mono_ms
+        self.bursts.drop_stalled(now)
         expired = []
         while self._timers and self._timers[0][0] <= now:
             _, diff_id, peer = heapq.heappop(self._timers)

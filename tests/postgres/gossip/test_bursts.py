@@ -10,8 +10,9 @@ import pytest
 import trio
 
 from gossip import views
+from gossip.cores import bursts
 from gossip.cores.limits import PeerGrade
-from gossip.drivers.copies import copy_sender, walk_driver, walk_starts
+from gossip.drivers.copies import copy_sender, walk_starts
 from gossip.drivers.copies.copy_exchange import CopyExchange
 from gossip.drivers.copies.inbound import trusted_diff
 from gossip.drivers.copies.walk_driver import Arrival, WalkDriver
@@ -104,7 +105,7 @@ async def test_single_memories_and_tombstones_pass_a_burst_that_is_held_back(
     monkeypatch.setattr(walk_starts, "BATCH", 20)
     monkeypatch.setattr(walk_starts, "LONG_QUEUE", 10)
     monkeypatch.setattr(walk_starts, "MAX_HOLD_MS", 600_000)
-    monkeypatch.setattr(walk_driver, "BURST_GAP_MS", 600_000)
+    monkeypatch.setattr(bursts, "GAP_MS", 600_000)
     a, b = [await town.node(name, settings=PATIENT) for name in "ab"]
     writer = await gardeners(town, a, b)
     assert writer.project_id is not None
@@ -121,7 +122,7 @@ async def test_single_memories_and_tombstones_pass_a_burst_that_is_held_back(
     await a.forget(writer, singles[0], ids[15], ids[50])
     await until(lambda: b.tombstoned(singles[0]), "the tombstone passes")
     assert a.count("copies_total", "out,sent") == 20 + len(singles)
-    assert b.mesh.walks.expects_copies()
+    assert b.mesh.walks.bursts.pauses_repair(b.mesh.replica.mono_ms())
 
     released.set()
     kept = {*ids, singles[1]} - {ids[15], ids[50]}

@@ -14,8 +14,6 @@ from storage.hot.writer import Writer, parts_of
 
 INSERTS_PER_OVERWRITE: Final = 16
 """Vectors that a rebuild inserts in the time that overwriting one slot takes."""
-LATER_INSERTS_PER_OVERWRITE: Final = 2 * INSERTS_PER_OVERWRITE
-"""A later rebuild counts half: nobody waits for it, and it also serves the purges until then."""
 FEW_SLOTS: Final = 64
 """Up to this many slots are overwritten one by one, however small the graph is."""
 COPIED_SLOTS: Final = 50_000
@@ -68,8 +66,7 @@ class Purger:
             return PurgeReport("untouched", slots, vectors)
         is_small = state.index.used <= COPIED_SLOTS
         spent = self._bulk_slots if is_small and len(chosen) > FEW_SLOTS else found
-        inserts = LATER_INSERTS_PER_OVERWRITE if is_small else INSERTS_PER_OVERWRITE
-        many = spent > max(FEW_SLOTS, state.index.live // inserts)
+        many = spent > max(FEW_SLOTS, state.index.live // INSERTS_PER_OVERWRITE)
         if rebuild or (many and not is_small):
             # A rebuild that was running may have inserted the vectors, and overwritten them.
             is_new = self._rebuilder.rebuild(check, lambda: rebuild or self.occupants(chosen))

@@ -185,7 +185,7 @@ def test_large_purges_count_together_if_they_follow_each_other(
 ):
     monkeypatch.setattr("storage.hot.purge.BULK_GAP_S", gap_s)
     hot = graph(dim=8)
-    hot.insert([resident(n) for n in range(3_000)], rng.normal(size=(3_000, 8)))
+    hot.insert([resident(n) for n in range(1_500)], rng.normal(size=(1_500, 8)))
     hot.purge(ids(*range(70)), rebuild=False)
     assert hot.serving().name == "graph"
     hot.purge(ids(*range(70, 140)), rebuild=False)

@@ -59,7 +59,12 @@ class Background:
     rule: Rule
     versions: Versions
     authors: dict[MemoryId, AgentId]
-    growth_left: float  # shared memories until it is sampled again
+    candidates: int  # how many memories it was sampled from
+    growth: int = 0  # shared memories that were written since
+
+    def has_grown_by(self, share: float) -> bool:
+        """Whether the team has new memories, and at least this share of the candidates."""
+        return self.growth >= max(1, share * self.candidates)
 
 
 class AgentState(msgspec.Struct, frozen=True, eq=False):
@@ -96,7 +101,7 @@ class AgentInterests:
     valid_from: defaultdict[Team, Hlc] = field(default_factory=lambda: defaultdict(int), init=False)
     """Published interests from before this time were shaped by a memory that is gone."""
     _writers: set[AgentId] = field(default_factory=set, init=False)  # since they last learnt
-    _horizon: int | None = field(default=None, init=False)
+    _snapshot: str | None = field(default=None, init=False)  # up to which writes were noted
     _writes: int = field(default=-1, init=False)
     _removals: int = field(default=-1, init=False)
     _settings_used: Hashable = field(default=None, init=False)
@@ -105,7 +110,7 @@ class AgentInterests:
     async def refresh(self, *, at_once: bool = False) -> bool:
         """Renew what is outdated; True if anything was. Makes no query while nothing changes.
 
-        With `at_once`, growth does not wait. Calls must not overlap.
+        With `at_once`, even the smallest growth does not wait. Calls must not overlap.
         """
         settings = self.settings()
         if self._settings_used != (used := (settings.tau, settings.tau_floor, self.k_min())):
@@ -117,14 +122,15 @@ class AgentInterests:
         self.states = {key: each for key, each in self.states.items() if key in listed}
         self.backgrounds = {key: each for key, each in self.backgrounds.items() if key in teams}
         if not teams:
-            self._horizon = None
+            self._snapshot = None
             return has_changed
 
         begun = trio.current_time()
         await self._note_changes()
         may_grow = at_once or begun >= self._grow_at
+        resample_share = 0 if at_once else RESAMPLE_SHARE
         for team, agents in teams.items():
-            has_changed |= await self._refresh_team(team, agents, may_grow=may_grow)
+            has_changed |= await self._refresh_team(team, agents, resample_share, may_grow=may_grow)
         if may_grow:
             self._grow_at = begun + (trio.current_time() - begun) / WORK_SHARE
         return has_changed
@@ -155,9 +161,9 @@ class AgentInterests:
         """Find who has written, and drop what was made from a memory that has changed."""
         writes = self.db.changes.version("memories")
         removals = self.db.changes.version(*REMOVALS)
-        if (writes, removals) == (self._writes, self._removals) and self._horizon is not None:
+        if (writes, removals) == (self._writes, self._removals) and self._snapshot is not None:
             return
-        written, horizon = await self.db.read_committed(interest_vectors.written, self._horizon)
+        written, snapshot = await self.db.read_committed(interest_vectors.written, self._snapshot)
         writers = {each.agent_id for each in written}
         has_removals = removals != self._removals
         if writers or has_removals:
@@ -165,9 +171,9 @@ class AgentInterests:
             await self._drop_outdated(suspects)
         for each in written:
             if (background := self.backgrounds.get(each.project_id)) is not None:
-                background.growth_left -= each.shared
+                background.growth += each.shared
         self._writers |= writers & self.states.keys()
-        self._horizon = horizon
+        self._snapshot = snapshot
         self._writes = writes
         self._removals = removals
 
@@ -189,10 +195,10 @@ class AgentInterests:
                 del self.states[state.agent.id]
 
     async def _refresh_team(
-        self, team: Team, agents: Sequence[AgentProfile], *, may_grow: bool
+        self, team: Team, agents: Sequence[AgentProfile], resample_share: float, *, may_grow: bool
     ) -> bool:
         background = self.backgrounds.get(team)
-        if background is None or (may_grow and background.growth_left <= 0):
+        if background is None or (may_grow and background.has_grown_by(resample_share)):
             background = self.backgrounds[team] = await self._sample(team, background)
 
         def is_due(agent: AgentProfile) -> bool:
@@ -219,11 +225,11 @@ class AgentInterests:
         if len(chosen) < interests.MIN_BACKGROUND:
             chosen = []
         versions = _versions(chosen)
-        growth = max(1, RESAMPLE_SHARE * len(authors))
         if old is not None and (old.rule, old.versions) == (rule, versions):
-            old.growth_left = growth
+            old.candidates = len(authors)
+            old.growth = 0
             return old
-        return Background(rule, versions, {each: authors[each] for each in versions}, growth)
+        return Background(rule, versions, {each: authors[each] for each in versions}, len(authors))
 
     def plain_rule(self) -> Rule:
         """The rule for a team without memories."""

@@ -80,8 +80,12 @@ async def outdated(tx: Tx, versions: Mapping[MemoryId, Hlc]) -> set[MemoryId]:
     return {row["id"] for row in rows}
 
 
-async def written(tx: Tx, horizon: int | None) -> tuple[list[Written], int]:
-    """Who has written since the call that returned `horizon`, and the horizon for the next call."""
-    new_horizon: int = await tx.fetchval(SQL.horizon)
-    rows = [] if horizon is None else await tx.fetch(SQL.written, xid=horizon)
-    return [Written(*row) for row in rows], new_horizon
+async def written(tx: Tx, since: str | None) -> tuple[list[Written], str]:
+    """Who has written since the call that returned the snapshot `since`, and the new snapshot."""
+    rows = await tx.fetch(SQL.written, since=since)
+    writers = [
+        Written(row["agent_id"], row["project_id"], row["shared"])
+        for row in rows
+        if row["agent_id"] is not None
+    ]
+    return writers, rows[0]["snapshot"]

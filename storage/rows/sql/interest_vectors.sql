@@ -44,13 +44,25 @@ ORDER BY g.place;
 SELECT g.id FROM unnest(:ids::bytea[], :versions::bigint[]) AS g (id, version)
 WHERE NOT EXISTS (SELECT FROM live_rows m WHERE m.id = g.id AND m.hlc = g.version OFFSET 0);
 
--- name: horizon
--- The oldest transaction that may still write.
-SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint;
-
 -- name: written
--- How many shared memories each agent has written or changed since a transaction; 0 if only others.
-SELECT agent_id, project_id, count(*) FILTER (WHERE visibility = 'global') AS shared FROM memories
-WHERE changed >= :xid::bigint::text::xid8 AND changed < pg_snapshot_xmax(pg_current_snapshot())
-  AND kind = 'cell' AND user_id IS NULL
-GROUP BY agent_id, project_id;
+-- How many shared memories each agent has written or changed in the transactions that `since` does
+-- not see; 0 if only others. So a write counts once, even while an older transaction stays open.
+-- Every row has the present snapshot. If nobody has written, there is one row without an agent.
+WITH bounds AS MATERIALIZED (
+    SELECT pg_snapshot_xmax(s) AS first, ARRAY(SELECT pg_snapshot_xip(s)) AS running,
+           pg_snapshot_xmax(pg_current_snapshot()) AS next
+    FROM coalesce(:since::text::pg_snapshot, pg_current_snapshot()) AS s
+)
+SELECT pg_current_snapshot()::text AS snapshot, w.agent_id, w.project_id, w.shared
+FROM bounds b LEFT JOIN LATERAL (
+    SELECT agent_id, project_id, count(*) FILTER (WHERE visibility = 'global') AS shared FROM (
+        SELECT agent_id, project_id, visibility, kind, user_id FROM memories
+        WHERE changed >= b.first AND changed < b.next
+        UNION ALL
+        SELECT agent_id, project_id, visibility, kind, user_id FROM memories
+        WHERE changed = ANY (b.running)
+        OFFSET 0
+    ) m
+    WHERE kind = 'cell' AND user_id IS NULL
+    GROUP BY agent_id, project_id
+) w ON true;

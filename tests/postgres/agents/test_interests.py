@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import asyncpg
 import pytest
 
 from gossip.cores.affinity import cos_ppm, from_q8, quantise
@@ -129,6 +130,46 @@ async def test_only_an_agent_that_has_changed_learns_again(world: World) -> None
         gardener.id,
         new.id,
     }
+
+
+async def test_small_growth_is_sampled_only_on_request(world: World) -> None:
+    project, gardener, _ = await busy_project(world)
+    await world.update_recipients()
+    interests = world.context.subscriptions.interests
+    new = await world.store(gardener, "tulips bulbs", project_id=project)
+
+    interests._grow_at = -float("inf")  # as on an idle node
+    await interests.refresh()
+    assert new.id not in interests.backgrounds[project].versions
+
+    await world.update_recipients()
+    assert new.id in interests.backgrounds[project].versions
+
+
+async def test_a_write_counts_once_while_an_older_transaction_stays_open(
+    world: World, database_target
+) -> None:
+    project, gardener, theirs = await busy_project(world)
+    await world.update_recipients()
+    interests = world.context.subscriptions.interests
+    background = interests.backgrounds[project]
+
+    async def growth_after(text: str) -> int:
+        await world.store(gardener, text, project_id=project)
+        await interests.refresh()
+        return background.growth
+
+    call = world.db.asyncio_thread.call
+    older = await call(lambda: asyncpg.connect(**database_target))
+    try:
+        await call(older.execute, "BEGIN")
+        change = "UPDATE memories SET changed = pg_current_xact_id() WHERE id = $1"
+        await call(older.execute, change, theirs[0].id)
+        assert [await growth_after(text) for text in ("tulips", "hedges", "lawns")] == [1, 2, 3]
+        await call(older.execute, "COMMIT")
+        assert await growth_after("ponds") == 5  # the late commit is not overlooked
+    finally:
+        await call(older.close)
 
 
 async def test_an_idle_node_reads_nothing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

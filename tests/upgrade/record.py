@@ -16,28 +16,20 @@ loopback port of `a`, so a test that starts other nodes from it configures where
 
 from __future__ import annotations
 
-import asyncio
 import json
 import os
 import subprocess
 import sys
 import tarfile
 import tempfile
-import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from subprocess import DEVNULL
 from typing import Any
 
-import asyncpg
-import httpx
-import yaml
-
 from ops.mesh.nodes import free_port
-from storage.postgres.embedded import find_running, run_embedded
-from storage.settings import EmbeddedSettings
 from tests.upgrade import surface
+from tests.upgrade.released import Released
 from tests.upgrade.replay import (
     BANK,
     CHANGED_SESSIONS,
@@ -56,10 +48,10 @@ from tests.upgrade.replay import (
     TEAM_NOTES,
     TRAVELLER,
     TWICE_STORED,
-    Caller,
     deliveries_of,
     exchanges,
     since,
+    until,
 )
 
 FOOD = "cooking, recipes, dinner and food"
@@ -69,87 +61,6 @@ TEN_YEARS = {
 }
 """Retention must not remove anything from the archive while it is in use."""
 NOT_ARCHIVED = ("memory/pg", ".daemon/logs", ".daemon/lock", ".daemon/agent.sock")
-
-
-class Released(Caller):
-    """A node of the release."""
-
-    def __init__(self, venv: Path, workspace: Path) -> None:
-        self.program, self.workspace = venv / "bin" / "mnemesh", workspace
-        self.process: subprocess.Popen[bytes] | None = None
-        self.port = free_port()
-        self.cli("init", "--port", str(self.port))
-
-    def cli(self, *arguments: str, stdin: str = "") -> str:
-        command = [self.program, *arguments, "--path", self.workspace]
-        cwd = self.workspace.parent
-        done = subprocess.run(command, cwd=cwd, input=stdin, capture_output=True, text=True)
-        assert done.returncode in (0, 2), (arguments, done.stderr)  # 2: an erasure is pending
-        return done.stdout
-
-    def configure(self, **sections: Any) -> None:
-        file = self.workspace / "agent.yaml"
-        file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | sections))
-
-    def start(self) -> None:
-        command = [self.program, "up", "--path", self.workspace]
-        self.process = subprocess.Popen(command, stdout=DEVNULL, stderr=DEVNULL, cwd="/")
-        until(self._is_ready)
-
-    def _is_ready(self) -> bool:
-        assert self.process is not None
-        assert self.process.poll() is None
-        credential = self.workspace / ".daemon" / "credential"
-        token = credential.read_text().strip() if credential.exists() else None
-        super().__init__(f"http://127.0.0.1:{self.port}", token)
-        try:
-            return self.http.get("/ready").is_success and self.http.get("/api/node").is_success
-        except httpx.TransportError:
-            return False
-
-    def stop(self) -> None:
-        if self.process is not None:
-            self.process.terminate()
-            self.process.wait()
-
-    def sql(self, statement: str, *arguments: object) -> list[asyncpg.Record]:
-        async def run() -> list[asyncpg.Record]:
-            connection = await asyncpg.connect(**find_running(self.workspace / "memory" / "pg"))
-            try:
-                return await connection.fetch(statement, *arguments)
-            finally:
-                await connection.close()
-
-        return asyncio.run(run())
-
-    def dump(self) -> None:
-        """Write the database of the stopped node to `database.sql`, which asyncpg can execute."""
-        data, log = self.workspace / "memory" / "pg", self.workspace / ".daemon" / "logs" / "dump"
-        with run_embedded(data, log, EmbeddedSettings()) as server:
-            at = server.connect_kwargs
-            command = [server.programs / "pg_dump", "--inserts", "--no-owner", "--no-privileges"]
-            command += ["--no-comments", "-h", at["host"], "-U", at["user"], at["database"]]
-            lines = subprocess.check_output(command, text=True).split("\n")
-        kept = (line for line in lines if not line.startswith(("\\restrict", "\\unrestrict")))
-        (self.workspace / "database.sql").write_text("\n".join(kept))
-
-    def remember(self, agent: str, content: str, **fields: Any) -> str:
-        return self.post("/api/memory/remember", agent_id=agent, content=content, **fields)["id"]
-
-    def has(self, agent: str, memory: str) -> bool:
-        return self.http.get(f"/api/memory/{memory}", params={"agent_id": agent}).is_success
-
-    def erase(self, kind: str, name: str) -> str:
-        done = json.loads(self.cli("erase", kind, name, "--yes", "--json", "--wait", "closed"))
-        assert done["state"] == "closed"
-        return done["erasure_id"]
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 300
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.3)
 
 
 def form_mesh(a: Released, b: Released, *, is_first: bool, has_names: bool) -> None:

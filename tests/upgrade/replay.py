@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -70,6 +72,13 @@ def since(commit: str) -> tuple[str, ...]:
     return COMMITS[COMMITS.index(commit) :]
 
 
+def until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 300
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.2)
+
+
 def exchanges(*towns: str) -> list[dict[str, str]]:
     """A conversation with a question and an answer about each town."""
     messages = []
@@ -128,6 +137,21 @@ class Caller:
         lists = [self.rpc("/mcp", method, {}) for method in MCP_LISTS if with_mcp]
         mcp = {key: value for each in lists for key, value in each.items()}
         return surface.served(self.get("/openapi.json"), self.http.get("/metrics").text, mcp)
+
+
+def replay(http: Caller, recorded: dict[str, Any], kind: str) -> list[str]:
+    """How the present answers differ from the recorded `values` or `fields`."""
+    found: list[str] = []
+    for each in recorded[kind]:
+        now, route = http.answer(each), each["route"]
+        if route == "/api/memory/export":  # the first release had another order
+            for lines in (each["answer"], now["answer"]):
+                lines.sort(key=itemgetter("id"))
+        if now["status"] != each["status"]:
+            found.append(f"{route} answered {each['status']} and answers {now}")
+        else:
+            found += differences(each["answer"], now["answer"], route, values=kind == "values")
+    return sorted(set(found))
 
 
 def differences(old: Any, new: Any, path: str, *, values: bool) -> Iterator[str]:

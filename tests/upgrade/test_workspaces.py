@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import json
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -45,9 +43,10 @@ from tests.upgrade.replay import (
     TWICE_STORED,
     Caller,
     deliveries_of,
-    differences,
     exchanges,
+    replay,
     since,
+    until,
 )
 
 pytestmark = pytest.mark.slow
@@ -95,27 +94,6 @@ def with_new_agent_ids(recorded: dict[str, Any], http: Caller) -> dict[str, Any]
         if each["route"].startswith("/api/agents/"):
             text = text.replace(each["answer"]["id"], http.get(each["route"])["id"])
     return json.loads(text)
-
-
-def replay(http: Caller, recorded: dict[str, Any], kind: str) -> list[str]:
-    found: list[str] = []
-    for each in recorded[kind]:
-        now, route = http.answer(each), each["route"]
-        if route == "/api/memory/export":  # the first release had another order
-            for lines in (each["answer"], now["answer"]):
-                lines.sort(key=itemgetter("id"))
-        if now["status"] != each["status"]:
-            found.append(f"{route} answered {each['status']} and answers {now}")
-        else:
-            found += differences(each["answer"], now["answer"], route, values=kind == "values")
-    return sorted(set(found))
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
 
 
 def test_every_stored_value_is_unchanged(upgraded: Upgraded) -> None:

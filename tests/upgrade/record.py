@@ -7,7 +7,8 @@ every kind of data; from 0.3 on, a third one joins by ticket. The results go to 
   configuration, and what it wrote on request: an export, evidence and a backup; from 0.4 on,
   also the keyring and an encrypted backup.
 - `answers.json`: requests with the release's answers, and the ids of what was stored; from 0.6 on,
-  also what each member held and had delivered.
+  also what each member held and had delivered; from 0.7 on, the same for the project `launch`,
+  which `record_launch.py` fills.
 - `surface.txt`: see `surface.py`.
 
 Record each new release once and commit the folder. The archive knows no address but a former
@@ -29,6 +30,7 @@ from typing import Any
 
 from ops.mesh.nodes import free_port
 from tests.upgrade import surface
+from tests.upgrade.record_launch import contest_item, record_launch, store_launch
 from tests.upgrade.released import Released
 from tests.upgrade.replay import (
     BANK,
@@ -41,6 +43,7 @@ from tests.upgrade.replay import (
     REMOVED_TOWN,
     REPORTS,
     SECOND,
+    SEVENTH,
     SHOP,
     SIXTH,
     SPOOLED,
@@ -404,6 +407,9 @@ def record_answers(a: Released, ids: dict[str, str], commit: str) -> dict[str, l
         ask(fields, f"/api/memory/{verb}", {"query": "trout"} | ann)
         ask(fields, f"/api/memory/{verb}", {"filters": {"tags": "x"}, "dry_run": True} | ann)
     ask(fields, "/api/agents", {"name": "newcomer"})
+    if commit in since(SEVENTH):
+        ask(fields, "/api/agents/retire", {"agent_id": "newcomer"})
+        ask(fields, "/api/retention/recover", {})
     ask(fields, "/api/erasures", {"scope": {"kind": "agent", "id": "Zoë"}, "dry_run": True})
     ask(fields, "/api/auth/token", {"role": "agent", "scope": {"agent": "ann"}})
     for route in ("/api/audit/graph", "/api/repair/retention-sweep", "/api/reload"):
@@ -507,6 +513,8 @@ def record(commit: str, venv: Path, root: Path) -> None:
             store_changed_sessions(a)  # before the encrypted backup
         if commit in since(SIXTH):
             store_sixth_kinds(*nodes)
+        if commit in since(SEVENTH):
+            store_launch({"a": a, "b": b})
         if has_keyring:
             ids |= store_fourth_kinds(a, b)
         a.post("/api/memory/recall", agent_id="ann", query="trout")
@@ -528,6 +536,11 @@ def record(commit: str, venv: Path, root: Path) -> None:
         members = {}
         if commit in since(SIXTH):
             members = {node.workspace.name: record_member(node) for node in nodes}
+        launch = {}
+        if commit in since(SEVENTH):
+            launch = {node.workspace.name: record_launch(node) for node in (a, b)}
+            b.stop()
+            contest_item(a)
 
         # The archive is taken before the requests that write.
         for node in reversed(nodes):
@@ -545,7 +558,8 @@ def record(commit: str, venv: Path, root: Path) -> None:
 
         a.configure(network={"port": a.port})
         a.start()
-        answers = {"ids": ids, "members": members} | record_answers(a, ids, commit)
+        answers = {"ids": ids, "members": members, "launch": launch}
+        answers |= record_answers(a, ids, commit)
         text = json.dumps(answers, ensure_ascii=False, indent=1).replace(str(root), "/srv/mnemesh")
         (target / "answers.json").write_text(text + "\n")
         facts = a.surface(with_mcp=not is_first)

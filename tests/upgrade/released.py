@@ -39,6 +39,12 @@ class Released(Caller):
         file = self.workspace / "agent.yaml"
         file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | sections))
 
+    def reload(self, **sections: dict[str, Any]) -> None:
+        """Set some keys of these sections in the running node, and keep their other keys."""
+        written = yaml.safe_load((self.workspace / "agent.yaml").read_text())
+        self.configure(**{name: written[name] | keys for name, keys in sections.items()})
+        self.post("/api/reload")
+
     def start(self) -> None:
         command = [self.program, "up", "--path", self.workspace]
         self.process = subprocess.Popen(command, stdout=DEVNULL, stderr=DEVNULL, cwd="/")
@@ -84,8 +90,9 @@ class Released(Caller):
     def remember(self, agent: str, content: str, **fields: Any) -> str:
         return self.post("/api/memory/remember", agent_id=agent, content=content, **fields)["id"]
 
-    def has(self, agent: str, memory: str) -> bool:
-        return self.http.get(f"/api/memory/{memory}", params={"agent_id": agent}).is_success
+    def has(self, agent: str, memory: str, user: str | None = None) -> bool:
+        reader = {"agent_id": agent} | ({} if user is None else {"user_id": user})
+        return self.http.get(f"/api/memory/{memory}", params=reader).is_success
 
     def erase(self, kind: str, name: str) -> str:
         done = json.loads(self.cli("erase", kind, name, "--yes", "--json", "--wait", "closed"))

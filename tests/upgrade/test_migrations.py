@@ -31,7 +31,7 @@ from tests.e2e.programs import programs
 from tests.support import prepared_cluster
 from tests.support.postgres import run_sql
 from tests.upgrade.archives import install, load_database, unpack
-from tests.upgrade.replay import FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD
+from tests.upgrade.replay import FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD
 
 pytestmark = pytest.mark.postgres
 
@@ -43,7 +43,8 @@ def applied_by(commit: str, folder: Path) -> dict[str, str]:
 
 
 def test_no_released_migration_has_changed(tmp_path: Path) -> None:
-    for commit, count in ((SECOND, 39), (THIRD, 62), (FOURTH, 72), (FIFTH, 73), (SIXTH, 76)):
+    counts = {SECOND: 39, THIRD: 62, FOURTH: 72, FIFTH: 73, SIXTH: 76, SEVENTH: 89}
+    for commit, count in counts.items():
         released = applied_by(commit, tmp_path / commit)
         assert len(released) == count
         assert {each.name: each.checksum.hex() for each in read_migrations()[:count]} == released

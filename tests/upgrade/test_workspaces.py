@@ -33,6 +33,7 @@ from tests.upgrade.replay import (
     REMOVED_TOWN,
     REPORTS,
     SECOND,
+    SEVENTH,
     SHOP,
     SIXTH,
     SPOOLED,
@@ -382,6 +383,8 @@ def restorable_answers(commit: str) -> dict[str, Any]:
     """A restore drops the tickets, which may have been used or revoked since."""
     recorded = recorded_answers(commit)
     recorded["values"] = [each for each in recorded["values"] if each["route"] != "/api/tickets"]
+    if commit in since(SEVENTH):
+        recorded["values"] += recorded["launch"]["a"]["values"]
     return recorded
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from ops.mesh.nodes import ROOT, compile_kernels
 
-LAST_RELEASE: Final = "3cc63505"  # 0.6
+LAST_RELEASE: Final = "b29d1d19"  # 0.7
 
 
 def export(commit: str, folder: Path) -> Path:

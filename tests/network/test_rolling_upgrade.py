@@ -1,21 +1,29 @@
-"""Three nodes of the last release are upgraded one by one, while their agents keep working."""
+"""Three nodes of an earlier release are upgraded one by one, while their agents keep working."""
 
 from __future__ import annotations
 
 from itertools import count
 
+import pytest
+
+from mnemesh.versions import VERSION, is_older
 from ops.mesh.nodes import ROOT
 from ops.network.hosts import Host, Network, await_links, on_each, start_project, until
 from tests.network.team import COOKING, RECIPES, add_agent, recall, remember, texts
+from tests.upgrade.replay import COMMITS, SECOND
 
 
-def test_a_rolling_upgrade_loses_no_memory_and_no_deletion(network: Network) -> None:
+@pytest.mark.parametrize("commit", [SECOND, COMMITS[-1]])
+def test_a_rolling_upgrade_loses_no_memory_and_no_deletion(network: Network, commit: str) -> None:
     hosts = hub, ann, bob = network.server("hub"), network.laptop("ann"), network.laptop("bob")
     for host in hosts:
-        host.checkout = network.release()
+        host.checkout = network.release(commit)
     start_project("team", *hosts)
     on_each(hosts, lambda host: add_agent(host, COOKING))
-    assert "route" not in hub.member(ann)  # it is the old code that runs
+    if commit == SECOND:  # it is the old code that runs, but 0.2 reports the installed version
+        assert "route" not in hub.member(ann)
+    else:
+        assert is_older(hub.api.get("/health")["version"], VERSION)
     written: dict[Host, list[tuple[str, str]]] = {host: [] for host in hosts}
     numbers = count()
 

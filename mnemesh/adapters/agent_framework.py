@@ -5,20 +5,41 @@ agent = Agent(client=model, context_providers=[MnemeshContextProvider(client)])
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial, wraps
+from typing import Any, TypeVar
 
-from mnemesh.adapters.common import Visibility, awaitable, requires, session_key, spoken_text
+from mnemesh.adapters.common import (
+    Visibility,
+    acting,
+    awaitable,
+    key_for_turns,
+    requires,
+    spoken_text,
+)
 from mnemesh.client import BlockingClient, Client
+from mnemesh.client.conversations import running_for
 
 with requires("agent-framework-core"):
-    from agent_framework import AgentSession, ContextProvider, Message, SessionContext
+    import agent_framework
+    from agent_framework import (
+        AgentSession,
+        ContextProvider,
+        Message,
+        ResponseStream,
+        SessionContext,
+    )
+
+T = TypeVar("T")
 
 
 class MnemeshContextProvider(ContextProvider):
     """Adds a context of up to `max_tokens` before each run, and stores the exchange after it.
 
-    A run acts for the end user in `session.state["user_id"]`, or for `user_id`, if there is one.
+    A run acts for the end user in `session.state["user_id"]`, or for `user_id`. Without either,
+    the user is that of the `mnemesh.conversation` or of the run around it. The turns are stored
+    under the conversation's key, else under the session's id.
+
     `visibility`: who finds the turns; by default only this agent for a user, else its colleagues
     too.
     """
@@ -43,11 +64,12 @@ class MnemeshContextProvider(ContextProvider):
         """Add the context as instructions, which unlike messages stay out of every history."""
         question = [spoken_text(each.text, "user") for each in _unanswered(context.input_messages)]
         has_history = bool(context.get_messages() or context.service_session_id)
-        found = await self._client_of(session).context(
-            "\n".join(question),
-            self._max_tokens,
-            session=session_key(session.session_id),
-            own_turns=not has_history,
+        client = acting(self._client, session.state.get("user_id"))
+        key = key_for_turns(session.session_id)
+        # A stream can end after the block in which it began.
+        context.metadata[self.source_id] = {"user_id": client.user_id, "key": key}
+        found = await client.context(
+            "\n".join(question), self._max_tokens, session=key, own_turns=not has_history
         )
         if found.text:
             context.extend_instructions(self.source_id, found.text)
@@ -66,14 +88,12 @@ class MnemeshContextProvider(ContextProvider):
             for each in (*_unanswered(context.input_messages), *replies)
             if each.role in ("user", "assistant") and each.text.strip()
         ]
-        if turns:
-            await self._client_of(session).append_turns(
-                session_key(session.session_id), turns, only_new=True, visibility=self._visibility
-            )
-
-    def _client_of(self, session: AgentSession) -> Client:
-        user_id = session.state.get("user_id")
-        return self._client if user_id is None else self._client.for_user(user_id)
+        if not turns:
+            return
+        began = context.metadata.get(self.source_id, {})  # empty if the framework skipped that step
+        client = acting(self._client, session.state.get("user_id", began.get("user_id")))
+        key = began.get("key") or key_for_turns(session.session_id)
+        await client.append_turns(key, turns, only_new=True, visibility=self._visibility)
 
 
 def _unanswered(messages: Sequence[Message]) -> list[Message]:
@@ -85,3 +105,44 @@ def _unanswered(messages: Sequence[Message]) -> list[Message]:
         elif message.role == "user":
             found.append(message)
     return found
+
+
+def _user_of_run(agent: Any, session: AgentSession | None) -> str | None:
+    """The user of the session, else that of the agent's provider.
+
+    The session counts without a provider too, since a router or a workflow has no memory of its
+    own, and passes the user's words on to agents that have one.
+    """
+    of_session = None if session is None else session.state.get("user_id")
+    if isinstance(of_session, str) and of_session.strip():
+        return of_session
+    for provider in agent.context_providers:
+        if isinstance(provider, MnemeshContextProvider) and provider._client.user_id:
+            return provider._client.user_id
+    return None
+
+
+def _passing_on_user(run: Callable[..., Any]) -> Callable[..., Any]:
+    """`pass_on_user` for the method `run`, which returns a stream or something to await."""
+
+    @wraps(run)
+    def wrapper(agent: Any, *args: Any, **kwargs: Any) -> Any:
+        user_id = _user_of_run(agent, kwargs.get("session"))
+        result = run(agent, *args, **kwargs)
+        if user_id is None:
+            return result
+        if isinstance(result, ResponseStream):
+            return result.with_pull_context_manager(partial(running_for, user_id))
+        return _await_for(user_id, result)
+
+    return wrapper
+
+
+async def _await_for(user_id: str, run: Awaitable[T]) -> T:
+    with running_for(user_id):
+        return await run
+
+
+for _name in ("Agent", "RawAgent", "WorkflowAgent", "FunctionalWorkflowAgent"):
+    if _kind := getattr(agent_framework, _name, None):  # the last one is experimental
+        _kind.run = _passing_on_user(_kind.run)

@@ -1,4 +1,4 @@
-"""What the adapters share: their import error, clients that can be awaited, and a node's limits."""
+"""What the adapters share: their import error, the client for a call, and a node's limits."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from hashlib import sha256
-from typing import Any, Final, Literal, TypeAlias, cast
+from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
 
 from mnemesh.client import BlockingClient, Client
 from mnemesh.client.chat import MAX_OUTPUT_BYTES, plain_messages, shortened
+from mnemesh.client.conversations import current_conversation, default_user
+
+C = TypeVar("C", Client, BlockingClient)
 
 Visibility: TypeAlias = Literal["global", "private"] | None
 """None lets the node choose: `private` for a user's data, and `global` for any other."""
@@ -48,6 +51,10 @@ class _InThreads:
     def api(self) -> _InThreads:
         return _InThreads(self._target.api)
 
+    @property
+    def user_id(self) -> str | None:
+        return cast("str | None", self._target.user_id)
+
     def for_user(self, user_id: str) -> _InThreads:
         return _InThreads(self._target.for_user(user_id))
 
@@ -55,6 +62,22 @@ class _InThreads:
         if name.startswith("_"):  # `copy` looks for such names before `_target` is set
             raise AttributeError(name)
         return partial(asyncio.to_thread, getattr(self._target, name))
+
+
+def acting(client: C, user_id: str | None = None) -> C:
+    """The client for a call of an adapter that names this user or none.
+
+    If neither the call nor the client names a user, it is that of the conversation or of the run
+    around the call.
+    """
+    if user_id is None and client.user_id is None:
+        user_id = default_user()
+    return client if user_id is None else client.for_user(user_id)
+
+
+def key_for_turns(session_id: str) -> str:
+    """The session for turns that are stored now: the conversation's, else the framework's own."""
+    return session_key(current_conversation().key or session_id)
 
 
 def session_key(name: str) -> str:

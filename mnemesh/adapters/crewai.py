@@ -17,11 +17,13 @@ from functools import wraps
 from itertools import islice
 from typing import Any, Final, Self
 
-from mnemesh.adapters.common import MAX_HITS, Visibility, query_of, requires, spoken_text
+from mnemesh.adapters.common import MAX_HITS, Visibility, acting, query_of, requires, spoken_text
+from mnemesh.adapters.runs import pass_on_user
 from mnemesh.client import BlockingClient, Hit, InvalidArgument, MemoryRecord
 from mnemesh.scrub import without_context
 
 with requires("crewai"):
+    from crewai import Agent, Crew, Flow
     from crewai.agents.agent_builder.base_agent import BaseAgent
     from crewai.memory.types import MemoryMatch, ScopeInfo
     from crewai.memory.types import MemoryRecord as Record
@@ -44,7 +46,8 @@ class MnemeshMemory(Memory):
     """The memory of the client's agent. It needs neither an embedder nor a language model.
 
     The `source` of a call is the end user. CrewAI's agents name none, so `user_id` binds all calls
-    to a user. `visibility`: who finds what is stored; by default only this agent for a user, else
+    to a user. Without either, the user is that of the `mnemesh.conversation` or of the run around
+    the call. `visibility`: who finds what is stored; by default only this agent for a user, else
     its colleagues too. `root_scope` and `read_only` are CrewAI's.
     """
 
@@ -86,13 +89,12 @@ class MnemeshMemory(Memory):
         if self.read_only:
             return None
         path = join_scope_paths(root_scope or self.root_scope, scope)
-        stored = self.storage.client.remember(
+        stored = acting(self.storage.client, source).remember(
             content,
             scope=path,
             tags=categories or (),
             metadata={**(metadata or {}), **_ancestors(path)},
             importance=self.default_importance if importance is None else importance,
-            user_id=source,
             visibility="private" if private else self.storage.visibility,
             who=agent_role,
             source_type=SOURCE_TYPE,
@@ -121,14 +123,12 @@ class MnemeshMemory(Memory):
         text = query_of(query)
         if not text:
             return []
+        all_users = include_private and source is None
+        client = self.storage.client if all_users else acting(self.storage.client, source)
         hits: dict[str, Hit] = {}
         for filters in _filters(join_scope_paths(self.root_scope, scope), categories):
-            answer = self.storage.client.recall(
-                text,
-                limit=min(limit, MAX_HITS),
-                filters=filters,
-                user_id=source,
-                all_users=include_private and source is None,
+            answer = client.recall(
+                text, limit=min(limit, MAX_HITS), filters=filters, all_users=all_users
             )
             hits.update((hit.id, hit) for hit in answer.hits)
         best = sorted(hits.values(), key=lambda hit: hit.score, reverse=True)[:limit]
@@ -144,7 +144,7 @@ class MnemeshMemory(Memory):
         importance: float | None = None,
     ) -> Record:
         """Change one of the agent's own memories. Its scope cannot change."""
-        client = self.storage.client
+        client = acting(self.storage.client)
         stored = _record(client.get(record_id))
         if self.read_only:
             return stored
@@ -199,16 +199,17 @@ class _Backend:
         metadata_filter: dict[str, Any] | None = None,
     ) -> int:
         """Forget the matching memories that this adapter has stored for the agent."""
+        client = acting(self.client)
         count = 0
         for filters in _filters(scope_prefix, categories, metadata_filter):
             filters["source_type"] = SOURCE_TYPE
             if older_than is not None:
                 filters["until"] = older_than.replace(tzinfo=older_than.tzinfo or UTC)
             if record_ids is None:
-                matches: Any = self.client.api.forget(filters=filters)
+                matches: Any = client.api.forget(filters=filters)
                 count += matches.count
             elif ids := [each.id for each in self._listed(filters) if each.id in record_ids]:
-                count += len(self.client.forget(ids).forgotten_ids)
+                count += len(client.forget(ids).forgotten_ids)
         return count
 
     def reset(self, scope_prefix: str | None) -> None:
@@ -219,10 +220,11 @@ class _Backend:
         return map(_record, self._listed(filters))
 
     def _listed(self, filters: Mapping[str, Any]) -> Iterator[MemoryRecord]:
-        page = self.client.list(filters, limit=PAGE_RECORDS)
+        client = acting(self.client)
+        page = client.list(filters, limit=PAGE_RECORDS)
         yield from page.memories
         while page.cursor is not None:
-            page = self.client.list(filters, limit=PAGE_RECORDS, cursor=page.cursor)
+            page = client.list(filters, limit=PAGE_RECORDS, cursor=page.cursor)
             yield from page.memories
 
 
@@ -261,6 +263,29 @@ def _record(memory: MemoryRecord | Hit) -> Record:
     )
 
 
+def _memory_of(owner: object) -> MnemeshMemory | None:
+    """The memory of an agent, a crew or a flow, if it is one of this adapter."""
+    memory = getattr(owner, "memory", None)
+    backing = getattr(memory, "_memory", memory)  # of a scope or a slice
+    return backing if isinstance(backing, MnemeshMemory) else None
+
+
+def _user_of(owner: object, arguments: Mapping[str, Any] | None = None) -> str | None:
+    """The user to whom the memory of an agent, a crew or a flow is bound."""
+    memory = _memory_of(owner)
+    return None if memory is None else memory.storage.client.user_id
+
+
+def _user_of_crew(crew: Crew, arguments: Mapping[str, Any]) -> str | None:
+    """The user of a crew's memory, else the only user of its agents' memories.
+
+    Each task gets the outputs of the earlier ones, so one agent's user concerns the whole crew.
+    """
+    agents = [crew.manager_agent, *crew.agents, *(task.agent for task in crew.tasks)]
+    users = {*map(_user_of, agents)} - {None}
+    return _user_of(crew) or (users.pop() if len(users) == 1 else None)
+
+
 def _keep_memory_in_copies() -> None:
     """Make a copy of an agent, as in `kickoff_for_each`, keep its `MnemeshMemory`.
 
@@ -272,8 +297,7 @@ def _keep_memory_in_copies() -> None:
     @wraps(original_copy)
     def copy(agent: BaseAgent) -> BaseAgent:
         copied = original_copy(agent)
-        backing = getattr(agent.memory, "_memory", agent.memory)  # of a scope or a slice
-        if isinstance(backing, MnemeshMemory):
+        if _memory_of(agent) is not None:
             copied.memory = agent.memory
         return copied
 
@@ -281,3 +305,6 @@ def _keep_memory_in_copies() -> None:
 
 
 _keep_memory_in_copies()
+pass_on_user(Agent, ("execute_task", "aexecute_task", "kickoff", "kickoff_async"), _user_of)
+pass_on_user(Crew, ("kickoff", "akickoff"), _user_of_crew)
+pass_on_user(Flow, ("kickoff_async", "resume_async"), _user_of)

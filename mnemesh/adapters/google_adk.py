@@ -3,7 +3,8 @@
     runner = Runner(..., memory_service=MnemeshMemoryService(client))
 
 An ADK session is sent as a dated history, so the node stores only the turns that it lacks, and
-leaves out those that were forgotten or erased.
+leaves out those that were forgotten or erased. Two histories under one key would replace each
+other, so a session keeps its own id inside a `mnemesh.conversation` too.
 """
 
 from __future__ import annotations
@@ -15,18 +16,21 @@ from typing import Any, Final
 
 from mnemesh.adapters.common import (
     Visibility,
+    acting,
     awaitable,
     query_of,
     requires,
     session_key,
     spoken_text,
 )
+from mnemesh.adapters.runs import pass_on_user
 from mnemesh.client import BlockingClient, Client, Hit, Refused
 
 with requires("google-adk"):
     from google.adk.events import Event
     from google.adk.memory.base_memory_service import BaseMemoryService, SearchMemoryResponse
     from google.adk.memory.memory_entry import MemoryEntry
+    from google.adk.runners import Runner
     from google.adk.sessions import Session
     from google.genai.types import Content, Part
 
@@ -38,8 +42,9 @@ class MnemeshMemoryService(BaseMemoryService):
     """The memory of the client's agent; a search returns up to `limit` (1 to 50) memories.
 
     ADK's user is the end user. Since every ADK session needs one, `team_user` names the id that
-    stands for no user. `visibility`: who finds what is stored; by default only this agent for a
-    user, and its colleagues too for `team_user`.
+    names no user; such a session acts for the user of the `mnemesh.conversation` or of the run
+    around it, if there is one. `visibility`: who finds what is stored; by default only this agent
+    for a user, and otherwise its colleagues too.
     """
 
     def __init__(
@@ -130,7 +135,7 @@ class MnemeshMemoryService(BaseMemoryService):
             await self._client_of(user_id).api.forget(id=memory_id)
 
     def _client_of(self, user_id: str) -> Client:
-        return self._client if user_id == self._team_user else self._client.for_user(user_id)
+        return acting(self._client, None if user_id == self._team_user else user_id)
 
 
 def _without_rewound(events: Sequence[Event]) -> list[Event]:
@@ -194,3 +199,15 @@ def _entry(hit: Hit) -> MemoryEntry:
         timestamp=hit.created_at.isoformat(timespec="seconds"),
         custom_metadata=hit.metadata,
     )
+
+
+def _user_of_run(runner: Runner, arguments: Mapping[str, Any]) -> str | None:
+    service = runner.memory_service
+    if not isinstance(service, MnemeshMemoryService):
+        return None
+    session = arguments.get("session")  # which `run_live` takes in place of the ids
+    user_id: str | None = arguments.get("user_id") if session is None else session.user_id
+    return service._client.user_id if user_id == service._team_user else user_id
+
+
+pass_on_user(Runner, ("run_async", "run_live"), _user_of_run)  # which the other ways to run call

@@ -3,38 +3,39 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Generic, TypeVar
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from typing import Generic, TypeAlias, TypeVar
 
 O = TypeVar("O")  # noqa: E741 - an operation
 R = TypeVar("R")
+Batch: TypeAlias = tuple[asyncio.AbstractEventLoop, Hashable]
 
 
 class JoinedCalls(Generic[O, R]):
     """Runs the operations submitted in one event loop iteration as a batch.
 
     `run` returns a result for each. When it raises, each call is run again alone, so that no call
-    gets the error of another.
+    gets the error of another. A batch runs in the context of its first call, so only calls with
+    the same `group` are joined.
     """
 
     def __init__(self, run: Callable[[Sequence[O]], Awaitable[Sequence[R]]]) -> None:
         self._run = run
-        self._waiting: dict[
-            asyncio.AbstractEventLoop, list[tuple[Sequence[O], asyncio.Future[Sequence[R]]]]
-        ] = {}
+        self._waiting: dict[Batch, list[tuple[Sequence[O], asyncio.Future[Sequence[R]]]]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def submit(self, operations: Sequence[O]) -> Sequence[R]:
+    async def submit(self, operations: Sequence[O], group: Hashable) -> Sequence[R]:
         """The results of these operations."""
         loop = asyncio.get_running_loop()
-        if loop not in self._waiting:
-            loop.call_soon(self._start, loop)
+        batch = (loop, group)
+        if batch not in self._waiting:
+            loop.call_soon(self._start, batch)
         future: asyncio.Future[Sequence[R]] = loop.create_future()
-        self._waiting.setdefault(loop, []).append((operations, future))
+        self._waiting.setdefault(batch, []).append((operations, future))
         return await future
 
-    def _start(self, loop: asyncio.AbstractEventLoop) -> None:
-        task = loop.create_task(self._answer(self._waiting.pop(loop)))
+    def _start(self, batch: Batch) -> None:
+        task = asyncio.create_task(self._answer(self._waiting.pop(batch)))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from mnemesh.adapters.common import requires
+from mnemesh.adapters.common import acting, requires
 from mnemesh.client import BlockingClient, RecallFilters
 
 with requires("langchain-core"):
@@ -55,7 +55,7 @@ class MnemeshRetriever(BaseRetriever):
     ) -> list[Document]:
         client = self.client if self.user_id is None else self.client.for_user(self.user_id)
         limit = self.k if k is None else k
-        answer = client.recall(query, limit=limit, filters=self.filters, user_id=user_id)
+        answer = acting(client, user_id).recall(query, limit=limit, filters=self.filters)
         return [
             Document(
                 id=hit.id,

@@ -12,14 +12,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
+from importlib.util import find_spec
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
 
-from mnemesh.adapters.common import requires
+from mnemesh.adapters.common import acting, requires
 from mnemesh.adapters.joined_calls import JoinedCalls
+from mnemesh.adapters.runs import pass_on_user
 from mnemesh.adapters.store_clients import RunAll, clients_for
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, item_draft
 from mnemesh.client.address import Addresses
+from mnemesh.client.conversations import BLOCK, default_user
 from mnemesh.client.wire.values import DEFAULT_ITEM_VISIBILITY, Default
 
 with requires("langgraph"):
@@ -38,7 +41,6 @@ with requires("langgraph"):
     )
 
 Place: TypeAlias = tuple[tuple[str, ...], str]  # namespace and key
-Kinds: TypeAlias = frozenset[type[Op]]
 MINUTE: Final = 60.0  # seconds; LangGraph gives TTLs in minutes
 
 
@@ -49,7 +51,8 @@ class MnemeshStore(BaseStore):
     `mnemesh.open_client`; it then connects at the first call. `fields` are the paths to index for
     search, as in `index` of `put`; None: all strings of the values. `ttl` is LangGraph's TTL
     configuration; expired items are never returned. Threads and event loops can share a store.
-    With `user_id` it has only the items of that end user.
+    With `user_id` it has only the items of that end user. Without one, the user is that of the
+    `mnemesh.conversation` or of the run around each call.
 
     With `shared`, it also has the items of the colleagues that the agent's read policy admits. The
     last put or delete of a key counts, whoever made it, and a TTL runs from that put.
@@ -74,21 +77,22 @@ class MnemeshStore(BaseStore):
         self._fields = fields
         self._visibility = visibility
         self._user_id = user_id
+        self._user_of_client = (
+            address.user_id if isinstance(address, BlockingClient | Client) else None
+        )
         self._shared = shared
         self._clients = clients_for(address, connection)
-        self._joined: dict[Kinds, JoinedCalls[Op, Result]] = {}
+        self._joined = JoinedCalls(self._arun)
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         """The result of each operation; reads see the state before the writes of the batch."""
         return self._clients.run(partial(self._run, [*ops]))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
-        """`batch` for asyncio. Concurrent calls with the same operation types share requests."""
+        """`batch` for asyncio. A user's concurrent calls of the same kind share requests."""
         given = [*ops]
         kinds = frozenset(map(type, given))
-        if kinds not in self._joined:
-            self._joined[kinds] = JoinedCalls(self._arun)
-        return [*await self._joined[kinds].submit(given)]
+        return [*await self._joined.submit(given, (kinds, BLOCK.get(), default_user()))]
 
     async def _arun(self, ops: Sequence[Op]) -> list[Result]:
         return await self._clients.arun(partial(self._run, ops))
@@ -125,8 +129,7 @@ class MnemeshStore(BaseStore):
 
     async def _run(self, ops: Sequence[Op], client: Client, run_all: RunAll) -> list[Result]:
         """Run all reads, and then all writes."""
-        if self._user_id is not None:
-            client = client.for_user(self._user_id)
+        client = acting(client, self._user_id)
         shared = self._shared
         for op in ops:
             validate_op_namespace(op)
@@ -221,3 +224,14 @@ def _fields(item: ItemRecord) -> dict[str, Any]:
         "created_at": item.created_at,
         "updated_at": item.updated_at,
     }
+
+
+def _user_of_graph(graph: Any, arguments: Mapping[str, Any]) -> str | None:
+    store = graph.store
+    return (store._user_id or store._user_of_client) if isinstance(store, MnemeshStore) else None
+
+
+if find_spec("langgraph.pregel"):  # a store alone needs only `langgraph-checkpoint`
+    from langgraph.pregel import Pregel
+
+    pass_on_user(Pregel, ("stream", "astream"), _user_of_graph)  # which `invoke` calls too

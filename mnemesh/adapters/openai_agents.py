@@ -10,6 +10,7 @@ whole or not at all. A head with the field `entry` is a single entry, as earlier
 
 With `recall=True`, what the user and the assistant say is also stored as turns of a mnemesh
 session. The head then has the ids of each entry's turns, so that they go when the entry is popped.
+Inside a `mnemesh.conversation`, the turns are stored under its key, which the head then names too.
 """
 
 from __future__ import annotations
@@ -19,9 +20,19 @@ import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
+from importlib.metadata import distributions
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from mnemesh.adapters.common import Visibility, awaitable, session_key, spoken_text
+from mnemesh.adapters.common import (
+    Visibility,
+    acting,
+    awaitable,
+    key_for_turns,
+    requires,
+    session_key,
+    spoken_text,
+)
+from mnemesh.adapters.runs import pass_on_user
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, Refused, item_draft
 from mnemesh.client.arguments import lifetime_seconds
 
@@ -32,6 +43,8 @@ LONGEST: Final = 128
 """Session ids with more characters are replaced by their digest in the namespace."""
 CLEARED: Final = 500
 """Items that are deleted per batch."""
+FORGOTTEN: Final = 200
+"""Turns that are looked up and forgotten per call."""
 PART_CHARACTERS: Final = 128 << 10
 
 Place: TypeAlias = tuple[tuple[str, str], str]  # namespace and key
@@ -43,7 +56,8 @@ class MnemeshSession:
     Its entries belong to the client's agent. `ttl_s`: seconds after the last read or write until
     the whole session expires; None: never. `session_settings` are those of the SDK; their `limit`
     is used where a call has none. With `user_id` the session belongs to that end user, and is
-    erased with the user.
+    erased with the user. Without one, the user is that of the conversation or of the run around
+    each call.
 
     `recall`: let recalls and contexts find the messages, each for `ttl_s` after it was added.
     `visibility`: who finds them; by default only this agent for a user, else its colleagues too.
@@ -64,7 +78,7 @@ class MnemeshSession:
             raise InvalidArgument("visibility needs recall=True: other entries are always private")
         self.session_id = session_id
         self.session_settings = session_settings
-        self._client = awaitable(client if user_id is None else client.for_user(user_id))
+        self._given_client = awaitable(client if user_id is None else client.for_user(user_id))
         self._recall = recall
         self._visibility = visibility
         self._ttl_s = ttl_s
@@ -73,6 +87,10 @@ class MnemeshSession:
             label = sha256(session_id.encode()).hexdigest()
         self._namespace = (ROOT, label)
         self._parts = (PARTS_ROOT, label)
+
+    @property
+    def _client(self) -> Client:
+        return acting(self._given_client)
 
     async def get_items(self, limit: int | None = None) -> list[Any]:
         """The last `limit` entries, or all, oldest first."""
@@ -105,7 +123,10 @@ class MnemeshSession:
         )
         head: dict[str, Any] = {"parts": [*map(len, pieces)]}
         if self._recall:
-            head["turns"] = [await self._store_turn(entry) for entry in items]
+            key = key_for_turns(self.session_id)
+            head["turns"] = [await self._store_turn(entry, key) for entry in items]
+            if key != session_key(self.session_id):
+                head["conversation"] = key
         await self._client.put_items([self._draft((self._namespace, write), head)])
         if self._ttl_s is not None:
             await self._refresh()
@@ -128,7 +149,9 @@ class MnemeshSession:
 
     async def clear_session(self) -> None:
         """Remove all entries."""
-        if self._recall or any("turns" in head.value for head in await self._heads(None)):
+        heads = await self._heads(None)
+        await self._forget_turns_in_conversations(heads)
+        if self._recall or any("turns" in head.value for head in heads):
             with _unless_gone():
                 await self._client.api.forget_session(session_key(self.session_id))
         for namespace in (self._namespace, self._parts):
@@ -137,13 +160,13 @@ class MnemeshSession:
             ):
                 await self._client.delete_items([(namespace, item.key) for item in found])
 
-    async def _store_turn(self, entry: Any) -> list[str]:
+    async def _store_turn(self, entry: Any, key: str) -> list[str]:
         """Store the words of an entry; returns the id of its turn, if it has one."""
         text = _words(entry)
         if not text.strip():
             return []
         stored = await self._client.api.append_turns(
-            session=session_key(self.session_id),
+            session=key,
             messages=[{"role": entry["role"], "content": text}],
             only_new=True,
             idempotency_key=uuid.uuid4().hex,
@@ -156,6 +179,20 @@ class MnemeshSession:
         for turn_id in entry.turn_ids:
             with _unless_gone():
                 await self._client.api.forget(id=turn_id)
+
+    async def _forget_turns_in_conversations(self, heads: Sequence[ItemRecord]) -> None:
+        """Forget them by id, since a conversation's key can also have other sessions' turns."""
+        ids = [
+            turn_id
+            for head in heads
+            if "conversation" in head.value
+            for entry in self._entries(head)
+            for turn_id in entry.turn_ids
+        ]
+        for first in range(0, len(ids), FORGOTTEN):
+            stored = await self._client.get_many(ids[first : first + FORGOTTEN])
+            if stored.memories:  # the others have expired, or were popped
+                await self._client.forget(stored.memories)
 
     def _draft(self, place: Place, value: dict[str, Any]) -> Any:
         return item_draft(*place, value, index=(), ttl_s=self._ttl_s)
@@ -224,3 +261,17 @@ def _pieces(entry: Any) -> list[str]:
     # An unpaired surrogate is kept as its JSON escape.
     text = json.dumps(entry, ensure_ascii=False).encode("utf-8", "backslashreplace").decode()
     return [text[at : at + PART_CHARACTERS] for at in range(0, len(text), PART_CHARACTERS)]
+
+
+def _user_of_run(runner: object, arguments: Mapping[str, Any]) -> str | None:
+    session = arguments.get("session")
+    while session is not None and not isinstance(session, MnemeshSession):
+        session = getattr(session, "underlying_session", None)  # of one that encrypts or compacts
+    return None if session is None else session._given_client.user_id
+
+
+if any(distributions(name="openai-agents")):  # many programs have a package `agents` of their own
+    with requires("openai-agents"):
+        from agents import Runner
+
+    pass_on_user(Runner, ("run", "run_sync", "run_streamed"), _user_of_run)

@@ -3,6 +3,12 @@
 from mnemesh.client.async_client import AsyncClient
 from mnemesh.client.blocking import BlockingClient, BlockingProject, Deliveries
 from mnemesh.client.client import Client, Subscription, open_client
+from mnemesh.client.conversations import (
+    Conversation,
+    conversation,
+    current_conversation,
+    without_user,
+)
 from mnemesh.client.drafts import item_draft
 from mnemesh.client.exceptions import (
     ClientError,
@@ -44,6 +50,7 @@ __all__ = [
     "Client",
     "ClientError",
     "Closed",
+    "Conversation",
     "Deleted",
     "Deliveries",
     "Delivery",
@@ -67,7 +74,10 @@ __all__ = [
     "Remembered",
     "StoredConversation",
     "Subscription",
+    "conversation",
+    "current_conversation",
     "filters",
     "item_draft",
     "open_client",
+    "without_user",
 ]

@@ -7,10 +7,10 @@ import os
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Never, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Never, Self, TypeVar, cast
 
 from mnemesh.client.address import Addresses
-from mnemesh.client.arguments import Lifetime, check_number
+from mnemesh.client.arguments import Lifetime, Moment, check_number
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.client import (
     CONNECT_TIMEOUT_S,
@@ -27,6 +27,9 @@ from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import Users
 from mnemesh.generated.blocking_calls import BlockingCalls
 from mnemesh.generated.blocking_operations import BlockingApi
+
+if TYPE_CHECKING:
+    from mnemesh import types
 
 T = TypeVar("T")
 
@@ -86,6 +89,11 @@ class BlockingClient(BlockingCalls):
         """See `Client.node`."""
         return welcome_of(self._destination, self._agent)
 
+    @property
+    def user_id(self) -> str | None:
+        """See `Client.user_id`."""
+        return None if self._users is None else self._users.user_id
+
     def for_user(self, user_id: str, *, include_general: bool = True) -> BlockingClient:
         """See `Client.for_user`."""
         client = Client(self._route(), self._users, self._agent)
@@ -138,8 +146,9 @@ class BlockingClient(BlockingCalls):
         request = watch_request(after, credit, about, filters, everything=everything)
         wait_s = math.inf if idle_s is None else idle_s
         check_number(wait_s, "idle_s")
-        agent_id = None if self._agent is None else self._agent.raw_id
-        return Deliveries(self._route(), self._users, request, wait_s, agent_id)
+        route = self._route()
+        client = Client(route, self._users, self._agent)
+        return Deliveries(route, client._watching_users(), request, wait_s, client._agent_id)
 
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Run a method of `Client` in this thread; it awaits only requests, which block here."""
@@ -190,6 +199,30 @@ class BlockingProject:
         return self._call(
             lambda project: project.invite(
                 listen=listen, advertise=advertise, ttl_s=ttl_s, uses=uses
+            )
+        )
+
+    def erase_user(
+        self,
+        user_id: str,
+        *,
+        basis: str | None = None,
+        by: str | None = None,
+        request_date: Moment | None = None,
+        request_id: str | None = None,
+        dry_run: bool = False,
+        wait: bool = True,
+    ) -> types.ErasureInfo:
+        """See `Project.erase_user`."""
+        return self._call(
+            lambda project: project.erase_user(
+                user_id,
+                basis=basis,
+                by=by,
+                request_date=request_date,
+                request_id=request_id,
+                dry_run=dry_run,
+                wait=wait,
             )
         )
 

@@ -68,6 +68,7 @@ from mnemesh.client.connection import (
     UserConnection,
     checked_frame,
 )
+from mnemesh.client.conversations import BLOCK, acting_user
 from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.invocation import invoke
@@ -202,18 +203,29 @@ class Client(ItemCalls, SessionCalls):
         users = self._chosen(user_text(user_id), include_general, all_users=False)
         return Client(self._shared, users, self._agent)
 
+    @property
+    def user_id(self) -> str | None:
+        """The end user to whom `for_user` has bound this client, if any."""
+        return None if self._users is None else self._users.user_id
+
     def _chosen(self, user_id: str | None, general: bool, all_users: bool) -> values.Users:
+        """The users of a call, from its arguments, this client and the conversation around it."""
         known = self._users or values.Users()
         if user_id is not None:
             user_text(user_id)
         if known.user_id is not None and (all_users or user_id not in (None, known.user_id)):
             raise InvalidArgument("this client is bound to one user, and cannot act for another")
-        return values.Users(user_id or known.user_id, general and known.include_general, all_users)
+        acting = acting_user(user_id or known.user_id, all_users=all_users)
+        return values.Users(acting, general and known.include_general, all_users)
+
+    def _watching_users(self) -> values.Users | None:
+        """The users of a subscription that begins now."""
+        return self._users if BLOCK.get() is None else self._chosen(None, True, all_users=False)
 
     def _for(
-        self, user_id: str | None, general: bool = True, all_users: bool = False
+        self, user_id: str | None = None, general: bool = True, all_users: bool = False
     ) -> Route | UserConnection:
-        if user_id is None and general and not all_users:
+        if user_id is None and general and not all_users and BLOCK.get() is None:
             return self._connection
         return UserConnection(
             self._shared, self._chosen(user_id, general, all_users), self._agent_id
@@ -612,11 +624,15 @@ class Client(ItemCalls, SessionCalls):
         dry_run: bool = False,
         wait: bool = True,
     ) -> types.ErasureInfo:
-        """Erase everything that this agent stores for a user, on all nodes.
+        """Erase everything that this agent stores for a user, with its copies on other nodes.
 
-        The result's `confirmed` says whether every node has confirmed the erasure. Its `state` also
-        becomes `closed` without a node that is overdue or revoked. `other_spellings` lists stored
-        ids such as `Ann` for `ann`, which are not erased.
+        What other agents store for the user stays, so in a team call `Project.erase_user`.
+
+        The result is `complete` if no data is left under that id, on this node or on another member
+        of the project. Otherwise `leftovers` says where data is or may be left, and what removes
+        it; if some is known to be left, a warning is logged too. `confirmed` says only that every
+        node has confirmed this erasure. `other_spellings` lists stored ids such as `Ann` for `ann`,
+        which are not erased.
 
         `user_id`: a client from `for_user` needs none.
         `basis`, `by`, `request_date`, `request_id`: the legal basis, such as `gdpr-17-1-a`, and the
@@ -687,7 +703,8 @@ class Client(ItemCalls, SessionCalls):
 
     def _subscribe(self, request: messages.Watch) -> Subscription:
         connection = self._shared.current()
-        return Subscription(connection, connection.subscribe(request, self._users, self._agent_id))
+        state = connection.subscribe(request, self._watching_users(), self._agent_id)
+        return Subscription(connection, state)
 
 
 class Subscription:

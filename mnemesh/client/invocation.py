@@ -3,21 +3,30 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Mapping
 from itertools import chain
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from mnemesh.client.api_fields import api_field
 from mnemesh.client.arguments import json_value
 from mnemesh.client.connection import Route, UserConnection
-from mnemesh.client.exceptions import InvalidArgument, ProtocolError, UnusableValue
+from mnemesh.client.conversations import BLOCK, acting_user
+from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError, UnusableValue
 from mnemesh.client.records import convert
 from mnemesh.client.repeatable import is_repeatable
 from mnemesh.client.wire import messages
+from mnemesh.client.wire.values import Users
+
+if TYPE_CHECKING:
+    from mnemesh import types
+
+log = logging.getLogger(__name__)
 
 NDJSON: Final = "application/x-ndjson"
+MAX_NAMED_LEFTOVERS: Final = 5
 
 
 async def invoke(
@@ -32,6 +41,8 @@ async def invoke(
 
     After a broken connection it is sent again only if it `is_read` or `is_repeatable`.
     """
+    if BLOCK.get() is not None:
+        connection, fields = _in_conversation(connection, fields)
     given = _encode(operation, fields)
     result = await connection.request(
         lambda number: messages.Invoke(number, operation, given),
@@ -39,9 +50,39 @@ async def invoke(
         is_repeatable=is_read or is_repeatable(operation, fields),
     )
     try:
-        return read_result(result.data, result.media_type, kind)
+        answer = read_result(result.data, result.media_type, kind)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise ProtocolError(f"the result of {operation} cannot be read: {error}") from error
+    if operation == "erase_user" and not fields.get("dry_run"):
+        _warn_of_leftovers(answer)
+    return answer
+
+
+def _warn_of_leftovers(erasure: types.ErasureInfo) -> None:
+    """Earlier programs check only `confirmed`, which is also true if other agents keep the data."""
+    known = [each for each in erasure.leftovers or () if each.known]
+    if known:
+        places = " ".join(each.text for each in known[:MAX_NAMED_LEFTOVERS])
+        remedies = " ".join(dict.fromkeys(each.remedy for each in known[:MAX_NAMED_LEFTOVERS]))
+        text = f"the user is not erased completely. {places} {remedies}"
+        log.warning("mnemesh: %s", ClientError(text))  # a reader's log withholds plain texts
+
+
+def _in_conversation(
+    connection: Route | UserConnection, fields: Mapping[str, Any]
+) -> tuple[Route | UserConnection, Mapping[str, Any]]:
+    """A call for the user of the conversation. One that concerns no user stays as it is."""
+    if not isinstance(connection, UserConnection):
+        connection = UserConnection(connection, None)
+    users = connection.users or Users()
+    if "user_id" in fields:
+        named = users.user_id if fields["user_id"] is None else fields["user_id"]
+        user_id = acting_user(named, all_users=bool(fields.get("all_users")))
+        return connection, {**fields, "user_id": user_id}
+    if "lines" in fields:  # an import has no field for the user of all its lines
+        users = msgspec.structs.replace(users, user_id=acting_user(users.user_id))
+        return UserConnection(connection.connection, users, connection.agent), fields
+    return connection, fields
 
 
 def read_result(body: bytes, media_type: str, kind: Any) -> Any:

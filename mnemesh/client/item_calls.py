@@ -12,6 +12,7 @@ counts, whichever agent put it, among those that the read policy allows.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -40,10 +41,11 @@ PART_BYTES: Final = messages.MAX_FRAME * 3 // 4
 """Maximum bytes of values per request; a larger value is sent alone."""
 
 
-class ItemCalls:
+class ItemCalls(ABC):
     """The item methods of `Client`."""
 
-    _connection: Route | UserConnection
+    @abstractmethod
+    def _for(self) -> Route | UserConnection: ...
 
     async def put_item(
         self,
@@ -82,7 +84,7 @@ class ItemCalls:
         if isinstance(visibility, Default):
             visibility = "global" if shared else "private"
         for part in _parts(convert_each(items, "items", as_item_draft)):
-            await self._connection.request(
+            await self._for().request(
                 partial(kind, items=part, visibility=visibility),
                 messages.ItemsDone,
             )
@@ -106,7 +108,7 @@ class ItemCalls:
         wanted = _unique_keys(keys)
         while wanted:
             part = tuple(wanted[: messages.MAX_BATCH])
-            reply = await self._connection.request(
+            reply = await self._for().request(
                 partial(kind, keys=part, refresh_ttl=refresh_ttl),
                 messages.Items,
             )
@@ -129,7 +131,7 @@ class ItemCalls:
         count = 0
         for first in range(0, len(wanted), messages.MAX_BATCH):
             part = tuple(wanted[first : first + messages.MAX_BATCH])
-            reply = await self._connection.request(
+            reply = await self._for().request(
                 partial(kind, keys=part),
                 messages.ItemsDone,
             )
@@ -163,7 +165,7 @@ class ItemCalls:
         found: list[ItemRecord] = []
         while limit is None or len(found) < limit or not found:
             asked = MAX_FOUND if limit is None else min(limit - len(found), MAX_FOUND)
-            reply = await self._connection.request(
+            reply = await self._for().request(
                 partial(
                     kind,
                     namespace=as_tuple(namespace, "namespace"),
@@ -201,7 +203,7 @@ class ItemCalls:
         found: list[tuple[str, ...]] = []
         while len(found) < limit or not found:
             asked = min(limit - len(found), MAX_FOUND)
-            reply = await self._connection.request(
+            reply = await self._for().request(
                 partial(
                     kind,
                     prefix=as_tuple(prefix, "prefix"),

@@ -1,4 +1,4 @@
-"""A project as a team: its agents on this node, and tickets for further nodes.
+"""A project as a team: its agents on this node, tickets for further nodes, and its users.
 
     launch = await client.project("launch")
     researcher = await launch.agent("researcher")
@@ -12,11 +12,11 @@ from __future__ import annotations
 import math
 import uuid
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
 
 import msgspec
 
-from mnemesh.client.arguments import Lifetime, lifetime_ms, wrong_type
+from mnemesh.client.arguments import Lifetime, Moment, lifetime_ms, user_text, wrong_type
 from mnemesh.client.connection import Destination
 from mnemesh.client.exceptions import Refused
 from mnemesh.client.wire.messages import Welcome
@@ -127,6 +127,33 @@ class Project(Generic[C]):
             await self._api.configure_gossip(listen=listen, advertise=advertise)
         issued = await self._api.issue_ticket(self.id, ttl_seconds=seconds, uses=uses)
         return issued.ticket
+
+    async def erase_user(
+        self,
+        user_id: str,
+        *,
+        basis: str | None = None,
+        by: str | None = None,
+        request_date: Moment | None = None,
+        request_id: str | None = None,
+        dry_run: bool = False,
+        wait: bool = True,
+    ) -> types.ErasureInfo:
+        """Erase a user for every agent of the project, on every node.
+
+        Check the result's `complete`. The result and the options are as for a client's
+        `erase_user`. Needs the permission `erase`, and a node that holds the project's key.
+        """
+        return await self._api.erase_user(
+            user_text(user_id),
+            project=self.id,
+            basis=cast("Any", basis),
+            by=by,
+            request_date=request_date,
+            request_id=request_id,
+            dry_run=dry_run,
+            wait=wait,
+        )
 
 
 async def find_or_create(api: Api, name: str) -> types.ProjectInfo:

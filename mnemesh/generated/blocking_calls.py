@@ -399,11 +399,15 @@ class BlockingCalls(ABC):
         wait: bool = True,
         **unknown: Never,
     ) -> types.ErasureInfo:
-        """Erase everything that this agent stores for a user, on all nodes.
+        """Erase everything that this agent stores for a user, with its copies on other nodes.
 
-        The result's `confirmed` says whether every node has confirmed the erasure. Its `state` also
-        becomes `closed` without a node that is overdue or revoked. `other_spellings` lists stored
-        ids such as `Ann` for `ann`, which are not erased.
+        What other agents store for the user stays, so in a team call `Project.erase_user`.
+
+        The result is `complete` if no data is left under that id, on this node or on another member
+        of the project. Otherwise `leftovers` says where data is or may be left, and what removes
+        it; if some is known to be left, a warning is logged too. `confirmed` says only that every
+        node has confirmed this erasure. `other_spellings` lists stored ids such as `Ann` for `ann`,
+        which are not erased.
 
         `user_id`: a client from `for_user` needs none.
         `basis`, `by`, `request_date`, `request_id`: the legal basis, such as `gdpr-17-1-a`, and the

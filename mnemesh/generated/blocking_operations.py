@@ -1335,7 +1335,8 @@ class BlockingApi:
         assert_absent: bool | None = None,
         wait: bool | None = None,
     ) -> types.ErasureInfo:
-        """Erase everything that an agent or project stores for a user, on all nodes.
+        """Erase everything that an agent or project stores for a user, with its copies on other
+        nodes.
 
         The user to erase, for one agent, for all agents in a `project`, or for `all_agents`.
 
@@ -1787,7 +1788,7 @@ class BlockingApi:
         )
 
     def get_erasure(self, id: str) -> types.ErasureInfo:
-        """The state of an erasure.
+        """The state of an erasure. For a user, it checks anew whether the request is `complete`.
 
         HTTP: `GET /api/erasures/{id}`. Access: erase or audit.
         """

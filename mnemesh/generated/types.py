@@ -593,7 +593,7 @@ class ContradictionPage(Record, frozen=True, kw_only=True):
 
 
 class CopiesAtPeer(Record, frozen=True, kw_only=True):
-    """Copies at a peer; `possible` ones were sent, but not acknowledged."""
+    """Copies at a peer; `possible` ones were not acknowledged, or may have come from a third."""
 
     node_id: str
     address: str | None
@@ -839,6 +839,10 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     for the `related` erasures. It is null without an erasure, and if another node took the request.
     The state `closed` says less: an erasure also closes without a node that is overdue or revoked.
 
+    For a user, `complete` is true only if the request is confirmed, and neither this node nor
+    another member of the project has data under that id now. Otherwise `leftovers` says why. It is
+    null where `confirmed` is; the `leftovers` of a dry run are what the erasure would leave.
+
     A request for a user also gets `related`, the further erasures that it began, and
     `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
     `other_spellings`, the ids on this node that differ only in letter case, Unicode form or unseen
@@ -865,6 +869,8 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     other_agents: list[str] | None = None
     confirmed: bool | None = None
     other_spellings: list[str] | None = None
+    complete: bool | None = None
+    leftovers: list[LeftoverInfo] | None = None
 
 
 class ErasurePage(Record, frozen=True, kw_only=True):
@@ -945,6 +951,8 @@ class EvidenceReview(Record, frozen=True, kw_only=True):
     node_id: str
     nodes: list[NamedNode]
     confirmed: bool | None = None
+    complete: bool | None = None
+    leftovers: list[LeftoverInfo] | None = None
 
 
 class ExpandedClaim(Record, frozen=True, kw_only=True):
@@ -1651,6 +1659,22 @@ class LedgerReport(Record, frozen=True, kw_only=True):
     fault: str | None
     witnesses: list[Witness]
     forks: list[Fork]
+
+
+class LeftoverInfo(Record, frozen=True, kw_only=True):
+    """A place where data under an erased user's id is `known` to be left, or may be.
+
+    `text` says where, and `remedy` which call removes the data or settles the doubt.
+    """
+
+    cause: str
+    known: bool
+    text: str
+    remedy: str
+    node_id: str | None
+    node: str | None
+    agent: str | None
+    project: str | None
 
 
 class Lifted(Record, frozen=True, kw_only=True):

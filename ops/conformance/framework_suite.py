@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -16,12 +17,13 @@ from ops.mesh.nodes import ROOT
 
 TESTS: Final = ROOT / "tests" / "frameworks"
 PACKAGES: Final = {
-    "test_agent_framework.py": "agent-framework-core",
-    "test_crewai.py": "crewai",
-    "test_google_adk.py": "google-adk",
-    "test_langgraph.py": "langgraph",
-    "test_openai_agents.py": "openai-agents",
+    "agent_framework": ("agent-framework-core", "agent-framework-orchestrations"),
+    "crewai": ("crewai",),
+    "google_adk": ("google-adk",),
+    "langgraph": ("langgraph", "langchain"),
+    "openai_agents": ("openai-agents",),
 }
+"""For the files `test_NAME*.py`: the framework, and further packages that their tests need."""
 
 
 def run_suite(folder: Path) -> int:
@@ -29,10 +31,10 @@ def run_suite(folder: Path) -> int:
     _uv("build", "--wheel", "--python", sys.executable, "--out-dir", folder, ROOT)
     (wheel,) = folder.glob("*.whl")
     failed = []
-    for tests in sorted(TESTS.glob("test_*.py")):
-        package = PACKAGES[tests.name]
+    for name, (package, *further) in PACKAGES.items():
+        tests = sorted(TESTS.glob(f"test_{name}*.py"))
         try:
-            _run_tests(_install(package, wheel, folder / package), tests, folder)
+            _run_tests(_install(package, further, wheel, folder / package), tests, folder)
         except subprocess.CalledProcessError:  # the command has printed the cause
             failed.append(package)
     if failed:
@@ -40,7 +42,7 @@ def run_suite(folder: Path) -> int:
     return 1 if failed else 0
 
 
-def _install(package: str, wheel: Path, environment: Path) -> Path:
+def _install(package: str, further: Sequence[str], wheel: Path, environment: Path) -> Path:
     """Install the newest release, then mnemesh without changing it; returns the interpreter."""
     python = environment / "bin" / "python"
     _uv("venv", "--python", sys.executable, environment)
@@ -48,16 +50,16 @@ def _install(package: str, wheel: Path, environment: Path) -> Path:
     ask = f"from importlib.metadata import version; print(version({package!r}))"
     newest = f"{package}=={subprocess.check_output([python, '-c', ask], text=True).strip()}"
     print(f"== {newest}", flush=True)
-    _uv("pip", "install", "--python", python, newest, wheel, "pytest>=8.4")
+    _uv("pip", "install", "--python", python, newest, *further, wheel, "pytest>=8.4")
     return python
 
 
-def _run_tests(python: Path, tests: Path, folder: Path) -> None:
+def _run_tests(python: Path, tests: Sequence[Path], folder: Path) -> None:
     """Run pytest without the repository's settings and fixtures, and outside its packages."""
     command: list[str | Path] = [python, "-I", "-m", "pytest", "-q", "--tb=short"]
     command += ["-c", os.devnull, f"--rootdir={TESTS}", f"--confcutdir={TESTS}"]
-    command += ["--disable-plugin-autoload", "--disable-warnings", "-p", "no:cacheprovider", tests]
-    subprocess.run(command, cwd=folder, check=True)
+    command += ["--disable-plugin-autoload", "--disable-warnings", "-p", "no:cacheprovider"]
+    subprocess.run([*command, *tests], cwd=folder, check=True)
 
 
 def _uv(*arguments: str | Path) -> None:

@@ -6,17 +6,21 @@ tests therefore use only the installed package, and nothing from tests/support.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import socket
 import tempfile
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import asyncpg
 import pytest
 
 import mnemesh
+from storage.postgres.embedded import find_running
 
 os.environ |= {
     "CREWAI_DISABLE_TELEMETRY": "true",
@@ -45,7 +49,7 @@ class Team:
         self._here = here
         self._folder = folder
         suffix = uuid.uuid4().hex[:8]  # the tests share the nodes
-        launch = here.project(f"launch-{suffix}")
+        self.project = launch = here.project(f"launch-{suffix}")
         self._researcher_name = f"researcher-{suffix}"
         self.researcher = launch.agent(self._researcher_name)
         self.colleague = launch.agent(f"colleague-{suffix}")
@@ -75,6 +79,70 @@ class Team:
             )
 
         wait_until(has_copy, f"the planner has {words!r}")
+
+
+class Visitors:
+    """Two users who say a marker each, and the prompts that the team's models get for them."""
+
+    def __init__(self, team, folder):
+        self._team = team
+        self._folder = folder
+        self.markers = {f"{name}-{uuid.uuid4().hex}": uuid.uuid4().hex for name in ("ann", "ben")}
+        self.prompts = []
+
+    def serve(self, run):
+        """Call `run(user_id, text)` for both users at once, each in a thread; then again."""
+        for _ in range(2):
+            with ThreadPoolExecutor() as threads:
+                list(threads.map(run, self.markers, self._texts()))
+        self._check()
+
+    def serve_async(self, run):
+        """As `serve`, with tasks of one event loop."""
+
+        async def both_twice():
+            for _ in range(2):
+                await asyncio.gather(*map(run, self.markers, self._texts()))
+
+        asyncio.run(both_twice())
+        self._check()
+
+    def _texts(self):
+        return [f"My medicine is {marker}" for marker in self.markers.values()]
+
+    def _check(self):
+        """The planner has each marker for its user alone, until the project erases that user."""
+        team = self._team
+        (ann, hers), (ben, his) = self.markers.items()
+        assert [each for each in self.prompts if hers in each and his in each] == []
+        for user_id, own, other in ((ann, hers, his), (ben, his, hers)):
+            stored = str(team.planner.api.export_memories(user_id=user_id))
+            assert own in stored
+            assert other not in stored
+        for client in (team.researcher, team.colleague, team.planner):
+            general = str(client.api.export_memories(all_users=False))
+            assert hers not in general
+            assert his not in general
+        assert team.project.erase_user(ann).complete
+        assert self._tables_with(hers) == []
+        assert self._tables_with(ann) == []
+        assert ("there", "memories") in self._tables_with(his)
+
+    def _tables_with(self, text):
+        async def search(name):
+            database = await asyncpg.connect(**find_running(self._folder / name / "memory" / "pg"))
+            listed = "SELECT tablename FROM pg_tables WHERE schemaname = 'public'"
+            has_text = "SELECT true FROM {} t WHERE strpos(t::text, $1) + strpos(t::text, $2) > 0"
+            try:
+                return [
+                    (name, table)
+                    for (table,) in await database.fetch(listed)
+                    if await database.fetchval(has_text.format(table), text, text.encode().hex())
+                ]
+            finally:
+                await database.close()
+
+        return [*asyncio.run(search("here")), *asyncio.run(search("there"))]
 
 
 def wait_until(condition, what):
@@ -109,6 +177,11 @@ def nodes(folder):
 @pytest.fixture
 def team(nodes, folder):
     return Team(*nodes, folder)
+
+
+@pytest.fixture
+def visitors(team, folder):
+    return Visitors(team, folder)
 
 
 @pytest.fixture

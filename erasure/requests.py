@@ -10,7 +10,7 @@ import hmac
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Literal, TypeAlias
 
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -98,6 +98,28 @@ class EraseRequest:
     assert_absent: bool = False  # for an unknown scope, sign its absence instead of NotFound
 
 
+LeftoverCause: TypeAlias = Literal[
+    "stored", "held", "running", "unconfirmed", "revoked", "unanswered", "outdated", "unseen"
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Leftover:
+    """A place where data under an erased user's id is or may be left."""
+
+    cause: LeftoverCause
+    text: str  # says where, in a sentence
+    remedy: str  # says what removes the data, or how to find out
+    node_id: NodeId | None = None
+    agent: str | None = None
+    project: str | None = None
+
+    @property
+    def known(self) -> bool:
+        """Whether the data is known to be there."""
+        return self.cause in ("stored", "held")
+
+
 @dataclass(frozen=True, slots=True)
 class ErasureStatus:
     """An erasure with its documents; `certificate`, `closure` and others are DSSE envelopes."""
@@ -120,10 +142,18 @@ class ErasureStatus:
     kind: str | None = None  # of the scope
     found_nothing: bool = False  # neither here nor on a peer that has answered
     confirmed: bool | None = None  # see `progress.is_confirmed`; None without an erasure
+    # Only for a user, and only once the node and its members were searched for the id:
+    complete: bool | None = None  # confirmed, and without leftovers; None if `confirmed` is
+    leftovers: tuple[Leftover, ...] | None = None
     # Only in the answer to a request for a user:
     related: tuple[str, ...] = ()  # the ids of further erasures that it began, one for each agent
     other_agents: tuple[str, ...] = ()  # the names of those whose data for the user stays
     other_spellings: tuple[str, ...] = ()  # of the user's id, whose data stays; never stored
+
+    @property
+    def leaves_data(self) -> bool:
+        """Whether data for the user is known to be left that no legal hold explains."""
+        return any(each.cause == "stored" for each in self.leftovers or ())
 
 
 class InvalidScope(InvalidInput):

@@ -241,6 +241,20 @@ async def last_erasure(tx: Tx, node: LocalNode, user: UserScope) -> str | None:
     return last.erasure_id if last else None
 
 
+async def erased_users(tx: Tx, node: LocalNode, erasure_ids: Sequence[str]) -> list[UserScope]:
+    """The scopes of those erasures that are of users. Only their fences still name them."""
+    found = []
+    for erasure_id in erasure_ids:
+        row = await erasures.get(tx, erasure_id)
+        if row is None or row.kind != ScopeKind.USER:
+            continue
+        if fence := await tombstones.fence_at(tx, row.kind, row.handle, row.epoch):
+            body, *_ = records.open_fence(fence.wire)
+            assert isinstance(body, UserFence)
+            found.append(scope_of(node, body))
+    return found
+
+
 async def close_lost(tx: Tx, node: LocalNode) -> None:
     """Close the scopes of the users whose erasure a restored database lacks.
 

@@ -65,6 +65,7 @@ class MeshHooks:
     search: SharedSearch
     # answers a peer's data protection officer from these projects; None: data without a project
     find_subject: SubjectSearch
+    store_waiting: Callable[[], Awaitable[None]]  # so that a search of the tables misses nothing
     answer_ticket: Callable[[Check | Redeem], Awaitable[Reply]]  # of a node that wants to join
     # the stored form of the vectors of texts, without those that the model refuses
     embed: Callable[[Mapping[int, str]], Awaitable[Mapping[int, NDArray[np.float32]]]]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 import trio
@@ -115,6 +115,7 @@ class Services:
     spool: Spool  # stores what hooks have recorded
     embedders: tuple[MonitoredEmbedder, MonitoredEmbedder]  # of documents and of queries
     subjects: SubjectFinder  # searches for a person's data
+    store_waiting: Callable[[], Awaitable[None]]  # what is in buffers, before tables are searched
     calibration: Calibration  # search and gossip defaults for the embedding model
     database_target: Target | None
     shared: SealedFiles | None

@@ -73,6 +73,7 @@ LEVELS: Final[Mapping[str, str]] = MappingProxyType(
 )
 """The guarantee that each level gives for the removed records of a tier."""
 
+DATA_IS_LEFT: Final = "The user is not erased completely: some agents still have data for this id."
 EXACT_IDS: Final = "Ids are compared exactly, so check the spelling, capital letters and spaces."
 """Follows each statement that nothing was found for a user."""
 

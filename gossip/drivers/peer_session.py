@@ -74,6 +74,7 @@ from gossip.wire.messages import (
     SelectionAsk,
     SubjectAsk,
     Tell,
+    UserAsk,
     WantContent,
 )
 from storage.errors import MnemeshError, first_error
@@ -345,7 +346,7 @@ class PeerSession:
                 self._answer(await self.access.take(message))
             case DigestPull() | DigestMsg() | Ask() | Tell():  # distributed search
                 self.questions.take(message, nursery)
-            case SubjectAsk() | SelectionAsk():  # a data protection officer asks to search or erase
+            case SubjectAsk() | SelectionAsk() | UserAsk():  # find a person's data, or erase it
                 nursery.start_soon(mesh.officers.answer, channel, message)
             case OfficerTell():
                 mesh.officers.take_answer(channel.peer_id, message)

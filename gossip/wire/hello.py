@@ -107,6 +107,9 @@ COMPARES = "compare"
 FULL_PROFILES = "full-profiles"
 """The feature of a node that reads profiles of form 3; see `gossip/cores/profile_format.py`."""
 
+TELLS_HOLDERS = "user-holders"
+"""The feature of a node that answers `UserAsk`."""
+
 RUN_PREFIX = "run:"
 """Begins the feature that names this start of the sender; see `gossip/cores/twins.py`."""
 
@@ -130,6 +133,7 @@ FEATURES = (
     EMBEDS_COPIES,
     COMPARES,
     FULL_PROFILES,
+    TELLS_HOLDERS,
 )
 """What this version advertises to every peer."""
 

@@ -655,6 +655,14 @@ class SelectionAsk(_Fields, frozen=True, tag=71):
     counted: bool  # only count them
 
 
+class UserAsk(_Fields, frozen=True, tag=73):
+    """Asks which of the peer's agents have data for an end user, as after the user's erasure."""
+
+    number: Id16  # random, repeated by the answer
+    user: Id16  # the first 16 bytes of the SHA-256 of the user's id
+    owner: Annotated[bytes, Meta(max_length=16)]  # only this agent or project; empty: any
+
+
 class OfficerStatus(StrEnum):
     """How a node answered an officer of a peer."""
 
@@ -828,6 +836,7 @@ Message: TypeAlias = (
     | TellInContext
     | SubjectAsk
     | SelectionAsk
+    | UserAsk
     | OfficerTell
     | ProfileVersions
     | ProfilePull

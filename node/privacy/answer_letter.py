@@ -48,6 +48,10 @@ NOTHING_FOUND: Final = (
     "compared exactly, so please tell us if you have used another one or another spelling. The "
     "enclosed certificate states what the search covered."
 )
+STILL_STORED: Final = (
+    "[Data is still stored under the person's id. Erase what `mnemesh erasure status` names, and "
+    "draft this letter again, or explain here why the data stays.]"
+)
 GROUNDS: Final[Mapping[str, str]] = {
     "gdpr-17-3-a": (
         "the data is needed to exercise the right of freedom of expression and information "
@@ -79,6 +83,7 @@ class RequestFile(msgspec.Struct, frozen=True):
     request: SubjectRequest
     erasures: Sequence[ErasureStatus]
     is_held_by_peers: bool  # a legal hold keeps records at another node
+    leaves_data: bool = False  # agents that no erasure covers have data for an erased user
 
     @property
     def found_nothing(self) -> bool:
@@ -120,7 +125,9 @@ def _paragraphs(found: RequestFile) -> Iterator[str]:
     if request.decision is None:
         yield from _pending(request)
         return
-    if request.decision != "refused":
+    if request.decision != "refused" and found.leaves_data:
+        yield STILL_STORED
+    elif request.decision != "refused":
         yield NOTHING_FOUND if found.found_nothing else DONE.get(article, "[what was done]")
         yield from _erasures(found)
     if request.refusal_ground is not None:

@@ -27,7 +27,7 @@ from node.sessions.spool import Spool
 from storage.content import normal_label
 from storage.errors import InvalidInput
 from storage.metadata import parse_conditions
-from storage.model import AgentId, MemoryId, ProjectId
+from storage.model import AgentId, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import holdings
 from storage.rows.deletion.holdings import Inventory
@@ -121,7 +121,7 @@ class SubjectFinder(msgspec.Struct, frozen=True):
         conditions = await self._prepare_conditions(given)
         now = self.context.now()
         found, reasons = await self.context.db.read(
-            _read, conditions, self.context.embedder.model_id, part, now
+            _read, conditions, self.context.embedder.model_id, part, now, self.context.node.node_id
         )
         agents = self.context.agents
         return SubjectHoldings(
@@ -174,14 +174,14 @@ class SubjectFinder(msgspec.Struct, frozen=True):
 
 
 async def _read(
-    tx: Tx, conditions: SubjectTraces, model: str, part: SearchedPart, now: datetime
+    tx: Tx, conditions: SubjectTraces, model: str, part: SearchedPart, now: datetime, own: NodeId
 ) -> tuple[Inventory, dict[str, int]]:
     rows = await data_subjects.search(tx, conditions, model, part, limit=MAX_REPORTED + 1)
     if len(rows) > MAX_REPORTED:
         raise InvalidInput(
             f"more than {MAX_REPORTED} memories match; use more specific names or phrases"
         )
-    found = await holdings.inventory(tx, None, [row.id for row in rows], now)
+    found = await holdings.inventory(tx, None, [row.id for row in rows], now, own)
     return found, Counter(reason.partition(":")[0] for row in rows for reason in row.reasons)
 
 

@@ -17,9 +17,10 @@ import trio
 
 from erasure import selection
 from erasure.selection import Consent
-from gossip.drivers.deletions.officer_exchange import NotAnswered
+from erasure.user_holdings import UserHoldings
+from gossip.drivers.deletions.officer_exchange import MemberBusy, NotAnswered
 from gossip.gossip_context import GossipContext
-from gossip.wire.messages import SelectionAsk, SubjectAsk
+from gossip.wire.messages import SelectionAsk, SubjectAsk, UserAsk
 from node.privacy.finder import Conditions, SubjectHoldings, SubjectPage
 from storage.errors import InvalidInput
 from storage.metadata import conditions_object
@@ -28,6 +29,10 @@ from storage.model import ID_BYTES, MemoryId, NodeId, ProjectId, Scope
 T = TypeVar("T", SubjectPage, SubjectHoldings)
 
 UNREADABLE: Final = "its response is invalid"
+HOLDINGS_WAIT_S: Final = 15.0
+"""How long a check for a user waits for all members together; a dial may take ten seconds."""
+ASKED_AT_ONCE: Final = 32  # members, each of which may have to be dialled
+BUSY_PAUSE_S: Final = 0.2
 
 
 class Officer(msgspec.Struct, frozen=True):
@@ -123,6 +128,46 @@ class Officer(msgspec.Struct, frozen=True):
             limit=limit,
             whole=whole,
         )
+
+
+async def ask_holdings(
+    mesh: GossipContext, members: Sequence[NodeId], digest: bytes, owner_id: bytes | None
+) -> dict[NodeId, UserHoldings | NotAnswered]:
+    """What each member has for the user with this digest, or why it has not said so.
+
+    With `owner_id`, the members name only what they have of that agent or project.
+    """
+    late = NotAnswered("it did not answer in time")
+    answers: dict[NodeId, UserHoldings | NotAnswered] = dict.fromkeys(members, late)
+    room = trio.CapacityLimiter(ASKED_AT_ONCE)
+
+    async def ask(member: NodeId) -> None:
+        async with room:
+            try:
+                answers[member] = await _holdings_of(mesh, member, digest, owner_id)
+            except NotAnswered as error:
+                answers[member] = error
+
+    with trio.move_on_after(HOLDINGS_WAIT_S):
+        async with trio.open_nursery() as nursery:
+            for member in members:
+                nursery.start_soon(ask, member)
+    return answers
+
+
+async def _holdings_of(
+    mesh: GossipContext, member: NodeId, digest: bytes, owner_id: bytes | None
+) -> UserHoldings:
+    """Asks again while the member is busy. Raises NotAnswered."""
+    while True:
+        asked = UserAsk(mesh.replica.node.random_bytes(16), digest, owner_id or b"")
+        try:
+            data = await mesh.officers.ask(member, asked)
+            return msgspec.msgpack.decode(data, type=UserHoldings)
+        except MemberBusy:
+            await trio.sleep(BUSY_PAUSE_S)
+        except (msgspec.MsgspecError, RecursionError) as error:
+            raise NotAnswered(UNREADABLE) from error
 
 
 def _read(data: bytes, kind: type[T]) -> T:

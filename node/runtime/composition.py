@@ -182,6 +182,7 @@ def compose(
         spool=parts.spool,
         embedders=(parts.embedder, parts.query_embedder),
         subjects=parts.subjects,
+        store_waiting=parts.store_waiting,
         calibration=calibration,  # of the embedding model's cosine scale
         database_target=database_target,
         shared=shared,
@@ -351,6 +352,7 @@ class _Parts:
                 agents_taken=self._agents_taken,
                 search=self._search,
                 find_subject=self._find_subject,
+                store_waiting=self.store_waiting,
                 answer_ticket=self._answer_ticket,
                 embed=self._embed,
             ),
@@ -466,6 +468,12 @@ class _Parts:
             self.spool,
             lambda: self.reloader.current,
         )
+
+    async def store_waiting(self) -> None:
+        """Store what waits in this node's buffers, so that a search of the tables finds it."""
+        await self.spool.catch_up()
+        await self.recall_log.store()
+        await self.sessions.store_contexts()
 
     async def _forgotten(self, ids: Sequence[MemoryId]) -> None:
         """Callback: a peer's deletions were committed."""

@@ -1,7 +1,7 @@
 /** Erases a user once their id has been typed again, and links to the evidence. */
 import { html, useState } from "./vendor/preact.js";
 import { get, post } from "./api.js";
-import { Choice, Fault, isWhole, localTime, may, useAnswer } from "./parts.js";
+import { Choice, Fault, Marked, isWhole, localTime, may, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 
 const E = T.eraseUser;
@@ -15,13 +15,23 @@ export function OtherSpellings({ erasure }) {
       ${escaped(id) !== id && html` <span class="quiet">(${escaped(id)})</span>`}</li>`)}</ul></div>`;
 }
 
+/** Where data for an erased user is or may be left, or that none is. `of` is an erasure, its dry run or its review. */
+export function Leftovers({ of }) {
+  if (of?.complete) return html`<p class="good" role="note" aria-label=${E.leftovers}><strong>${E.complete}</strong></p>`;
+  if (!of?.leftovers?.length) return null;
+  const isKnown = of.leftovers.some((each) => each.known);
+  const heading = of.plan ? E.wouldBeLeft : isKnown ? E.isLeft : E.mayBeLeft;
+  return html`<div role="note" aria-label=${E.leftovers}><p class=${isKnown ? "fault" : ""}><strong>${heading}</strong></p>
+    <ul>${of.leftovers.map((each) => html`<li><bdi>${each.text}</bdi> <${Marked} text=${each.remedy} /></li>`)}</ul></div>`;
+}
+
 /** An id in ASCII, which tells apart two that look alike. */
 const escaped = (id) => id.replace(/[^ -~]/gu, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
 
 export const Erased = ({ erasure, me }) => html`<p role="status">${erasure.notice || (erasure.certificate ? E.done : E.running)}${" "}
   ${erasure.certificate && erasure.confirmed === false && `${E.unconfirmed} `}
-  ${erasure.other_agents?.length > 0 && `${E.left(erasure.other_agents)} `}
   ${may(me, "erase") && html`<a href=${`#/erasures?id=${erasure.erasure_id}`}>${E.evidence}</a>`}</p>
+  <${Leftovers} of=${erasure} />
   <${OtherSpellings} erasure=${erasure} />`;
 
 /**
@@ -66,8 +76,8 @@ async function describeRequest(form, registered) {
   return { subject_request: registered.request };
 }
 
-/** `holders` are the agents that are known to have data. `erased` gets the erasure once it has begun. */
-export function EraseUser({ user, choices, holders = [], me, erased, cancel }) {
+/** `erased` gets the erasure once it has begun. */
+export function EraseUser({ user, choices, me, erased, cancel }) {
   const [busy, work] = useState(false);
   const [typed, type] = useState("");
   const [ticket, enterTicket] = useState("");
@@ -75,8 +85,7 @@ export function EraseUser({ user, choices, holders = [], me, erased, cancel }) {
   const [chosen, choose] = useState(choices[0].label);
   const requests = useOpenRequests(me);
   const registered = requests.find((each) => each.reference === ticket.trim());
-  const { fields, covers } = choices.find((each) => each.label === chosen);
-  const staying = holders.filter((each) => !covers(each)).map((each) => each.name);
+  const { fields } = choices.find((each) => each.label === chosen);
   const listsUsers = may(me, "erase") || may(me, "all_users");
   const dryRun = useAnswer(async () => listsUsers && post("/api/erasures/user", { user_id: user, dry_run: true, ...fields }), [user, chosen]);
   const submit = async (event) => {
@@ -92,7 +101,7 @@ export function EraseUser({ user, choices, holders = [], me, erased, cancel }) {
   };
   return html`<section class="warning" aria-label=${E.title}>
     <p>${E.ask(chosen)} ${fields.all_agents ? E.onlyThisNode : E.onlyThese}</p>
-    ${staying.length > 0 && html`<p class="fault">${E.left(staying)}</p>`}
+    <${Leftovers} of=${dryRun.data} />
     <${OtherSpellings} erasure=${dryRun.data} />
     <form class="ask" onSubmit=${submit}>
       ${choices.length > 1 && html`<${Choice} label=${E.whose} value=${chosen} options=${choices.map(({ label }) => [label, label])} change=${choose} />`}

@@ -2,6 +2,7 @@
 import { html } from "./vendor/preact.js";
 import { download, get, post } from "./api.js";
 import { Certificate } from "./certificate.js";
+import { Leftovers } from "./erase_user.js";
 import { ErasureTable } from "./erasure_table.js";
 import { MeshDrawing, useMesh } from "./mesh_drawing.js";
 import { Action, Answer, Bullets, Marked, Table, isWhole, may, short, useAnswer } from "./parts.js";
@@ -88,6 +89,7 @@ function Review({ id, review, reload, me }) {
   const awaitsRewrite = certificate && pendingOf(certificate, "physical").some((each) => each.node_id === review.node_id);
   const rewrite = () => post(`${placeOf(id)}/physical`, {}).then(reload).then(() => "");
   return html`<h1><bdi>${V.heading(erasure.ticket)}</bdi></h1>
+    <${Leftovers} of=${review} />
     <${ErasureTable} rows=${review.erasures.map((each) => each.erasure)} chosen=${id} />
     <${Download} review=${review} />
     <h2>${V.about(T.erasures.subject(erasure))}</h2>

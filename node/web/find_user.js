@@ -41,7 +41,7 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, erased }
       [F.otherRecords, (row) => number(row.other_records), "number"],
     ]} />
     ${asking && !holders.length && html`<p class="quiet">${F.erasedBefore}</p>`}
-    ${asking && html`<${EraseUser} user=${id} choices=${choices} holders=${holders} me=${me} erased=${erased} cancel=${() => ask(false)} />`}
+    ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} erased=${erased} cancel=${() => ask(false)} />`}
   </article>`;
 }
 

@@ -96,6 +96,7 @@ def test_tags_are_unique_and_published():
         "SubjectAsk": 70,
         "SelectionAsk": 71,
         "OfficerTell": 72,
+        "UserAsk": 73,
         "ProfileVersions": 80,
         "ProfilePull": 81,
         "ForwardedProfile": 82,

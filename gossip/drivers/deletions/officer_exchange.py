@@ -3,6 +3,9 @@
 A node answers only the nodes in `erasure.officer_nodes`, and tells them so in the handshake.
 Other members are never asked, because a request names a person. The answering node logs who
 searched and when, but not for whom.
+
+The exception is `UserAsk`, which every member may send. It has only a hash of a user's id, as the
+fence of that user's erasure has, and its answer has no content.
 """
 
 from __future__ import annotations
@@ -12,14 +15,17 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
+import msgspec
 import trio
 
 from erasure import journal, selection
 from erasure.log_entries import LedgerKind
+from erasure.user_holdings import read_holdings
 from gossip.cores.ask import Wake, WakeAt
 from gossip.cores.officer_call import (
     MAX_ANSWER,
     NOT_ALLOWED,
+    REASONS,
     Answered,
     LinkEnded,
     OfficerCall,
@@ -31,8 +37,8 @@ from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.codec import Unsendable, encode
 from gossip.wire.field_limits import MAX_CHUNK
-from gossip.wire.hello import ANSWERS_OFFICERS
-from gossip.wire.messages import OfficerStatus, OfficerTell, SelectionAsk, SubjectAsk
+from gossip.wire.hello import ANSWERS_OFFICERS, TELLS_HOLDERS
+from gossip.wire.messages import OfficerStatus, OfficerTell, SelectionAsk, SubjectAsk, UserAsk
 from storage.errors import InvalidInput, MnemeshError, Unavailable
 from storage.identity import records
 from storage.model import NodeId, ProjectId, Scope, ScopeKind
@@ -40,8 +46,8 @@ from storage.postgres.pool import CALLER
 
 log = logging.getLogger(__name__)
 
-OfficerAsk: TypeAlias = SubjectAsk | SelectionAsk
-"""A search for a person's data, or a request for consent to erase a list of memories."""
+OfficerAsk: TypeAlias = SubjectAsk | SelectionAsk | UserAsk
+"""A search for a person's data, a request for consent to erase memories, or a check for a user."""
 KEEP_MS: Final = 20_000
 """Interval at which a waiting call renews its claim on the link."""
 NO_LINK: Final = "it cannot be reached; see `mnemesh members`"
@@ -51,6 +57,14 @@ class NotAnswered(Unavailable):
     """The member did not answer the officer; the text says why."""
 
     code = "not_answered"
+
+
+class TooOld(NotAnswered):
+    """The member's release does not know the request."""
+
+
+class MemberBusy(NotAnswered):
+    """The member is over its limit for requests, so the same one may succeed in a moment."""
 
 
 @dataclass(eq=False)
@@ -69,7 +83,10 @@ class OfficerExchange:
         channel = await self.members.connect(member)
         if channel is None:
             raise NotAnswered(NO_LINK)
-        if ANSWERS_OFFICERS not in channel.hello.features:
+        if isinstance(question, UserAsk):
+            if TELLS_HOLDERS not in channel.hello.features:
+                raise TooOld("it runs a version before 0.8, which cannot tell")
+        elif ANSWERS_OFFICERS not in channel.hello.features:
             raise NotAnswered(NOT_ALLOWED)
         try:
             encode(question)
@@ -106,11 +123,9 @@ class OfficerExchange:
         CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
         status = OfficerStatus.REFUSED
         data = b""
+        may_ask = isinstance(asked, UserAsk) or _has_officers(replica, channel)
         # `tombstones_only`: a peer that may not receive the content of memories.
-        if (
-            channel.peer_id in replica.erasure.settings.officer_nodes
-            and not channel.tombstones_only
-        ):
+        if may_ask and not channel.tombstones_only:
             with self.calls.rates.admit(channel.peer_id, replica.mono_ms()) as admitted:
                 status = OfficerStatus.BUSY
                 if admitted:
@@ -130,7 +145,8 @@ class OfficerExchange:
                 case Answered(data):
                     return data
                 case Unanswered(why):
-                    raise NotAnswered(why)
+                    is_busy = why == REASONS[OfficerStatus.BUSY]
+                    raise MemberBusy(why) if is_busy else NotAnswered(why)
                 case WakeAt(mono_ms):
                     self.members.want_link(running.member)
                     with trio.move_on_after(
@@ -140,18 +156,23 @@ class OfficerExchange:
                     running.call.handle(Wake(), self.replica.now())
 
 
+def _has_officers(replica: Replica, channel: PeerChannel) -> bool:
+    """Whether this node lets the peer's officers search it."""
+    return channel.peer_id in replica.erasure.settings.officer_nodes
+
+
 async def _answer(
     replica: Replica, channel: PeerChannel, asked: OfficerAsk
 ) -> tuple[OfficerStatus, bytes]:
     """Run the request; returns the status and the encoded answer. Errors become a status."""
     peer = channel.peer_id
-    shared = channel.shared_projects
-    within = shared & {asked.project} if asked.project else {*shared, None}
     try:
-        if isinstance(asked, SelectionAsk):
-            data = await _consent(replica, asked, within)
+        if isinstance(asked, UserAsk):
+            data = await _holdings(replica, channel, asked)
+        elif isinstance(asked, SelectionAsk):
+            data = await _consent(replica, asked, _within(channel, asked.project))
         else:
-            data = await replica.hooks.find_subject(asked, within)
+            data = await replica.hooks.find_subject(asked, _within(channel, asked.project))
             await _record(replica, peer, asked)
     except InvalidInput:
         return OfficerStatus.INVALID, b""
@@ -159,6 +180,22 @@ async def _answer(
         log.warning("an officer got no answer: %s", error, extra={"data": {"peer": peer}})
         return OfficerStatus.ERROR, b""
     return (OfficerStatus.OK, data) if len(data) <= MAX_ANSWER else (OfficerStatus.ERROR, b"")
+
+
+def _within(channel: PeerChannel, project: bytes) -> Collection[ProjectId | None]:
+    """Where an officer searches: in one shared project, or in all and outside of any (None)."""
+    shared = channel.shared_projects
+    return shared & {project} if project else {*shared, None}
+
+
+async def _holdings(replica: Replica, channel: PeerChannel, asked: UserAsk) -> bytes:
+    """A member sees the shared projects, and its officers also what is outside of any project."""
+    projects = _within(channel, b"") if _has_officers(replica, channel) else channel.shared_projects
+    await replica.hooks.store_waiting()
+    found = await replica.db.read(
+        read_holdings, asked.user, owner_id=asked.owner or None, projects=projects
+    )
+    return msgspec.msgpack.encode(found)
 
 
 async def _consent(

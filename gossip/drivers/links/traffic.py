@@ -49,6 +49,7 @@ from gossip.wire.messages import (
     TombRecords,
     Tombs,
     TombWalk,
+    UserAsk,
     WantContent,
 )
 
@@ -138,7 +139,7 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             n = 1 + len(message.nodes) // 4
         case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask() | CircuitOpen():
             traffic = Traffic.REQUEST
-        case SubjectAsk() | SelectionAsk():  # find a person's data; consent to erase memories
+        case SubjectAsk() | SelectionAsk() | UserAsk():  # find a person's data, or erase it
             traffic = Traffic.REQUEST
         case TombIds():
             size = max(SMALL_BYTES, 16 * len(message.ids))

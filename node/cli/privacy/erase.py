@@ -43,6 +43,7 @@ from storage.identity.records import MAX_SELECTED
 WAIT_S: Final = 600.0
 POLL_S: Final = 0.5
 MAX_POLL_S: Final = 5.0
+RECEIPT_WAIT_S: Final = 20.0
 BASES: Final = (*(f"gdpr-17-1-{letter}" for letter in "abcdef"), "contract", "retention", "other")
 
 erase_options: Final = combined(
@@ -188,9 +189,10 @@ def erase_user(
     before the erasure are refused. If the person returns, they start empty. Erase an agent's user
     on the agent's node, and a project's user on a node that has the project's key.
 
-    Without --project or --all-agents this covers one agent. The command names the other agents
-    whose data for the same id stays on this node. It also names other spellings of the id, such as
-    Ann@example.org, and does not erase them.
+    Without --project or --all-agents this covers one agent, so in a team use --project. The line
+    `complete` says whether any data is left under the id, on this node or on another member of the
+    project. If so, the command says where, and what removes it. It also names other spellings of
+    the id, such as Ann@example.org, and does not erase them.
 
     \b
     Examples:
@@ -210,15 +212,13 @@ def erase_user(
         code = _follow_and_print_all(node, answer, wait, timeout, as_json=as_json)
     else:
         code = print_erasure(node, answer, as_json)
-    if others := answer.get("other_agents"):
-        hint = "--project for agents on other nodes" if request["all_agents"] else "--all-agents"
-        click.echo(
-            safe(
-                f"warning: this covers {whose}. Other agents keep data for the same user: "
-                f"{', '.join(others)}. To erase that too, use {hint}."
-            ),
-            err=True,
+    known = [each["agent"] for each in answer.get("leftovers", ()) if each["cause"] == "stored"]
+    if others := sorted({*answer.get("other_agents", ()), *filter(None, known)}):
+        warning = (
+            f"warning: this covers {whose}. Other agents keep data for the same user: "
+            f"{', '.join(others)}."
         )
+        click.echo(safe(warning), err=True)
     if spellings := answer.get("other_spellings"):
         warning = (
             "warning: the data under other spellings of this id stays: "
@@ -239,17 +239,22 @@ def _follow_and_print_all(
     """Wait for the erasures of several agents and print them; returns the exit code."""
     ids = [answer["erasure_id"], *answer["related"]]
     begun = (erasure_call(node, Api.get_erasure, erasure_id) for erasure_id in ids)
-    first, *related = [_follow(node, each, wait, timeout, quiet=as_json) for each in begun]
+    followed = [_follow(node, each, wait, timeout, quiet=as_json) for each in begun]
+    # These fields concern the whole request, and the last answer has the newest.
+    newest = {
+        name: followed[-1][name] for name in ("complete", "leftovers") if name in followed[-1]
+    }
+    first, *related = [each | newest for each in followed]
     if as_json:  # one object stands for all, as in the API
         whole = answer | first
         if whole.get("confirmed"):
             whole["confirmed"] = all(each["confirmed"] for each in related)
         code = print_erasure(node, whole, as_json)
         return PENDING if any(find_pending(node, each) for each in related) else code
-    code = print_erasure(node, first, as_json)
+    code = print_erasure(node, first, as_json, with_leftovers=False)
     for each in related:
         click.echo()
-        code = max(code, print_erasure(node, each, as_json))
+        code = max(code, print_erasure(node, each, as_json, with_leftovers=each is related[-1]))
     return code
 
 
@@ -382,6 +387,16 @@ def _follow(
             click.echo(f"{safe(shown)} ...", err=True)
         time.sleep(min(pause, max(deadline - time.monotonic(), 0)))
         pause = min(pause * 1.5, MAX_POLL_S)
+        answer = erasure_call(node, Api.get_erasure, answer["erasure_id"])
+    return _await_online_nodes(node, answer, min(deadline, time.monotonic() + RECEIPT_WAIT_S))
+
+
+def _await_online_nodes(node: Node, answer: dict[str, Any], deadline: float) -> dict[str, Any]:
+    """Poll a user's erasure while members are at work on it, so that `complete` is settled."""
+    while time.monotonic() < deadline:
+        if not any(each["cause"] == "running" for each in answer.get("leftovers", ())):
+            break
+        time.sleep(POLL_S)
         answer = erasure_call(node, Api.get_erasure, answer["erasure_id"])
     return answer
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import click
 import httpx
 
-from erasure.offline.glossary import count_lines, tier_lines
+from erasure.offline.glossary import DATA_IS_LEFT, count_lines, tier_lines
 from mnemesh.types import ScopeInput
 from node.cli.command_group import (
     ERASURE_USAGE,
@@ -57,6 +57,7 @@ STEPS: Final = {
     "verified": "signing the certificate",
 }
 """What a running erasure does in each state."""
+_YES_OR_NO: Final = {True: "yes", False: "no", None: None}
 _EXITS: Final = {
     400: ERASURE_USAGE,
     401: REFUSED,
@@ -135,16 +136,23 @@ def _fetched(node: Node, answer: dict[str, Any], name: str) -> Any:
     return None if response.status_code == NO_DOCUMENT else read_json(checked(response))
 
 
-def print_erasure(node: Node, answer: dict[str, Any], as_json: bool) -> int:
+def print_erasure(
+    node: Node, answer: dict[str, Any], as_json: bool, *, with_leftovers: bool = True
+) -> int:
     """Print an erasure; returns the exit code, which is 2 while something is pending."""
     pending, summary = _review(node, answer)
     if as_json:
         print_json(answer)
     else:
         _print_facts(answer, pending, labels(node, answer.get("nodes", ())))
+        leftovers = answer.get("leftovers", [])
+        if summary and any(each["cause"] == "stored" for each in leftovers):
+            summary.headline = DATA_IS_LEFT  # the documents speak only of what they cover
         _print_summary(summary)
         if summary is None and "notice" in answer:
             click.echo(safe(answer["notice"]))
+        if with_leftovers:
+            _print_leftovers(leftovers, is_dry_run=bool(answer.get("plan")))
         if answer.get("certificate"):
             click.echo(
                 f"evidence: mnemesh certificate {answer['erasure_id']} -o FILE.zip", err=True
@@ -171,6 +179,7 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
             ("state", STEPS.get(answer["state"], answer["state"])),
             *(_counts(tiers, answer.get("removed_now") or 0) if signed else ()),
             ("confirmed by all", _confirmed(answer)),
+            *([("complete", _YES_OR_NO[answer["complete"]])] if "complete" in answer else ()),
             ("receipts", f"{receipts.get('have', 0)} of {receipts.get('of', 0)}"),
             *(
                 (f"node {named(one['node_id'])}", one["status"])
@@ -185,7 +194,21 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
 
 def _confirmed(erasure: dict[str, Any]) -> str | None:
     """Whether every node has confirmed; None if the node that was called cannot tell."""
-    return {True: "yes", False: "no", None: None}[erasure.get("confirmed")]
+    return _YES_OR_NO[erasure.get("confirmed")]
+
+
+def _print_leftovers(leftovers: list[dict[str, Any]], *, is_dry_run: bool) -> None:
+    """Where a user's data is or may be left. Places with the same remedy stand together."""
+    places: dict[str, list[str]] = {}
+    for each in leftovers:
+        places.setdefault(each["remedy"], []).append(each["text"])
+    lines = []
+    for remedy, texts in places.items():
+        lines += [f"  - {text}" for text in texts]
+        lines.append(f"    {remedy}")
+    verb = "would or might be" if is_dry_run else "is or may be"
+    if lines:
+        print_lines(["", f"Where data for this user {verb} left:", *lines])
 
 
 def _print_summary(summary: Summary | None) -> None:

@@ -139,8 +139,11 @@ def _memories(report: dict[str, Any], by_agent: bool) -> Iterator[str]:
 
 
 def _copies(copy: dict[str, Any]) -> str:
-    possible = f", {copy['possible']} more sent but not confirmed" if copy["possible"] else ""
-    return f"{copy['stored']} at {copy['address'] or 'node'} {copy['node_id']}{possible}"
+    place = f"{copy['address'] or 'node'} {copy['node_id']}"
+    if not copy["stored"]:
+        return f"possibly {copy['possible']} at {place}"
+    possible = f", and possibly {copy['possible']} more" if copy["possible"] else ""
+    return f"{copy['stored']} at {place}{possible}"
 
 
 def _list(title: str, entries: list[str]) -> Iterator[str]:

@@ -21,7 +21,7 @@ from node.cli.terminal import age, json_text, next_page, print_json, print_lines
 def user() -> None:
     """List or find end users, and report, export or restrict their data.
 
-    These commands cover this node. To delete the data on all nodes, use `mnemesh erase user`.
+    These commands cover this node. To delete the data with its copies, use `mnemesh erase user`.
 
     \b
     Example:

@@ -45,6 +45,7 @@ from node.api.operation import Call, operation
 from node.api.results import CursorPage, Omittable, Result, Time
 from node.api.route import DSSE, HTML, Reply, Route
 from node.privacy.certificate_page import verified_page
+from node.privacy.operations.leftovers import checked_again
 from node.privacy.operations.names import node_names, owner_names
 from node.privacy.operations.results import (
     LedgerProof,
@@ -454,9 +455,18 @@ async def summaries(call: Call, scope_names: dict[str, str | None]) -> list[Eras
 
 @operation(READERS, Route("GET", "/api/erasures/{id}"), view=erasure_view, reach="exact")
 async def get_erasure(call: Call, given: ErasureId) -> ErasureStatus:
-    """The state of an erasure."""
-    await check_access(call, given.id)
-    return await requests.status(call.services.erasure, given.id)
+    """The state of an erasure. For a user, it checks anew whether the request is `complete`."""
+    ids = await erasures_of_request(call, given.id)
+    found = await requests.status(call.services.erasure, given.id)
+    return await checked_again(call, found, ids)
+
+
+async def erasures_of_request(call: Call, erasure_id: str) -> list[str]:
+    """The erasures of the same request; only the given one for a bound credential."""
+    row = await check_access(call, erasure_id)
+    if "group" not in row.config or call.credential.bound is not None:
+        return [erasure_id]
+    return await call.services.db.read(erasures.of_group, row.config["group"])
 
 
 async def _documents(call: Call, given: ErasureId) -> dict[str, Any]:

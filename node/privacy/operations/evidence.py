@@ -10,12 +10,12 @@ from collections.abc import Mapping
 from typing import Any
 
 import trio
-from msgspec import UNSET
+from msgspec import UNSET, structs
 
 from erasure import bundle, requests
 from erasure.certificates import read
 from erasure.offline import archive
-from erasure.offline.glossary import TIERS
+from erasure.offline.glossary import DATA_IS_LEFT, TIERS
 from erasure.offline.report import Report, Summary, Verdict, most_severe
 from erasure.progress import are_confirmed
 from node.api.operation import Call, operation
@@ -33,13 +33,20 @@ from node.privacy.operations.erasures import (
     READERS,
     ErasureId,
     ErasureSummary,
-    check_access,
+    erasures_of_request,
     summaries,
 )
+from node.privacy.operations.leftovers import checked_again
 from node.privacy.operations.names import node_names
-from node.privacy.operations.results import NamedNode, Recipient, Signature, signed_document
+from node.privacy.operations.results import (
+    LeftoverInfo,
+    NamedNode,
+    Recipient,
+    Signature,
+    completeness,
+    signed_document,
+)
 from storage.errors import NotFound
-from storage.rows.deletion import erasures
 
 
 class TierCounts(Result):
@@ -104,19 +111,25 @@ class EvidenceReview(Result):
     node_id: str
     nodes: list[NamedNode]
     confirmed: Omittable[bool | None] = UNSET  # each of them, by every node; null on a peer
+    complete: Omittable[bool | None] = UNSET  # only for a user; see `ErasureInfo`
+    leftovers: Omittable[list[LeftoverInfo]] = UNSET
 
 
 @operation(READERS, Route("GET", "/api/erasures/{id}/review"), rate="erase", reach="exact")
 async def review_erasure(call: Call, given: ErasureId) -> EvidenceReview:
     """Verify and explain the evidence of an erasure, and of the others of the same request."""
     context = call.services.erasure
-    statuses = {one: await requests.status(context, one) for one in await _of_request(call, given)}
+    ids = await erasures_of_request(call, given.id)
+    statuses = {one: await requests.status(context, one) for one in ids}
+    checked = await checked_again(call, statuses[given.id], ids)
     own = context.node.node_id.hex()
     involved = {own}
     verdicts = []
     reviewed = []
     for summary in await summaries(call, {one: status.name for one, status in statuses.items()}):
         verdict, certificate = await _verify(call, summary.erasure_id)
+        if certificate is not None and checked.leaves_data:
+            certificate = structs.replace(certificate, headline=DATA_IS_LEFT)
         answers = statuses[summary.erasure_id].recipients
         recipients = [Recipient(node_id.hex(), status) for node_id, status in answers]
         verdicts.append(verdict)
@@ -127,7 +140,8 @@ async def review_erasure(call: Call, given: ErasureId) -> EvidenceReview:
     names = node_names(call.services)
     nodes = [NamedNode(node_id, name) for node_id, name in names.items() if node_id in involved]
     confirmed = are_confirmed(each.confirmed for each in statuses.values())
-    return EvidenceReview(most_severe(verdicts).name.lower(), reviewed, own, nodes, confirmed)
+    result = most_severe(verdicts).name.lower()
+    return EvidenceReview(result, reviewed, own, nodes, confirmed, **completeness(checked, names))
 
 
 @operation(
@@ -140,19 +154,11 @@ async def erasure_evidence(call: Call, given: ErasureId) -> Reply[bytes]:
     """One ZIP file for `mnemesh verify`, with all documents of the erasures of a request."""
     names = node_names(call.services)
     folders = {}
-    for erasure_id in await _of_request(call, given):
+    for erasure_id in await erasures_of_request(call, given.id):
         files = await bundle.read_files(call.services.erasure, erasure_id)
         page = await trio.to_thread.run_sync(verified_page, files, names)
         folders[erasure_id] = files | {"certificate.html": page}
     return Reply(raw=await trio.to_thread.run_sync(archive.pack, folders), media_type=ZIP)
-
-
-async def _of_request(call: Call, given: ErasureId) -> list[str]:
-    """The erasures of the same request; only the given one for a bound credential."""
-    row = await check_access(call, given.id)
-    if "group" not in row.config or call.credential.bound is not None:
-        return [given.id]
-    return await call.services.db.read(erasures.of_group, row.config["group"])
 
 
 async def _verify(call: Call, erasure_id: str) -> tuple[Verdict, ExplainedCertificate | None]:

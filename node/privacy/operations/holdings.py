@@ -87,7 +87,7 @@ class Reader(Result):
 
 
 class CopiesAtPeer(Result):
-    """Copies at a peer; `possible` ones were sent, but not acknowledged."""
+    """Copies at a peer; `possible` ones were not acknowledged, or may have come from a third."""
 
     node_id: str
     address: str | None
@@ -158,7 +158,7 @@ async def report_agent(call: Call, given: AgentName) -> AgentReport:
     scope = await find_scope(call, ScopeInput(kind=ScopeKind.AGENT, id=given.name))
     now = call.services.local.wall()
     if isinstance(scope, str):  # the agent is erased, and this is the id of its erasure
-        found = await call.services.db.read(_read_erased, scope, now)
+        found = await call.services.db.read(_read_erased, call, scope, now)
         return await _report(call, given.name, None, found, now)
     found = await call.services.db.read(_read, call, scope, now)
     return await _report(call, given.name, scope.id, found, now)
@@ -261,13 +261,13 @@ async def _read(tx: Tx, call: Call, scope: Scope, now: datetime) -> HeldRecords:
     for table, number in (await graphs.count_rows(tx, scope.id)).items():
         counted[f"pg.{table}"] = number
     return HeldRecords(
-        memories=await holdings.inventory(tx, scope.id, (), now),
+        memories=await holdings.inventory(tx, scope.id, (), now, call.services.local.node_id),
         records=tuple((table, n) for table, n in counted.items() if n),
         erasures=await read_erasures(tx, call.services.local.handle(scope)),
     )
 
 
-async def _read_erased(tx: Tx, erasure_id: str, now: datetime) -> HeldRecords:
+async def _read_erased(tx: Tx, call: Call, erasure_id: str, now: datetime) -> HeldRecords:
     """The erasures of an agent whose id is deleted, and the memories that legal holds keep."""
     row = await erasures.get(tx, erasure_id)
     found = [] if row is None else await read_erasures(tx, row.handle)
@@ -276,7 +276,8 @@ async def _read_erased(tx: Tx, erasure_id: str, now: datetime) -> HeldRecords:
         for each in found
         for memory in await erasure_items.held(tx, each.erasure_id, MEMORY_TIERS)
     ]
-    return HeldRecords(memories=await holdings.inventory(tx, None, held, now), erasures=found)
+    kept = await holdings.inventory(tx, None, held, now, call.services.local.node_id)
+    return HeldRecords(memories=kept, erasures=found)
 
 
 async def read_erasures(tx: Tx, handle: Handle) -> list[AgentErasure]:

@@ -6,6 +6,7 @@ from collections import Counter
 
 from gossip.drivers.members.roster_exchange import own_name
 from node.services import Services
+from storage.identity.access_list import ProjectAccess
 from storage.model import Scope, ScopeKind
 
 
@@ -20,6 +21,13 @@ def node_names(services: Services) -> dict[str, str]:
         for node_id, name in names.items()
         if name
     }
+
+
+def key_holder_names(services: Services, project: ProjectAccess) -> list[str]:
+    """The members that are known to hold a project's key, which erases a user for all of them."""
+    names = node_names(services)
+    holders = (each.hex() for each in services.mesh.links.roster.key_holders(project))
+    return sorted(names.get(each, each[:8]) for each in holders)
 
 
 def owner_names(services: Services) -> dict[str, str]:

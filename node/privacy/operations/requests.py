@@ -34,6 +34,7 @@ from node.api.route import TEXT, Reply, Route
 from node.privacy.answer_letter import RequestFile, letter
 from node.privacy.operations.erasures import READERS, find_request
 from node.privacy.operations.holds import Label
+from node.privacy.operations.leftovers import checked_again
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput
 from storage.identity.clock import is_future
@@ -206,7 +207,11 @@ async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
 @operation(READERS, Route("GET", "/api/requests/{id}/letter", answers=(TEXT,)))
 async def request_letter(call: Call, given: RequestNumber) -> Reply[bytes]:
     """The letter to the person, as text to complete: receipt, extension or answer."""
-    text = letter(await _read_file(call, given), call.services.local.wall())
+    found = await _read_file(call, given)
+    if found.erasures:
+        checked = await checked_again(call, found.erasures[0], found.request.erasures)
+        found = structs.replace(found, leaves_data=checked.leaves_data)
+    text = letter(found, call.services.local.wall())
     return Reply(raw=text.encode("utf-8"), media_type=TEXT)
 
 

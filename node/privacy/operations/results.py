@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
 import msgspec
 
 from erasure.erasure_context import State, reached
-from erasure.offline.glossary import EXACT_IDS
+from erasure.offline.glossary import DATA_IS_LEFT, EXACT_IDS
 from erasure.offline.signed_json import Envelope
-from erasure.requests import ErasureStatus
+from erasure.requests import ErasureStatus, LeftoverCause
 from node.api.inputs import Input
 from node.api.operation import Call
 from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
@@ -70,12 +73,32 @@ class ErasurePlan(Result):
     elsewhere: dict[str, int]  # memories at other nodes, by node id
 
 
+class LeftoverInfo(Result):
+    """A place where data under an erased user's id is `known` to be left, or may be.
+
+    `text` says where, and `remedy` which call removes the data or settles the doubt.
+    """
+
+    cause: LeftoverCause
+    known: bool
+    text: str
+    remedy: str
+    node_id: str | None
+    node: str | None  # its name
+    agent: str | None
+    project: str | None
+
+
 class ErasureInfo(Result):
     """The state of an erasure, with its documents once they exist. A dry run has only a `plan`.
 
     `confirmed` says whether every node that was asked has signed that it erased its copies, also
     for the `related` erasures. It is null without an erasure, and if another node took the request.
     The state `closed` says less: an erasure also closes without a node that is overdue or revoked.
+
+    For a user, `complete` is true only if the request is confirmed, and neither this node nor
+    another member of the project has data under that id now. Otherwise `leftovers` says why. It is
+    null where `confirmed` is; the `leftovers` of a dry run are what the erasure would leave.
 
     A request for a user also gets `related`, the further erasures that it began, and
     `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
@@ -103,6 +126,8 @@ class ErasureInfo(Result):
     other_agents: Omittable[list[str]] = msgspec.UNSET
     confirmed: Omittable[bool | None] = msgspec.UNSET
     other_spellings: Omittable[list[str]] = msgspec.UNSET
+    complete: Omittable[bool | None] = msgspec.UNSET
+    leftovers: Omittable[list[LeftoverInfo]] = msgspec.UNSET
 
 
 class InclusionPath(Result):
@@ -143,8 +168,32 @@ def _if_signed(data: bytes | None) -> SignedDocument | None:
 
 def _nothing_found(erasure: ErasureStatus) -> str:
     """The sentences for a request that has matched no record."""
+    if erasure.leaves_data:
+        return f"This erasure has matched no record. {DATA_IS_LEFT}"
     text = "Nothing was found to erase." if erasure.confirmed else "Nothing was found on this node."
     return f"{text} {EXACT_IDS}" if erasure.kind == ScopeKind.USER else text
+
+
+def completeness(erasure: ErasureStatus, names: Mapping[str, str]) -> dict[str, Any]:
+    """The fields `complete` and `leftovers`, if those were checked. `names` are of the nodes."""
+    if erasure.leftovers is None:
+        return {}
+    leftovers = []
+    for each in erasure.leftovers:
+        node_id = None if each.node_id is None else each.node_id.hex()
+        leftovers.append(
+            LeftoverInfo(
+                cause=each.cause,
+                known=each.known,
+                text=each.text,
+                remedy=each.remedy,
+                node_id=node_id,
+                node=names.get(node_id or ""),
+                agent=each.agent,
+                project=each.project,
+            )
+        )
+    return {"complete": erasure.complete, "leftovers": leftovers}
 
 
 def erasure_info(erasure: ErasureStatus, services: Services | None = None) -> ErasureInfo:
@@ -175,6 +224,7 @@ def erasure_info(erasure: ErasureStatus, services: Services | None = None) -> Er
         other_agents=[*erasure.other_agents] or msgspec.UNSET,
         confirmed=erasure.confirmed,
         other_spellings=[*erasure.other_spellings] or msgspec.UNSET,
+        **completeness(erasure, names),
     )
 
 

@@ -16,7 +16,6 @@ from node.api.inputs import Input, SearchText, clamped
 from node.api.operation import Call, operation, project_label
 from node.api.results import Result
 from node.api.route import Route
-from node.privacy.operations.users import store_waiting
 from node.privacy.spellings import other_spellings
 from storage.model import AgentId, ProjectId, id_text
 from storage.postgres.pool import Tx
@@ -73,7 +72,7 @@ async def find_users(call: Call, given: FindUsersInput) -> FoundUsers:
     """Find users by a part of their id, among all agents that the caller may erase."""
     bound = call.credential.bound
     owner_id = None if bound is None else bound.id
-    await store_waiting(call)
+    await call.services.store_waiting()
     text = given.contains.strip()
     spellings = await other_spellings(call.services.db, text, owner_id)
     found = await call.services.db.read(_search, text, spellings, owner_id, given.limit + 1)

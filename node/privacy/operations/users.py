@@ -6,7 +6,7 @@ The id is always in the request's body, never in its path, which proxies log.
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated
 
@@ -20,6 +20,8 @@ from erasure.offline.glossary import TIERS
 from erasure.progress import are_confirmed
 from erasure.requests import ErasureStatus
 from erasure.tier_registry import check_catalog, user_tables
+from erasure.tombstone import NoSigningKey
+from gossip.drivers.deletions.officer_exchange import NotAnswered
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import Day, Input, Name, UserName, described
@@ -29,6 +31,7 @@ from node.api.route import NDJSON, Reply, Route
 from node.memory.forget import MAX_IDS
 from node.memory.operations.transfer import ExportLine, encode_export
 from node.privacy import restriction
+from node.privacy.members import ask_holdings
 from node.privacy.operations.erasures import (
     READERS,
     RequestInput,
@@ -45,6 +48,8 @@ from node.privacy.operations.holdings import (
     read_erasures,
 )
 from node.privacy.operations.holds import HoldInfo, Label, hold_facts, hold_info
+from node.privacy.operations.leftovers import with_leftovers
+from node.privacy.operations.names import key_holder_names
 from node.privacy.operations.results import begun_erasure
 from node.privacy.operations.waiting import await_erasures
 from node.privacy.periods import reported_periods
@@ -55,6 +60,7 @@ from storage.local_node import LocalNode
 from storage.model import Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows.deletion import holdings, tombstones, user_scopes
+from storage.rows.deletion.holdings import PeerCopies
 from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
 from storage.table_registry import TableTier
@@ -169,11 +175,12 @@ async def _memory_ids(tx: Tx, user: UserScope) -> list[MemoryId]:
     reach="exact",
 )
 async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
-    """Erase everything that an agent or project stores for a user, on all nodes.
+    """Erase everything that an agent or project stores for a user, with its copies on other nodes.
 
     Returns with the certificate, also for a user without data, once the peers within reach have
     confirmed or have had 20 seconds for that. It fails if there is no certificate after 5 minutes,
-    and the erasure then goes on. `confirmed` says whether every node has erased its copies.
+    and the erasure then goes on. `confirmed` says whether every node has erased its copies, and
+    `complete` whether no other agent has data for the user either.
     """
     covered = await _users_of_agents(call, given) if given.all_agents else []
     if covered:
@@ -194,6 +201,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
         found = replace(found, plan={**found.plan, "tiers": tiers, "held": held})
     others = await _other_agents(call, given.user_id, covered)
     spellings = await _listable_spellings(call, given.user_id, covered[0].owner)
+    found = await with_leftovers(call, found, begun, covered, for_whole_node=given.all_agents)
     return replace(
         found,
         related=tuple(ids[1:]),
@@ -217,7 +225,7 @@ async def _users_of_agents(call: Call, given: EraseUserInput) -> list[UserScope]
     _check_all_agents(call, given)
     node = call.services.local
     db = call.services.db
-    await store_waiting(call)
+    await call.services.store_waiting()
     own = await trio.to_thread.run_sync(node.keys.agent_ids)
     every = [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in own]
     found = [
@@ -285,13 +293,6 @@ async def _listable_spellings(call: Call, user_id: str, owner: Scope) -> list[st
     return [each for each in found if not await _is_restricted(call, UserScope.of(owner, each))]
 
 
-async def store_waiting(call: Call) -> None:
-    """Store what waits in this node's buffers, so that a search of the tables finds it."""
-    await call.services.spool.catch_up()
-    await call.services.recall_log.store()
-    await call.services.sessions.store_contexts()
-
-
 async def _erase(
     call: Call, given: EraseUserInput, user: UserScope, group: str | None = None
 ) -> ErasureStatus:
@@ -305,7 +306,34 @@ async def _erase(
             raise Conflict("only an admin or officer can erase this user now")
     request = await read_request(call, given, user)
     request = replace(request, assert_absent=given.assert_absent, group=request.group or group)
-    return await start_erasure(call, request, given)
+    try:
+        return await start_erasure(call, request, given)
+    except NoSigningKey as error:
+        project = call.services.access.current.projects.get(user.owner.id)
+        if project is None:
+            raise
+        holders = " or ".join(key_holder_names(call.services, project)) or "a key holder"
+        raise NoSigningKey(
+            f"nothing was erased: only a node with the key of the project {project.name} can erase "
+            f"a user for all of its agents. Make this call on {holders}, or give this node the key "
+            "there with `mnemesh project holder add`"
+        ) from error
+
+
+async def _checked_copies(
+    call: Call, user: UserScope, recorded: Sequence[PeerCopies]
+) -> list[PeerCopies]:
+    """The copies at members; where this node's records leave a doubt, the member is asked."""
+    in_doubt = [each.peer_id for each in recorded if each.possible]
+    answers = await ask_holdings(call.services.mesh, in_doubt, user.digest, user.owner.id)
+    checked = []
+    for copies in recorded:
+        answer = answers.get(copies.peer_id)
+        if answer is None or isinstance(answer, NotAnswered):
+            checked.append(copies)
+        elif stored := sum(each.shared for each in answer.holders):
+            checked.append(PeerCopies(copies.peer_id, stored, 0))
+    return checked
 
 
 async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
@@ -326,7 +354,9 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
     node = services.local
     db = services.db
     now = node.wall()
-    found = await db.read(holdings.inventory, None, await db.read(_memory_ids, user), now)
+    ids = await db.read(_memory_ids, user)
+    found = await db.read(holdings.inventory, None, ids, now, node.node_id)
+    found = structs.replace(found, copies=await _checked_copies(call, user, found.copies))
     readers = find_viewers(services.agents, found.groups)
     periods = reported_periods(
         services.index,
@@ -352,10 +382,10 @@ async def _exported_scopes(call: Call, given: ExportUserInput) -> list[UserScope
     """The scopes of an export, once the node has stored what waits in its buffers."""
     if not given.all_agents:
         user = await _user(call, given)
-        await store_waiting(call)
+        await call.services.store_waiting()
         return [user]
     _check_all_agents(call, given)
-    await store_waiting(call)
+    await call.services.store_waiting()
     agents = {agent_id for agent_id, _ in await call.services.db.read(users.owners, given.user_id)}
     return [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in sorted(agents)]
 

@@ -53,7 +53,6 @@ export default function Erasures({ query, me }) {
   };
   if (!chosen) return html`<${Overview} me=${me} erased=${erased} />`;
   return html`<div><p class="back"><a href="#/erasures">${E.back}</a></p>
-    ${begun.erasure_id === chosen && begun.other_agents && html`<p class="fault" role="alert">${T.eraseUser.left(begun.other_agents)}</p>`}
     ${begun.erasure_id === chosen && html`<${OtherSpellings} erasure=${begun} />`}
     <${Evidence} key=${chosen} id=${chosen} me=${me} /></div>`;
 }

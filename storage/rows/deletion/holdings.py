@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
 from operator import attrgetter
@@ -37,7 +38,7 @@ class PeerCopies(msgspec.Struct, frozen=True):
 
     peer_id: NodeId
     stored: int
-    possible: int  # sent, without an answer
+    possible: int  # sent without an answer, or shared in a project of which the peer is a member
 
 
 class LegalHold(msgspec.Struct, frozen=True):
@@ -59,12 +60,12 @@ class Inventory(msgspec.Struct, frozen=True):
 
 
 async def inventory(
-    tx: Tx, agent: AgentId | None, ids: Sequence[MemoryId], now: datetime
+    tx: Tx, agent: AgentId | None, ids: Sequence[MemoryId], now: datetime, own: NodeId
 ) -> Inventory:
-    """The inventory of an agent's memories, and of those with these ids."""
+    """The inventory of an agent's memories and of those with these ids, on the node `own`."""
     return Inventory(
         await memories(tx, agent, ids, now),
-        await copies(tx, agent, ids),
+        await _with_unrecorded(tx, await copies(tx, agent, ids), agent, ids, own),
         await holds(tx, agent, ids),
     )
 
@@ -81,6 +82,23 @@ async def copies(tx: Tx, agent: AgentId | None, ids: Sequence[MemoryId]) -> list
     """Peers to which this node sent memories of the agent or of `ids`, by node id."""
     rows = await tx.fetch(SQL.copies, agent=agent, ids=list(ids))
     return [PeerCopies(**dict(row)) for row in rows]
+
+
+async def _with_unrecorded(
+    tx: Tx,
+    recorded: Sequence[PeerCopies],
+    agent: AgentId | None,
+    ids: Sequence[MemoryId],
+    own: NodeId,
+) -> list[PeerCopies]:
+    """A node records only what it sends itself, but members also get copies from each other."""
+    rows = await tx.fetch(SQL.unrecorded_copies, agent=agent, ids=list(ids), own=own)
+    stored = Counter[NodeId]()
+    possible = Counter[NodeId]()
+    for each in (*recorded, *(PeerCopies(**dict(row)) for row in rows)):
+        stored[each.peer_id] += each.stored
+        possible[each.peer_id] += each.possible
+    return [PeerCopies(peer, stored[peer], possible[peer]) for peer in sorted(stored)]
 
 
 async def holders(tx: Tx, memory_id: MemoryId) -> list[Holder]:

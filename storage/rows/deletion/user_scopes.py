@@ -22,6 +22,16 @@ from storage.user_scope import UserScope, scopes_of_user, user_digest
 SQL = load("user_scopes")
 PAGE = 5_000  # users
 _OF_OWNER = "user_id IS NOT NULL AND (:owner::bytea IS NULL OR :owner IN (agent_id, project_id))"
+_IS_SEEN = (
+    "(:owner::bytea IS NULL OR :owner IN (agent_id, project_id)) AND "
+    "(:projects::bytea[] IS NULL OR coalesce(project_id::bytea, '') = ANY (:projects))"
+)
+_TOKEN_ROWS = """
+    SELECT t.user_id, CASE WHEN s.kind = 'agent' THEN s.ext_id END,
+           CASE WHEN s.kind = 'project' THEN s.ext_id ELSE a.project_id END, NULL::bytea, false
+    FROM issued_tokens t LEFT JOIN scopes s ON s.scope_id = t.scope_id
+    LEFT JOIN agents a ON s.kind = 'agent' AND a.agent_id = s.ext_id
+    WHERE t.user_id IS NOT NULL AND (t.scope_id IS NULL OR s.ext_id IS NOT NULL)"""
 
 
 class UserRestricted(Conflict):
@@ -47,6 +57,18 @@ class UserRows(NamedTuple):
     agent_id: AgentId
     project_id: ProjectId | None
     n: int
+
+
+class Sight(NamedTuple):
+    """The rows that somebody may know of; None sets no limit."""
+
+    owner_id: bytes | None  # those of this agent or project
+    projects: Collection[ProjectId | None] | None  # those in one of these; None: in no project
+
+    def parameters(self) -> dict[str, object]:
+        """The arguments of the condition `_IS_SEEN`."""
+        listed = None if self.projects is None else [each or b"" for each in self.projects]
+        return {"owner": self.owner_id, "projects": listed}
 
 
 class LostIntent(NamedTuple):
@@ -160,6 +182,23 @@ async def owners(tx: Tx, table: str, user_id: str) -> list[tuple[AgentId, Projec
     """The agents and projects that have rows of a user in a table of the catalog."""
     rows = await tx.fetch(_owners(table), user=user_digest(user_id))
     return [(row["agent_id"], row["project_id"]) for row in rows]
+
+
+async def holders(
+    tx: Tx, tables: tuple[str, ...], digest: bytes, sight: Sight
+) -> list[tuple[AgentId | None, ProjectId | None, int, bool]]:
+    """The agents and projects in sight that have tokens of a user, or rows in these tables.
+
+    Each comes with the number of its global memories, and whether a legal hold keeps a memory.
+    """
+    await use_indexes(tx)
+    rows = await tx.fetch(_holders(tables), user=digest, **sight.parameters())
+    return [(row["agent_id"], row["project_id"], row["shared"], row["is_held"]) for row in rows]
+
+
+async def has_unseen_users(tx: Tx, tables: tuple[str, ...], sight: Sight) -> bool:
+    """Whether any user has a token out of sight, or such a row. If not, reads all users' rows."""
+    return bool(await tx.fetchval(_unseen(tables), **sight.parameters()))
 
 
 async def ids_containing(
@@ -298,6 +337,37 @@ def _owners(table: str) -> Query:
     text = f"SELECT DISTINCT agent_id, project_id FROM {_quoted(table)} "  # noqa: S608
     text += "WHERE user_id IS NOT NULL AND user_digest(user_id) = :user"
     return compile_query(f"owners_in_{table}", text)
+
+
+def _rows_of_users(tables: Sequence[str]) -> str:
+    """The rows of all users in these tables, and their tokens, as one relation."""
+    parts = [_TOKEN_ROWS]
+    for table in tables:
+        of_memory = (
+            "id::bytea, visibility = 'global'" if table == "memories" else "NULL::bytea, false"
+        )
+        parts.append(
+            f"SELECT user_id, agent_id, project_id, {of_memory} FROM {_quoted(table)} "  # noqa: S608
+            "WHERE user_id IS NOT NULL"
+        )
+    return f"({' UNION ALL '.join(parts)}) r (user_id, agent_id, project_id, memory_id, is_global)"
+
+
+@cache
+def _holders(tables: tuple[str, ...]) -> Query:
+    text = (
+        "SELECT agent_id, project_id, count(*) FILTER (WHERE is_global) AS shared, "  # noqa: S608
+        "bool_or(memory_id IS NOT NULL AND is_held(memory_id, agent_id, project_id)) AS is_held "
+        f"FROM {_rows_of_users(tables)} WHERE user_digest(user_id) = :user AND {_IS_SEEN} "
+        "GROUP BY agent_id, project_id ORDER BY agent_id, project_id"
+    )
+    return compile_query("holders_of_user", text)
+
+
+@cache
+def _unseen(tables: tuple[str, ...]) -> Query:
+    rows = f"SELECT FROM {_rows_of_users(tables)} WHERE ({_IS_SEEN}) IS NOT TRUE"
+    return compile_query("has_unseen_users", f"SELECT EXISTS ({rows})")
 
 
 @cache

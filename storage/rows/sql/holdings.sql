@@ -37,6 +37,19 @@ WHERE (h.agent_id = :agent OR h.memory_id = ANY (:ids::bytea[])) AND h.state IN 
       WHERE r.erasure_id = t.erasure_id AND r.node_id = h.peer_id AND r.status IN ('acked', 'never_had'))
 GROUP BY h.peer_id ORDER BY h.peer_id;
 
+-- name: unrecorded_copies
+-- Members that `copies` does not count for a shared memory. Its home has it (`stored`), and any
+-- other may have got it from a third (`possible`).
+SELECT p.node_id AS peer_id, count(*) FILTER (WHERE p.node_id = m.origin_node) AS stored,
+       count(*) FILTER (WHERE p.node_id <> m.origin_node) AS possible
+FROM memories m JOIN live_rows l ON l.id = m.id
+JOIN members p ON p.project_id = m.project_id AND p.status <> 'decommissioned' AND p.node_id <> :own
+WHERE (m.agent_id = :agent OR m.id = ANY (:ids::bytea[])) AND m.kind = 'cell' AND m.visibility = 'global'
+  AND (m.announced_at IS NOT NULL OR m.origin_node <> :own)
+  AND NOT EXISTS (SELECT FROM holders h
+                  WHERE h.memory_id = m.id AND h.peer_id = p.node_id AND h.state IN ('stored', 'possible'))
+GROUP BY p.node_id;
+
 -- name: holds
 -- Open legal holds on these memories, on their projects, or on their agents.
 WITH held AS MATERIALIZED (

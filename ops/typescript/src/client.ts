@@ -1,5 +1,6 @@
 import { environment, workspaceNode } from "#local";
 
+import { actingUser } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
@@ -63,6 +64,7 @@ export class Mnemesh {
       throw new InvalidArgument("userId: expected a text that is not empty");
     }
     this.#checkUser({ user_id: userId });
+    actingUser({ user_id: userId });
     const bound = this.#copy();
     bound.#user = { user_id: userId, include_general: include_general && (this.#user?.include_general ?? true) };
     return bound;
@@ -167,8 +169,9 @@ export class Mnemesh {
   }
 
   /**
-   * Erases everything that the agent stores for a user, on every node, and returns the certificate.
-   * `confirmed` says whether every node has erased its copies; the state `closed` does not.
+   * Erases everything that the agent stores for a user, with its copies on other nodes, and returns the certificate.
+   * What other agents store stays, so in a team call the project's `eraseUser`. The result is `complete` if no data
+   * is left under that id; otherwise `leftovers` says where.
    */
   async eraseUser(userId: string, { signal, ...fields }: Options<types.EraseUserFields, "user_id"> = {}) {
     if (typeof userId !== "string") throw new InvalidArgument("userId: expected a text");
@@ -192,7 +195,7 @@ export class Mnemesh {
     });
   }
 
-  /** The fields of a call, with this client's agent and user. */
+  /** The fields of a call, with this client's agent, and its user or that of the conversation. */
   #completed(name: string, route: Route, given: object): Fields {
     if (typeof given !== "object" || given === null) {
       throw new InvalidArgument(`${name} takes its fields as one object`);
@@ -204,11 +207,14 @@ export class Mnemesh {
     if (agent !== undefined && Array.isArray(fields.lines)) {
       fields.lines = fields.lines.map((line) => ({ ...line, agent_id: line?.agent_id ?? agent }));
     }
-    if (this.#user === undefined) return fields;
-    if (!route.forUsers) throw new InvalidArgument(`${name} cannot be called for a user`);
-    this.#checkUser(fields);
-    if (route.context.includes("user_id")) fields.user_id = this.#user.user_id;
-    if (route.context.includes("include_general") && !this.#user.include_general) fields.include_general = false;
+    if (this.#user !== undefined) {
+      if (!route.forUsers) throw new InvalidArgument(`${name} cannot be called for a user`);
+      this.#checkUser(fields);
+      if (route.context.includes("user_id")) fields.user_id = this.#user.user_id;
+      if (route.context.includes("include_general") && !this.#user.include_general) fields.include_general = false;
+    }
+    if (route.context.includes("user_id")) return present({ ...fields, user_id: actingUser(fields) });
+    if (Array.isArray(fields.lines)) fields.lines = fields.lines.map(lineInConversation);
     return fields;
   }
 
@@ -251,6 +257,13 @@ function baseUrl(given: string): string {
     throw new InvalidArgument(fault);
   }
   return url.href.replace(/\/+$/, "");
+}
+
+/** A line of an import, for the user of the conversation. The call has no field for the user of all its lines. */
+function lineInConversation(line: Fields | null): Fields | null {
+  const named = line?.to_user ?? line?.user_id;
+  const acting = actingUser({ user_id: named });
+  return acting === named ? line : { ...line, to_user: acting };
 }
 
 /** The user's words in a prompt. Pictures and files stay here, since they would not be searched for. */

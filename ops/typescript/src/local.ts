@@ -1,10 +1,15 @@
-// What only a program on Node.js, Bun or Deno has: its environment, and the node of a workspace.
+// What only a program on Node.js, Bun or Deno has: its environment, the node of a workspace, and async context.
+import { AsyncLocalStorage } from "node:async_hooks";
 import { readFileSync, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { join, resolve } from "node:path";
 
 import { InvalidArgument, NodeUnavailable } from "./errors.js";
 import type { Target } from "./transport.js";
+
+export function asyncStorage<T>(): Pick<AsyncLocalStorage<T>, "getStore" | "run"> {
+  return new AsyncLocalStorage<T>();
+}
 
 export function environment(name: string): string | undefined {
   return process.env[name] || undefined;

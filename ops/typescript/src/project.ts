@@ -1,4 +1,4 @@
-// A project as a team: its agents on this node, and tickets for further nodes.
+// A project as a team: its agents on this node, tickets for further nodes, and its users.
 import type { Mnemesh } from "./client.js";
 import { InvalidArgument, Refused } from "./errors.js";
 import type * as types from "./generated/types.js";
@@ -19,6 +19,9 @@ export interface InviteOptions extends CallOptions {
   /** How many nodes can join with it. Default: 1. */
   uses?: number | undefined;
 }
+
+export type ProjectErasureOptions = CallOptions &
+  Omit<types.EraseUserFields, "user_id" | "agent_id" | "project" | "all_agents">;
 
 /** A team of agents that share their memories; `project` and `join` return it. */
 export class Project {
@@ -58,6 +61,15 @@ export class Project {
       await this.#api.configureGossip({ listen, advertise }, { signal });
     }
     return (await this.#api.issueTicket({ ...fields, name: this.id }, { signal })).ticket;
+  }
+
+  /**
+   * Erases a user for every agent of the project, on every node, and returns the certificate. Check `complete`.
+   * It needs the permission `erase`, and a node that holds the project's key.
+   */
+  async eraseUser(userId: string, { signal, ...fields }: ProjectErasureOptions = {}) {
+    if (typeof userId !== "string") throw new InvalidArgument("userId: expected a text");
+    return this.#api.eraseUser({ ...fields, user_id: userId, project: this.id }, { signal });
   }
 
   /** Whether an agent needs no change. Throws for one of another project. */

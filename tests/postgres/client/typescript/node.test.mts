@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { InvalidArgument, Mnemesh } from "mnemesh";
+import { conversation, currentConversation, InvalidArgument, Mnemesh, withoutUser } from "mnemesh";
 
 const memory = new Mnemesh();
 
@@ -106,4 +106,43 @@ test("a team shares, retires and erases", async () => {
   await assert.rejects((await memory.project("other")).agent("ann"), { code: "conflict" });
   await assert.rejects(launch.invite(), { code: "not_listening" });
   await assert.rejects(memory.join("no ticket"), { name: "Refused", message: /ticket/ });
+});
+
+test("inside a conversation every client acts for its user, until the project erases her", async () => {
+  const clinic = await memory.project("clinic");
+  const [desk, pharmacy] = [await clinic.agent("desk"), await clinic.agent("pharmacy")];
+  const serve = (user_id: string) =>
+    conversation({ key: `ticket of ${user_id}`, user_id }, async () => {
+      await new Promise((resolve) => setTimeout(resolve, 10));
+      await Promise.all([pharmacy.remember(`Note of ${user_id}`), pharmacy.api.importMemories({ lines: [{ content: "Line" }] })]);
+      await desk.appendTurns(currentConversation().key!, [{ role: "user", content: `I am ${user_id}` }]);
+      await withoutUser(() => desk.remember("The clinic opens at nine"));
+      return (await memory.api.getAgent({ name: "desk" })).name; // which concerns no user
+    });
+  assert.deepEqual(await Promise.all([serve("gus"), serve("hal")]), ["desk", "desk"]);
+  const texts = async (client: Mnemesh) => (await client.api.list()).memories.map((each) => each.content).sort();
+  assert.deepEqual(await texts(pharmacy), ["The clinic opens at nine"]);
+  assert.deepEqual(await texts(pharmacy.forUser("gus", { include_general: false })), ["Line", "Note of gus"]);
+  assert.equal((await desk.getSession("ticket of hal", { user_id: "hal" })).turns[0]?.content, "I am hal");
+
+  const narrow = await desk.eraseUser("gus");
+  assert.deepEqual([narrow.complete, narrow.leftovers?.map((each) => each.agent)], [false, ["pharmacy"]]);
+  assert.equal((await clinic.eraseUser("gus")).complete, true);
+  assert.deepEqual(await texts(pharmacy.forUser("gus", { include_general: false })), []);
+});
+
+test("inside a conversation a call for another user is refused", async () => {
+  const hal = memory.forUser("hal");
+  await conversation({ key: "outer", user_id: "gus" }, async () => {
+    await assert.rejects(memory.remember("a", { user_id: "hal" }), /inside a conversation of one user/);
+    await assert.rejects(memory.recall("a", { all_users: true }), InvalidArgument);
+    await assert.rejects(hal.recall("a"), InvalidArgument);
+    await assert.rejects(memory.api.importMemories({ lines: [{ content: "a", user_id: "hal" }] }), InvalidArgument);
+    await assert.rejects(conversation({ user_id: "hal" }, () => 0), InvalidArgument);
+    assert.deepEqual(await conversation({ key: "inner" }, currentConversation), { key: "inner", user_id: "gus" });
+  });
+  assert.deepEqual(currentConversation(), { key: undefined, user_id: undefined });
+  for (const given of [{ user_id: "" }, { user_id: null }, { key: 7 }, { userId: "gus" }, "key"]) {
+    await assert.rejects(conversation(given as object, () => 0), InvalidArgument);
+  }
 });

@@ -97,7 +97,7 @@ class Chat:
         """Erase everything about the user."""
         done = await self._memory.api.erase_user(_user_id(request))
         # The whole result is for the operator: it can name other agents and users.
-        shown = ("erasure_id", "state", "confirmed", "certificate")
+        shown = ("erasure_id", "state", "confirmed", "complete", "certificate")
         return JSONResponse(
             {name: value for name, value in done.to_dict().items() if name in shown}
         )

@@ -57,7 +57,7 @@ async def talk(address: str, chat: ChatServer) -> None:
         assert (await ann.delete("/messages", params=ids)).is_success
         assert (await ann.get("/profile")).json() == []
         assert "wool" not in await system_message(ann, "sunday", "Any socks for me?")
-        assert (await ann.delete("/profile")).json()["confirmed"] is True
+        assert (await ann.delete("/profile")).json()["complete"] is True
         assert [len((await each.get("/chats/monday")).json()) for each in (ann, bob)] == [0, 2]
 
 

@@ -134,7 +134,7 @@ export const T = {
     identity: "I have checked the person's identity",
     everyAgent: "all agents on this node",
     leftovers: "Data that is left",
-    complete: "Complete: no data is left under this ID, on this node or on another member of the project.",
+    complete: "No agent has data under this ID any more, on this node or on another member of the project.",
     isLeft: "Not complete: data for this user is left.",
     mayBeLeft: "Not complete: data for this user may be left.",
     wouldBeLeft: "This erasure would not be complete.",

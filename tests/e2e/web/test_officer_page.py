@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -100,3 +101,38 @@ def test_a_request_ends_in_one_verified_download(mesh: list[Node], tmp_path: Pat
         assert text in certificate
     with zipfile.ZipFile(evidence) as archive:
         assert sum("/addenda/" in name for name in archive.namelist()) == 2
+
+
+def test_the_page_and_the_command_say_which_agents_keep_her_data(mesh: list[Node]) -> None:
+    home, peer = mesh
+    add_agents(peer, PROJECT, "medicine", "pharmacy")
+    memory = {"agent_id": "pharmacy", "user_id": ANN, "content": "Takes lithium"}
+    peer.api.post("/api/memory/remember", memory)
+    left = "The agent pharmacy has data for this user on the node lisbon."
+    remedy = f"mnemesh erase user ID --project {PROJECT}"
+
+    shown = home.command("erase", "user", ANN, "--all-agents", "--yes").stdout
+    assert re.findall(r"^complete +(\w+)", shown, re.M) == ["no", "no"]
+    assert (shown.count(left), shown.count(remedy)) == (1, 1)
+    assert "still erasing" not in shown
+
+    token = say(home, "token", "create", "--role", "officer", "--all").strip()
+    expect.set_options(timeout=RETURN_MS)
+    with opened(home.api.url, token) as page:
+        note = page.get_by_role("note", name="Data that is left")
+
+        def erase_for(choice: str) -> None:
+            ann = find(page, ANN, ANN)
+            ann.get_by_role("button", name="anyway").click()
+            expect(note).to_contain_text(left)
+            ann.get_by_label("Erase for").select_option(choice)
+            confirm(ann, ANN, "ticket 4711")
+
+        erase_for("the agent sales")
+        expect(note).to_contain_text("Not complete: data for this user is left.")
+        expect(note).to_contain_text(remedy)
+        expect(page.get_by_role("main")).not_to_contain_text("The data is erased from every")
+        assert faults(page) == []
+        page.get_by_role("link", name="All erasures").click()
+        erase_for(f"all agents in {PROJECT}")
+        expect(note).to_contain_text("No agent has data under this ID any more")

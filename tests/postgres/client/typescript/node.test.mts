@@ -109,26 +109,26 @@ test("a team shares, retires and erases", async () => {
 });
 
 test("inside a conversation every client acts for its user, until the project erases her", async () => {
-  const clinic = await memory.project("clinic");
-  const [desk, pharmacy] = [await clinic.agent("desk"), await clinic.agent("pharmacy")];
+  const hotel = await memory.project("hotel");
+  const [lobby, kitchen] = [await hotel.agent("lobby"), await hotel.agent("kitchen")];
   const serve = (user_id: string) =>
     conversation({ key: `ticket of ${user_id}`, user_id }, async () => {
       await new Promise((resolve) => setTimeout(resolve, 10));
-      await Promise.all([pharmacy.remember(`Note of ${user_id}`), pharmacy.api.importMemories({ lines: [{ content: "Line" }] })]);
-      await desk.appendTurns(currentConversation().key!, [{ role: "user", content: `I am ${user_id}` }]);
-      await withoutUser(() => desk.remember("The clinic opens at nine"));
-      return (await memory.api.getAgent({ name: "desk" })).name; // which concerns no user
+      await Promise.all([kitchen.remember(`Note of ${user_id}`), kitchen.api.importMemories({ lines: [{ content: "Line" }] })]);
+      await lobby.appendTurns(currentConversation().key!, [{ role: "user", content: `I am ${user_id}` }]);
+      await withoutUser(() => lobby.remember("The hotel opens at nine"));
+      return (await memory.api.getAgent({ name: "lobby" })).name; // which concerns no user
     });
-  assert.deepEqual(await Promise.all([serve("gus"), serve("hal")]), ["desk", "desk"]);
+  assert.deepEqual(await Promise.all([serve("gus"), serve("hal")]), ["lobby", "lobby"]);
   const texts = async (client: Mnemesh) => (await client.api.list()).memories.map((each) => each.content).sort();
-  assert.deepEqual(await texts(pharmacy), ["The clinic opens at nine"]);
-  assert.deepEqual(await texts(pharmacy.forUser("gus", { include_general: false })), ["Line", "Note of gus"]);
-  assert.equal((await desk.getSession("ticket of hal", { user_id: "hal" })).turns[0]?.content, "I am hal");
+  assert.deepEqual(await texts(kitchen), ["The hotel opens at nine"]);
+  assert.deepEqual(await texts(kitchen.forUser("gus", { include_general: false })), ["Line", "Note of gus"]);
+  assert.equal((await lobby.getSession("ticket of hal", { user_id: "hal" })).turns[0]?.content, "I am hal");
 
-  const narrow = await desk.eraseUser("gus");
-  assert.deepEqual([narrow.complete, narrow.leftovers?.map((each) => each.agent)], [false, ["pharmacy"]]);
-  assert.equal((await clinic.eraseUser("gus")).complete, true);
-  assert.deepEqual(await texts(pharmacy.forUser("gus", { include_general: false })), []);
+  const narrow = await lobby.eraseUser("gus");
+  assert.deepEqual([narrow.complete, narrow.leftovers?.map((each) => each.agent)], [false, ["kitchen"]]);
+  assert.equal((await hotel.eraseUser("gus")).complete, true);
+  assert.deepEqual(await texts(kitchen.forUser("gus", { include_general: false })), []);
 });
 
 test("inside a conversation a call for another user is refused", async () => {

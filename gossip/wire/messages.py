@@ -836,8 +836,8 @@ Message: TypeAlias = (
     | TellInContext
     | SubjectAsk
     | SelectionAsk
-    | UserAsk
     | OfficerTell
+    | UserAsk
     | ProfileVersions
     | ProfilePull
     | ForwardedProfile

@@ -11,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from erasure.erasure_context import Count
+from erasure.user_holdings import SpooledUser
 from gossip.cores.profile import AgentInterest, Subscription
 from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.messages import Ask, SubjectAsk
@@ -65,7 +66,8 @@ class MeshHooks:
     search: SharedSearch
     # answers a peer's data protection officer from these projects; None: data without a project
     find_subject: SubjectSearch
-    store_waiting: Callable[[], Awaitable[None]]  # so that a search of the tables misses nothing
+    # stores what is in buffers, before tables are searched; returns whose turns still wait
+    store_waiting: Callable[[], Awaitable[set[SpooledUser]]]
     answer_ticket: Callable[[Check | Redeem], Awaitable[Reply]]  # of a node that wants to join
     # the stored form of the vectors of texts, without those that the model refuses
     embed: Callable[[Mapping[int, str]], Awaitable[Mapping[int, NDArray[np.float32]]]]

@@ -9,6 +9,7 @@ import trio
 
 from erasure.erasure_context import ErasureContext
 from erasure.physical_schedule import PhysicalSchedule
+from erasure.user_holdings import SpooledUser
 from gossip.gossip_context import GossipContext
 from node.access.approvals import Approvals
 from node.access.authority import Authority
@@ -115,7 +116,8 @@ class Services:
     spool: Spool  # stores what hooks have recorded
     embedders: tuple[MonitoredEmbedder, MonitoredEmbedder]  # of documents and of queries
     subjects: SubjectFinder  # searches for a person's data
-    store_waiting: Callable[[], Awaitable[None]]  # what is in buffers, before tables are searched
+    # stores what is in buffers, before tables are searched; returns whose turns still wait
+    store_waiting: Callable[[], Awaitable[set[SpooledUser]]]
     calibration: Calibration  # search and gossip defaults for the embedding model
     database_target: Target | None
     shared: SealedFiles | None

@@ -12,6 +12,7 @@ from erasure.issue import SERVER_COPIES, SERVER_LOG
 from erasure.parts import Software
 from erasure.physical_schedule import PhysicalSchedule
 from erasure.tier_registry import ExternalTier
+from erasure.user_holdings import SpooledUser
 from gossip import service
 from gossip.cores.profile import KnownProfiles
 from gossip.drivers.copies.relay_cache import RelayCache
@@ -469,11 +470,15 @@ class _Parts:
             lambda: self.reloader.current,
         )
 
-    async def store_waiting(self) -> None:
-        """Store what waits in this node's buffers, so that a search of the tables finds it."""
+    async def store_waiting(self) -> set[SpooledUser]:
+        """Store what waits in this node's buffers, so that a search of the tables finds it.
+
+        Returns the users whose turns could not be stored yet.
+        """
         await self.spool.catch_up()
         await self.recall_log.store()
         await self.sessions.store_contexts()
+        return await self.spool.waiting_users()
 
     async def _forgotten(self, ids: Sequence[MemoryId]) -> None:
         """Callback: a peer's deletions were committed."""

@@ -19,6 +19,7 @@ import msgspec
 import trio
 
 from erasure.tier_registry import ExternalTier, Target
+from erasure.user_holdings import SpooledUser
 from mnemesh.assistants import progress
 from mnemesh.hook import pieces
 from node.agents.directory import AgentDirectory
@@ -135,6 +136,21 @@ class Spool:
                     await self._store_until(deadline)
                 finally:
                     self._storing.release()
+
+    async def waiting_users(self) -> set[SpooledUser]:
+        """The users of the events that are still in the folder."""
+        found = set()
+        for name in file_names(self._folder):
+            event = await trio.to_thread.run_sync(read_event, self._folder / name)
+            if event is None or event.user_id is None:
+                continue
+            try:
+                agent = owner(self._context.agents, event, self._own_agent())
+            except MnemeshError:  # `store` reports it
+                found.add(SpooledUser(event.user_id, None, None))
+            else:
+                found.add(SpooledUser(event.user_id, agent.id, agent.project_id))
+        return found
 
     async def _store_until(self, deadline: float) -> None:
         names = file_names(self._folder)

@@ -191,9 +191,9 @@ def _within(channel: PeerChannel, project: bytes) -> Collection[ProjectId | None
 async def _holdings(replica: Replica, channel: PeerChannel, asked: UserAsk) -> bytes:
     """A member sees the shared projects, and its officers also what is outside of any project."""
     projects = _within(channel, b"") if _has_officers(replica, channel) else channel.shared_projects
-    await replica.hooks.store_waiting()
+    spooled = await replica.hooks.store_waiting()
     found = await replica.db.read(
-        read_holdings, asked.user, owner_id=asked.owner or None, projects=projects
+        read_holdings, asked.user, spooled, owner_id=asked.owner or None, projects=projects
     )
     return msgspec.msgpack.encode(found)
 

@@ -40,7 +40,6 @@ async def with_leftovers(
 
     `for_whole_node`: the request was meant for all agents, so it concerns all of their projects.
     """
-    await call.services.store_waiting()
     check = _Check(call, begun, scopes)
     leftovers = []
     for of_user in {each.digest: each for each in scopes}.values():  # a request can name several
@@ -101,7 +100,8 @@ class _Check:
             found.append(_OUTSIDE_OF_TOKEN)
         members = _members(services, projects)
         answers = await ask_holdings(services.mesh, members, user.digest, owner_id)
-        here = await services.db.read(read_holdings, user.digest, owner_id=owner_id)
+        spooled = await services.store_waiting()
+        here = await services.db.read(read_holdings, user.digest, spooled, owner_id=owner_id)
         for node_id, answer in {self._own: here, **answers}.items():
             if isinstance(answer, UserHoldings | TooOld):
                 self._online.add(node_id)
@@ -123,6 +123,8 @@ class _Check:
         for holder in answer.holders:
             if holder.is_held or not (is_still_to_erase and _is_covered(holder, owners)):
                 yield self._stored(node_id, holder)
+        if answer.has_orphan_turns:
+            yield self._orphan_turns(node_id)
         if answer.has_unseen_users and is_limited:
             yield _OUTSIDE_OF_TOKEN
         elif answer.has_unseen_users:
@@ -152,6 +154,15 @@ class _Check:
             )
         cause: LeftoverCause = "held" if holder.is_held else "stored"
         return Leftover(cause, text, remedy, node_id, agent, project)
+
+    def _orphan_turns(self, node_id: NodeId) -> Leftover:
+        name = self._name(node_id)
+        text = f"On the node {name}, turns of this user wait for an unknown or retired agent."
+        remedy = (
+            f"Create that agent on {name} and erase the user for it, or delete the user's files "
+            "from `memory/spool` in that node's workspace."
+        )
+        return Leftover("stored", text, remedy, node_id)
 
     def _removal(self, node_id: NodeId, agent: str | None, project_id: ProjectId | None) -> str:
         """The call that erases the user for an agent, or better for its whole project."""

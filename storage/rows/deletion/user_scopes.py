@@ -70,6 +70,11 @@ class Sight(NamedTuple):
         listed = None if self.projects is None else [each or b"" for each in self.projects]
         return {"owner": self.owner_id, "projects": listed}
 
+    def includes(self, agent_id: AgentId | None, project_id: ProjectId | None) -> bool:
+        """The condition `_IS_SEEN`, for data that is in no table."""
+        is_of_owner = self.owner_id is None or self.owner_id in (agent_id, project_id)
+        return is_of_owner and (self.projects is None or project_id in self.projects)
+
 
 class LostIntent(NamedTuple):
     """An erasure that only the ledger knows."""

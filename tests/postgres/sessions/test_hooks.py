@@ -10,6 +10,7 @@ import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,13 +19,16 @@ import trio
 from click.testing import CliRunner, Result
 
 from erasure import driver
+from erasure.user_holdings import SpooledUser, UserHoldings, read_holdings
 from mnemesh import hook
 from mnemesh.assistants import progress
 from node.cli.assistant_settings import EVENTS
 from node.cli.main import cli
 from node.cli.mcp_command import NodeLink
+from node.sessions import spool
 from node.sessions.spool import file_names
 from storage.errors import Unavailable
+from storage.user_scope import user_digest
 from tests.support.assistants import EXPLANATION, SUMMARY, make_repository, replay
 from tests.support.services import LOCAL, Edge, edge, served
 from tests.support.sessions import transcript
@@ -245,12 +249,57 @@ async def test_events_of_an_unknown_agent_wait_and_are_reported(edge: Edge) -> N
     assert len(file_names(edge.services.workspace.spool)) == 1
 
 
+@pytest.fixture
+def backlog(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Events stay in the spool during a request, as they do when many are waiting."""
+    monkeypatch.setattr(spool, "CATCH_UP_S", 0)
+
+
+@pytest.mark.usefixtures("backlog")
+@pytest.mark.slow
+async def test_an_erasure_is_not_complete_while_turns_of_the_user_wait(edge: Edge) -> None:
+    async def erase(agent: str, user: str) -> tuple[bool, list[tuple[str, str | None]]]:
+        asked = {"agent_id": agent, "user_id": user, "wait": False}
+        erasure_id = (await edge.post("/api/erasures/user", asked)).json()["erasure_id"]
+        await driver.drive(edge.services.erasure, erasure_id)
+        shown = (await edge.get(f"/api/erasures/{erasure_id}")).json()
+        return shown["complete"], [(each["cause"], each["agent"]) for each in shown["leftovers"]]
+
+    for agent in ("bob", "eve"):
+        await edge.world.agent(agent)
+    for agent, user in (("bob", "ann"), ("nobody", "ben")):
+        harness = Harness.installed(edge, "codex", "--agent", agent, "--user", user)
+        await harness.play(user, FIRST[1:2])
+    edge.world.pass_time(minutes=5)
+
+    assert await erase("eve", "ann") == (False, [("stored", "bob")])
+    assert await erase("bob", "ann") == (True, [])
+    assert await erase("eve", "ben") == (False, [("stored", None)])
+    await edge.world.agent("nobody")
+    assert await erase("nobody", "ben") == (True, [])
+    assert file_names(edge.services.workspace.spool) == []
+
+
+async def test_turns_that_wait_out_of_sight_say_nothing_about_their_user(edge: Edge) -> None:
+    agent, project, other = (bytes([each]) * 16 for each in (1, 2, 3))
+    spooled = [SpooledUser("ann", agent, project), SpooledUser("ann", None, None)]
+    read = partial(edge.services.db.read, read_holdings)
+    for sight in ({"owner_id": other}, {"projects": [other]}):
+        for user in ("ann", "ben"):
+            found = await read(user_digest(user), spooled, **sight)
+            assert found == UserHoldings([], has_unseen_users=True)
+    found = await read(user_digest("ann"), spooled, projects=[project])
+    assert ([each.agent_id for each in found.holders], found.has_orphan_turns) == ([agent], False)
+
+
 @pytest.mark.parametrize("kind", ["agent", "user"])
+@pytest.mark.usefixtures("backlog")
 @pytest.mark.slow
 async def test_an_erasure_removes_sessions_and_waiting_turns(edge: Edge, kind: str) -> None:
     await edge.world.agent("bob")
     bob = Harness.installed(edge, "claude-code", "--agent", "bob", "--user", "ann")
     await bob.play("one", FIRST[1:2])
+    await edge.services.spool.store()
     await edge.post("/api/context", {"agent_id": "bob", "user_id": "ann", "session": "one"})
     await edge.services.sessions.store_contexts()
     assert await edge.world.value("SELECT count(*) FROM session_memories") == 1

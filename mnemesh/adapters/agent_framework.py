@@ -91,7 +91,8 @@ class MnemeshContextProvider(ContextProvider):
         if not turns:
             return
         began = context.metadata.get(self.source_id, {})  # empty if the framework skipped that step
-        client = acting(self._client, session.state.get("user_id", began.get("user_id")))
+        named = session.state.get("user_id")
+        client = acting(self._client, began.get("user_id") if named is None else named)
         key = began.get("key") or key_for_turns(session.session_id)
         await client.append_turns(key, turns, only_new=True, visibility=self._visibility)
 

@@ -222,3 +222,20 @@ def test_a_session_of_another_user_is_refused_inside_a_conversation(team):
     agent = agent_of(team.researcher, "front", [])
     with mnemesh.conversation(user_id="ann"), pytest.raises(mnemesh.InvalidArgument):
         asyncio.run(run_agent(agent, "Hello", session=session_of("ben")))
+
+
+@pytest.mark.parametrize("state", [{}, {"user_id": None}])
+def test_a_stream_that_ends_after_its_conversation_stays_the_users(team, state):
+    agent = agent_of(team.researcher, "front", [])
+    session = agent.create_session()
+    session.state.update(state)
+
+    async def begin_inside_and_end_outside():
+        with mnemesh.conversation(user_id="ann"):
+            stream = agent.run("I take lithium", stream=True, session=session)
+            await anext(stream)
+        await stream.get_final_response()
+
+    asyncio.run(begin_inside_and_end_outside())
+    assert "I take lithium" not in team.texts(team.researcher)
+    assert "I take lithium" in team.texts(team.researcher.for_user("ann"))

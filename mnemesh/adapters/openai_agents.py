@@ -272,6 +272,6 @@ def _user_of_run(runner: object, arguments: Mapping[str, Any]) -> str | None:
 
 if any(distributions(name="openai-agents")):  # many programs have a package `agents` of their own
     with requires("openai-agents"):
-        from agents import Runner
+        from agents.run import AgentRunner
 
-    pass_on_user(Runner, ("run", "run_sync", "run_streamed"), _user_of_run)
+    pass_on_user(AgentRunner, ("run", "run_streamed"), _user_of_run)  # which `Runner` calls

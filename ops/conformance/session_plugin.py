@@ -37,9 +37,6 @@ OF_SQLITE: Final = (
 class Clients:
     """The client of an agent for the running event loop."""
 
-    user_id = None
-    """`Runner.run_sync` reads this before it has a loop."""
-
     def __init__(self) -> None:
         self._agent = make_agent("session")
         self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, AsyncClient] = (

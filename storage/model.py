@@ -124,6 +124,11 @@ class SortKey(NamedTuple):
     first_hlc: Hlc
     id: MemoryId
 
+    @property
+    def is_in_sequence(self) -> bool:
+        """Whether it is a `place_in_sequence`, whose time stands for a position."""
+        return self.created_at <= EPOCH + timedelta(microseconds=LAST_POSITION)
+
 
 @dataclass(frozen=True, slots=True)
 class Memory:

@@ -327,6 +327,14 @@ class AgentDirectory:
         node = self.node_name(agent_id)
         return name if node is None else f"{name} on {node}"
 
+    def has_colleagues(self, agent: AgentProfile) -> bool:
+        """Whether an agent may be able to read another agent's memories."""
+        if agent.read_policy is ReadPolicy.ISOLATED:
+            return False
+        return agent.project_id is not None or any(
+            each.project_id is None and each.id != agent.id for each in self.authors()
+        )
+
     def viewer(self, agent: AgentProfile) -> Viewer:
         """The read permissions of an agent."""
         group: frozenset[AgentId] = frozenset()

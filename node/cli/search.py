@@ -142,8 +142,8 @@ def recall(
             text = each["content"] if full else excerpt(each["content"], words)
             each["content"] = highlighted(text, words)
         for each in hit.get("around", ()):
-            side = "before" if each["position"] < hit["position"] else "after"
-            hit["content"].append(f"\n{side}: ", "dim").append(each["content"])
+            hit["content"].append(f"\n{_neighbour_label(hit, each)}: ", "dim")
+            hit["content"].append(each["content"])
         if "claim" in hit:  # its path in the knowledge graph
             hit["content"].append(f"\n{safe(hit['claim'])}", "dim")
         elif hit["source_id"] is not None:
@@ -210,6 +210,16 @@ def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:
                 for each in mesh["nodes"]
             ],
         )
+
+
+def _neighbour_label(hit: dict[str, Any], neighbour: dict[str, Any]) -> str:
+    """The side of a neighbour, with its author if that is not the hit's."""
+    side = neighbour.get("side")
+    if side is None:  # from a node of an earlier release
+        side = "before" if neighbour["position"] < hit["position"] else "after"
+    if neighbour["agent_id"] == hit["agent_id"]:
+        return str(side)
+    return f"{side}, {safe(neighbour['agent'] or neighbour['agent_id'])}"
 
 
 def _hit(hit: dict[str, Any]) -> tuple[object, ...]:

@@ -21,9 +21,19 @@ from node.memory.soft_delete import soft_delete_rows
 from node.memory.superseding import corrections
 from node.memory.undelete import publish_undeleted, undelete_derived
 from node.memory.writing.versions import revise
+from storage.conversations import TURN
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
-from storage.model import AgentId, AgentProfile, Memory, MemoryId, make_memory_id
+from storage.items.values import ITEM
+from storage.model import (
+    AgentId,
+    AgentProfile,
+    Memory,
+    MemoryId,
+    MemoryKind,
+    id_text,
+    make_memory_id,
+)
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories, graphs
@@ -313,17 +323,32 @@ async def missing(
 ) -> NotFound | NotHome:
     """The error for ids that the agent does not own.
 
-    NotHome if one is a readable memory of an agent on another node; otherwise NotFound, also for
-    memories of other local agents.
+    It names the author of a colleague's memory that the agent may read, and is NotHome if that
+    colleague is on another node. Any other id gives the same NotFound, whether or not it exists.
     """
     viewer = context.agents.viewer(agent)
-    for row in await memory_lists.visible_by_ids(tx, ids, viewer, context.now(), superseded=True):
+    rows = await memory_lists.visible_by_ids(tx, ids, viewer, context.now(), superseded=True)
+    for row in rows:
         if not context.node.keys.has_agent(row.agent_id):
-            return NotHome(
-                "the memory belongs to an agent on another node, and only its author can change or "
-                "forget it; to correct it, remember the right statement with its id in `replaces`"
-            )
+            return NotHome(_belongs_to_colleague(context, agent, row))
+    for row in rows:
+        if row.agent_id != agent.id:
+            return NotFound(_belongs_to_colleague(context, agent, row))
     return NotFound("memory not found")
+
+
+def _belongs_to_colleague(context: IndexContext, agent: AgentProfile, row: Memory) -> str:
+    """Whose memory it is, and the way to correct it if `replaces` would accept its id."""
+    text = (
+        f"memory {id_text(row.id)} belongs to the agent {context.agents.author(row.agent_id)}, "
+        "and only its author can change or forget it"
+    )
+    if row.superseded_by is not None:
+        return f"{text}; it has been replaced already"
+    is_statement = row.kind is MemoryKind.CELL and row.source_type != ITEM
+    if is_statement and row.project_id == agent.project_id and agent.users.owns(row.user_id):
+        return f"{text}; to correct it, remember the right statement with its id in `replaces`"
+    return text
 
 
 async def _lock_graphs(tx: Tx, agent: AgentProfile) -> None:
@@ -341,7 +366,7 @@ async def _derived_rows(tx: Tx, rows: Sequence[Memory]) -> list[Memory]:
 
 async def _abandoned_copies(tx: Tx, agent: AgentProfile, rows: Sequence[Memory]) -> list[Memory]:
     """The superseded copies of the turns among `rows`, which no transcript shows to the caller."""
-    turns = [row.id for row in rows if row.source_type == sessions.TURN]
+    turns = [row.id for row in rows if row.source_type == TURN]
     copies = set(await sessions.abandoned_copies(tx, turns)) if turns else set()
     copies.difference_update(row.id for row in rows)
     return await _own_rows(tx, agent, sorted(copies)) if copies else []

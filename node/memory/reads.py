@@ -11,7 +11,7 @@ from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, Memory, MemoryId, SortKey
 from storage.postgres.pool import Tx
-from storage.rows.memory import history, memory_lists
+from storage.rows.memory import conversations, history, memory_lists
 from storage.rows.memory.history import Event, EventSortKey
 
 MAX_PAGE = 200
@@ -55,25 +55,44 @@ async def page(
     words: Sequence[str] = (),
     after: SortKey | None = None,
     offset: int = 0,
-) -> tuple[list[Memory], bool]:
-    """Up to `limit` memories in the order of `memory_lists.page`, and whether more follow.
+) -> tuple[list[Memory], SortKey | None]:
+    """Up to `limit` memories in the order of `memory_lists.page`, and the next page's `after`.
 
-    `after` is the sort key of the last memory of the previous page. Raises InvalidInput for a
-    limit outside 1 to 200.
+    That is None if no memory follows. Raises InvalidInput for a limit outside 1 to 200.
     """
     if not 1 <= limit <= MAX_PAGE:
         raise InvalidInput(f"limit must be between 1 and {MAX_PAGE}")
-    rows = await context.db.read(
-        memory_lists.page,
-        context.agents.viewer(agent),
-        context.now(),
-        limit=limit + 1,
-        filters=filters,
-        words=words,
-        after=after,
-        offset=offset,
-    )
-    return rows[:limit], len(rows) > limit
+    viewer = context.agents.viewer(agent)
+    now = context.now()
+
+    async def read(tx: Tx) -> tuple[list[Memory], SortKey | None]:
+        is_sequence = filters.sequence is not None
+        is_conversation = is_sequence and await is_read_by_time(tx)
+        rows = await memory_lists.page(
+            tx,
+            viewer,
+            now,
+            limit=limit + 1,
+            filters=filters,
+            words=words,
+            after=after,
+            offset=offset,
+            is_conversation=is_conversation,
+        )
+        if len(rows) <= limit:
+            return rows, None
+        last = rows[limit - 1]
+        is_by_position = is_sequence and not is_conversation
+        return rows[:limit], last.place_in_sequence if is_by_position else last.place
+
+    async def is_read_by_time(tx: Tx) -> bool:
+        if after is not None:  # a list keeps the order of its first page
+            return not after.is_in_sequence
+        if len(filters.agents) == 1 or not context.agents.has_colleagues(agent):
+            return False
+        return await conversations.has_several_agents(tx, viewer, now, filters)
+
+    return await context.db.read(read)
 
 
 async def events(context: IndexContext, agent: AgentProfile, memory_id: MemoryId) -> list[Event]:

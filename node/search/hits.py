@@ -66,7 +66,9 @@ class RecallHit:
     claim: str = ""
     """Entity, aspect, group and key of a claim in the graph of the agent that asks."""
     around: tuple[Memory, ...] = ()
-    """Its neighbours in a sequence by position, where a recall asked for them."""
+    """Its neighbours in a sequence or conversation, in order, where a recall asked for them."""
+    around_before: int = 0
+    """How many of them come before it."""
     signals: Mapping[str, float] = field(default_factory=dict)
     """Each signal's share of the score, by name. The shares add up to the score."""
     context: tuple[float, ...] = ()

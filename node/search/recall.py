@@ -39,7 +39,6 @@ from storage.errors import ungrouped
 from storage.model import NO_DETAILS, Resident
 from storage.row_table import is_ordered
 from storage.rows.knowledge.graph_walk import WalkedClaim
-from storage.rows.memory import memory_lists
 from storage.text.question import Question
 
 EXTRA_HITS_AFTER_FOLDING: Final = 40
@@ -295,30 +294,6 @@ async def _reread_with_speakers(
     if reread.question.topic == prepared.question.topic:
         return reread  # the vector stands for the topic, so it can stay
     return await prepare(context, query, speakers)
-
-
-async def with_neighbours(
-    context: SearchContext, query: RecallQuery, found: RecallResult, distance: int
-) -> RecallResult:
-    """Add to each hit the memories up to `distance` positions before and after it.
-
-    The neighbours are rows of this node that the agent may see, in the hit's scope. Only the filter
-    on `metadata` applies to them, since metadata can tell users apart. Other filters would hide the
-    neighbours that the caller asked for.
-    """
-    memories = [hit.memory for hit in found.hits]
-    if not any(map(is_ordered, memories)):
-        return found
-    nearby = await context.db.read(
-        memory_lists.around,
-        memories,
-        distance,
-        context.agents.viewer(query.agent),
-        context.now(),
-        query.filters.metadata,
-    )
-    pairs = zip(found.hits, nearby, strict=True)
-    return replace(found, hits=tuple(replace(hit, around=tuple(rows)) for hit, rows in pairs))
 
 
 async def search_only(

@@ -12,7 +12,7 @@ import numpy as np
 from node.sessions.entries import Entries
 from node.sessions.offers import ContextRequest
 from node.sessions.small_talk import is_pleasantry, is_trace
-from storage.model import ReadPolicy, Resident
+from storage.model import Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import standing
 
@@ -28,11 +28,7 @@ def is_due(entries: Entries, wanted: ContextRequest) -> bool:
     agent = entries.agent
     if agent.user_id is not None or wanted.is_for_assistant or "recent" not in wanted.sections:
         return False
-    if agent.read_policy is ReadPolicy.ISOLATED:
-        return False
-    return agent.project_id is not None or any(
-        each.project_id is None and each.id != agent.id for each in entries.context.agents.all()
-    )
+    return entries.context.agents.has_colleagues(agent)
 
 
 async def read_findings(tx: Tx, entries: Entries, wanted: ContextRequest) -> list[Resident]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 from hashlib import sha256
 from itertools import groupby, islice
 from typing import Final
@@ -26,6 +26,7 @@ from node.sessions.history import Continuation, sends_only_new
 from node.sessions.stored_history import Comparison, compare, message_of
 from node.sessions.turn_commits import TurnCommits
 from storage.content import normal_label
+from storage.conversations import LONGEST_SILENCE
 from storage.errors import InvalidInput, NotFound, ScopeErased
 from storage.filters import REPOSITORY, Filters, repository_of
 from storage.metadata import metadata_text
@@ -38,8 +39,6 @@ from storage.rows.knowledge.graph_walk import MAX_FOCAL
 from storage.rows.memory import sessions
 from storage.rows.memory.sessions import Activity, LoggedContext, Session, SessionKey
 
-MAX_IDLE_TIME: Final = timedelta(hours=1)
-"""A session without activity for this long is ended; its next turn reopens it."""
 SUMMARISED_TURNS: Final = 1_000
 """An extractive summary chooses from this many turns at each end of a session."""
 MAX_WAITING: Final = 1_000
@@ -355,7 +354,8 @@ class Sessions:
     async def end_idle(self) -> None:
         """End the sessions that their callers left open."""
         context = self._context
-        for each in await context.db.read(sessions.idle, context.now() - MAX_IDLE_TIME, MAX_BATCH):
+        idle_since = context.now() - LONGEST_SILENCE
+        for each in await context.db.read(sessions.idle, idle_since, MAX_BATCH):
             await self.end(each, each.active_at)
 
     async def forget(self, agent: AgentProfile, key: SessionKey, actor: str) -> int:

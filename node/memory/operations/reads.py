@@ -287,7 +287,7 @@ def _memory_list(call: Call, given: ListInput, found: MemoryPage) -> MemoryList:
     reach="within",
 )
 async def list_(call: Call, given: ListInput) -> MemoryPage:
-    """A page of memories, newest first; those of a sequence in its order."""
+    """A page of memories, newest first; those of a sequence, or of a team's run, in order."""
     agent = call.viewer(given.agent_id)
     if given.about is not None and given.agent:
         raise InvalidInput("about is given twice")
@@ -297,7 +297,7 @@ async def list_(call: Call, given: ListInput) -> MemoryPage:
         filters = replace(filters, agents=frozenset([author]))
     if given.repository is not None:
         filters = replace(filters, repository=given.repository, unassigned=True)
-    rows, more = await reads.page(
+    rows, following = await reads.page(
         call.services.index,
         agent,
         limit=given.limit,
@@ -306,10 +306,7 @@ async def list_(call: Call, given: ListInput) -> MemoryPage:
         after=given.cursor,
         offset=given.offset,
     )
-    if not more:
-        return MemoryPage(rows, None)
-    last = rows[-1]
-    return MemoryPage(rows, last.place if given.sequence is None else last.place_in_sequence)
+    return MemoryPage(rows, following)
 
 
 @operation(Permission.RECALL, Route("GET", "/api/memory/by-source"), rate="recall", reach="within")

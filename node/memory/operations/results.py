@@ -79,6 +79,12 @@ class MemoryInfo(RowFields):
     unconfirmed: Omittable[bool] = UNSET  # see `HitInfo.unconfirmed`
 
 
+class Neighbour(MemoryInfo, kw_only=True):
+    """A memory next to a hit. `side` is `before` or `after`; positions count one agent's turns."""
+
+    side: Omittable[str] = UNSET
+
+
 class ChangedMemory(MemoryInfo, kw_only=True):
     """A modified or recovered memory; `recovered_from` is the id that it had before."""
 
@@ -150,7 +156,7 @@ class HitInfo(HitRecord):
     rewordings: Omittable[list[str]] = UNSET  # ids of hits that say the same and were left out
     claim: Omittable[str] = UNSET  # the entity, aspect, group and key of a claim
     superseded_at: Omittable[Time | None] = UNSET
-    around: Omittable[list[MemoryInfo]] = UNSET  # its neighbours in its sequence
+    around: Omittable[list[Neighbour]] = UNSET  # its neighbours in its sequence
     home: Omittable[str] = UNSET  # the node of its agent
     via: Omittable[list[str]] = UNSET  # the peers that returned it
     verified: Omittable[bool] = UNSET  # its agent's signature was checked
@@ -311,7 +317,7 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         conflicts_with=[*map(id_text, hit.conflicts_with)] or UNSET,
         claim=hit.claim or UNSET,
         unconfirmed=(hit.tier != "mesh" and services.search.is_unconfirmed(hit.memory)) or UNSET,
-        around=[memory_info(services, row) for row in hit.around] or UNSET,
+        around=_neighbours(services, hit) if hit.around else UNSET,
     )
     if details is not None and details.superseded:
         info.superseded_at = _optional_time(details.superseded_ms)
@@ -319,6 +325,16 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         info.home, info.verified = origin.home.hex(), origin.verified
         info.via = [each.hex() for each in origin.via]
     return info
+
+
+def _neighbours(services: Services, hit: RecallHit) -> list[Neighbour]:
+    return [
+        Neighbour(
+            **structs.asdict(memory_info(services, row)),
+            side="before" if at < hit.around_before else "after",
+        )
+        for at, row in enumerate(hit.around)
+    ]
 
 
 def history_event(event: Event) -> HistoryEvent:

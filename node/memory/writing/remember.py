@@ -44,13 +44,13 @@ from node.memory.writing.writer import (
 )
 from node.process.fair_queue import LONG_TEXT
 from storage.content import normal_label
+from storage.conversations import TURN
 from storage.errors import InvalidInput, LateWrite, MnemeshError
 from storage.group_commit import CommitItem, GroupCommit
 from storage.metadata import have_conflict, includes, metadata_object, metadata_text
 from storage.model import ID_BYTES, Memory, MemoryId, id_text
 from storage.rows.memory import memories, new_memories
 from storage.rows.memory.new_memories import CHUNK
-from storage.rows.memory.sessions import TURN
 from storage.text.terms import has_unspaced
 
 MAX_BATCH = 500

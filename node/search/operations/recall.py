@@ -6,7 +6,6 @@ import math
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
-from datetime import datetime
 from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import Field
@@ -39,18 +38,18 @@ from node.api.route import Route
 from node.search import recall as local
 from node.search.conflicts import with_conflicts
 from node.search.degraded import WENT_BACK
-from node.search.hits import RecallHit
 from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
+from node.search.neighbours import with_neighbours
 from node.search.operations.results import Recalled, recalled
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
-from node.search.recall import RecallResult, with_neighbours
+from node.search.recall import RecallResult
 from node.search.settings import RecallReach
 from node.validation import not_allowed, one_of
 from storage.content import normal_label
 from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS, Filters
-from storage.model import AgentProfile, MemoryKind, Visibility, to_ms
+from storage.model import AgentProfile, MemoryKind, Visibility
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 
 KINDS: Final = frozenset(MemoryKind) - {MemoryKind.AGENT}  # AGENT: an agent's description
@@ -96,9 +95,10 @@ class RecallInput(Input):
     `about`, `project` and `scope` are short for `agent`, `project` and `scope` in `filters`. The
     `reach` mesh asks members of the agent's project, too; auto does so if the local hits are weak.
     `entities` are ids in the knowledge graph, and `folder` is where the agent works: what is known
-    about them is searched instead of what the query names. With `around` each hit has the memories
-    up to that many positions before and after it in its sequence. `as_of` answers from what was
-    true at that time. `now` is the moment and time zone from which "yesterday" counts.
+    about them is searched instead of what the query names. With `around` each hit has up to that
+    many memories before and after it in its sequence; for a shared turn, these include colleagues'
+    turns under the same key. `as_of` answers from what was true at that time. `now` is the moment
+    and time zone from which "yesterday" counts.
     `repository` leaves out what belongs to other code repositories, and conversations that belong
     to none unless `include_unassigned`.
     """
@@ -222,7 +222,6 @@ async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery
     """Answer the query of a request on this node or in the mesh, and record the recall."""
     context = call.services.search
     agent = query.agent
-    as_of = query.as_of
     reach = given.reach or ("local" if given.fast else default_reach(context, agent))
     started = time.perf_counter()
     if reach == "local":
@@ -233,19 +232,9 @@ async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery
         )
     if given.around:
         found = await with_neighbours(context, query, found, given.around)
-        if as_of is not None:
-            found = replace(
-                found, hits=tuple(_without_later_neighbours(as_of, hit) for hit in found.hits)
-            )
     call.services.recall_log.add(agent, given.query, found, time.perf_counter() - started)
     call.services.metrics.memory.recall_hits.observe(len(found.hits))
     return found
-
-
-def _without_later_neighbours(as_of: datetime, hit: RecallHit) -> RecallHit:
-    """The hit without the neighbours that came after `as_of`."""
-    earlier = (row for row in hit.around if to_ms(row.created_at) <= to_ms(as_of))
-    return replace(hit, around=tuple(earlier))
 
 
 @operation(

@@ -54,14 +54,15 @@ function Score({ hit }) {
 
 function Hit({ hit, open }) {
   const facts = [hit.user_id, hit.who, hit.agent, hit.node, hit.type, ...hit.tags, hit.type !== "turn" && hit.source_id].filter(Boolean);
-  const beside = (before) =>
+  const author = (each) => each.agent_id !== hit.agent_id && html`<bdi>${each.agent || short(each.agent_id)}</bdi>: `;
+  const beside = (side) =>
     (hit.around || [])
-      .filter((each) => each.position < hit.position === before)
-      .map((each) => html`<p class="text clipped neighbour">${each.content}</p>`);
+      .filter((each) => each.side === side)
+      .map((each) => html`<p class="text clipped neighbour">${author(each)}${each.content}</p>`);
   return html`<li>
-    ${beside(true)}
+    ${beside("before")}
     <p class="text clipped">${hit.content}</p>
-    ${beside(false)}
+    ${beside("after")}
     <${Score} hit=${hit} />
     <p class="quiet">
       ${facts.map((fact) => html`<bdi>${fact}</bdi> · `)}<${When} at=${hit.created_at} />

@@ -18,11 +18,11 @@ from node.index.context import IndexContext
 from node.memory.context import WriteContext
 from node.memory.soft_delete import soft_delete_rows
 from node.workers.policy.rules import Policy, Rule
+from storage.conversations import TURN
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.maintenance import cohorts
 from storage.rows.maintenance.cohorts import AgeLimit, Cohort, Coverage
-from storage.rows.memory.sessions import TURN
 
 ACTOR: Final = "retention policy"
 """The author of these deletions, by which a recovery tells them from those of people."""

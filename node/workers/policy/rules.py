@@ -14,10 +14,10 @@ import msgspec
 
 from node.config.retention import RetentionSection
 from node.index.context import IndexContext
+from storage.conversations import TURN
 from storage.filters import CONVERSATION
 from storage.model import AgentId, Memory, ProjectId, find_id, name_key
 from storage.rows.maintenance.cohorts import Labels
-from storage.rows.memory.sessions import TURN
 
 CONVERSATION_TTL: Final = "retention.conversation_ttl"
 

@@ -111,11 +111,13 @@ async def page(
     words: Sequence[str] = (),
     after: SortKey | None = None,
     offset: int = 0,
+    is_conversation: bool = False,
 ) -> list[Memory]:
-    """Visible memories, newest first, those of one sequence by their position.
+    """Visible memories, newest first; those of one sequence by position, or else oldest first.
 
-    `after` is the sort key of the previous page's last row, for a sequence its `place_in_sequence`.
-    Each text contains all `words`, in any letter case.
+    The latter is for a sequence that `is_conversation` of several agents. `after` is the `place` of
+    the previous page's last row, or its `place_in_sequence` in the order by position. Each text
+    contains all `words`, in any letter case.
     """
     # These conditions have indexes of their own, and sorting their few rows can be the best plan.
     indexed = filters.agents, filters.projects, filters.sequence, filters.source_id, filters.pinned
@@ -124,6 +126,9 @@ async def page(
     if filters.sequence is None:
         query = SQL.page
         bounds = _keyset_arguments("before", after)
+    elif is_conversation:
+        query = SQL.conversation_page
+        bounds = _keyset_arguments("after", after)
     else:
         query = SQL.sequence_page
         bounds = _keyset_arguments("after", after)

@@ -21,8 +21,6 @@ from storage.rows.memory import memories
 from storage.rows.memory.memories import from_row
 
 SQL = load("sessions")
-TURN: Final = "turn"
-"""The default memory type, and the `source_type`, of a conversation message (turn)."""
 SUMMARY: Final = "session-summary"
 """The source type of the memory that is a session's summary."""
 

@@ -21,9 +21,7 @@ WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined
                      :all_users, :now, :with_superseded)
   AND m.kind = 'cell'
   AND {filters}
-  AND (:words::text[] IS NULL OR NOT EXISTS (
-      SELECT FROM unnest(:words::text[]) w
-      WHERE strpos(lower(upper(m.content COLLATE unicode_case)), lower(upper(w COLLATE unicode_case))) = 0))
+  AND {has_words}
   AND (:before_at::timestamptz IS NULL
        OR (m.created_at, m.first_hlc, m.id) < (:before_at::timestamptz, :before_hlc::bigint, :before_id::bytea))
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC
@@ -37,12 +35,23 @@ WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined
                      :all_users, :now, :with_superseded)
   AND m.kind = 'cell'
   AND {filters}
-  AND (:words::text[] IS NULL OR NOT EXISTS (
-      SELECT FROM unnest(:words::text[]) w
-      WHERE strpos(lower(upper(m.content COLLATE unicode_case)), lower(upper(w COLLATE unicode_case))) = 0))
+  AND {has_words}
   AND (:after_position::integer IS NULL
        OR (coalesce(m.position, 2147483647), m.first_hlc, m.id) > (:after_position::integer, :after_hlc::bigint, :after_id::bytea))
 ORDER BY coalesce(m.position, 2147483647), m.first_hlc, m.id
+LIMIT :limit OFFSET :offset;
+
+-- name: conversation_page
+-- Visible memories of a sequence after a (created_at, first_hlc, id) cursor, oldest first.
+SELECT m.* FROM live_rows m
+WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded)
+  AND m.kind = 'cell'
+  AND {filters}
+  AND {has_words}
+  AND (:after_at::timestamptz IS NULL
+       OR (m.created_at, m.first_hlc, m.id) > (:after_at::timestamptz, :after_hlc::bigint, :after_id::bytea))
+ORDER BY m.created_at, m.first_hlc, m.id
 LIMIT :limit OFFSET :offset;
 
 -- name: around

@@ -214,9 +214,9 @@ async def test_any_name_stores_recalls_lists_and_forgets(world: World, name: str
     memory = await world.store(agent, "the deploy is on Monday", scope_label=name)
     assert world.context.agents.resolve(name).id == agent.id
     assert await world.found(agent, "deploy Monday") == {memory.id}
-    assert await reads.page(world.context, agent) == ([memory], False)
+    assert await reads.page(world.context, agent) == ([memory], None)
     await ending.forget(world.context, agent, [memory.id])
-    assert await reads.page(world.context, agent) == ([], False)
+    assert await reads.page(world.context, agent) == ([], None)
 
 
 async def test_a_deleted_text_can_be_stored_again(world: World) -> None:

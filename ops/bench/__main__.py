@@ -61,7 +61,10 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
     )
     parser.add_argument("name", choices=NAMES, metavar="NAME")
     parser.add_argument(
-        "--size", "--rows", type=int, help="number of memories; for `interests`, of subjects"
+        "--size",
+        "--rows",
+        type=int,
+        help="number of memories; for `interests`, of subjects; for `quality`, of turns in a run",
     )
     parser.add_argument(
         "folders",
@@ -82,14 +85,14 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         "--without",
         action="append",
         metavar="PART",
-        help="leave out release, pgvector, hot or churn (million), cold or contexts (quality),"
-        " bundled or minilm (interests), or any part of chat",
+        help="leave out release, pgvector, hot or churn (million),"
+        " cold, contexts or release (quality), bundled or minilm (interests), or any part of chat",
     )
     parser.add_argument(
         "--part",
         help="gossip: parts with commas between them, such as sharing or any of its loads"
         f" ({', '.join(LOADS)});"
-        " ask: run only this part; quality: bundled, minilm, signals or graph;"
+        " ask: run only this part; quality: bundled, minilm, signals, graph or teams;"
         " interests: watch or mesh;"
         " chat: any of pgvector, history, session, tokens, http, returning, reader, minilm and"
         " release, with commas between them;"

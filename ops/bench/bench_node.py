@@ -16,7 +16,7 @@ from rich.console import Console
 from mnemesh.client import ClientError
 from ops.bench.request_load import HttpFailed
 from ops.bench.result import Result
-from ops.mesh.mesh_run import NotInTime
+from ops.mesh.mesh_run import NotInTime, wait_until
 from ops.mesh.nodes import Node, NodeFailed, await_exit, processes_below
 from storage.errors import MnemeshError
 from storage.hot.index_choice import FEW_RESIDENTS
@@ -82,6 +82,14 @@ def has_chosen_index(status: Mapping[str, Any]) -> bool:
     """Whether a node with this status has run the trial of its graph, or is too small for one."""
     reason = status["hot"]["index_reason"]
     return "in a trial" in reason or f"at most {FEW_RESIDENTS:,} memories" in reason
+
+
+def keep_a_tenth(node: Node) -> None:
+    """Reload the node with the default weights, and evict nine tenths of its memories."""
+    ceiling = max(1, node.api.get("/api/status")["resident"] // 10)
+    node.write_config({"eviction": {"ceiling": ceiling}})
+    node.api.post("/api/reload", {})
+    wait_until(lambda: node.api.get("/api/status")["resident"] <= ceiling, 120, "the eviction")
 
 
 def cpu_s(node: Node) -> float:

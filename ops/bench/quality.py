@@ -21,12 +21,19 @@ from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
 from node.process.workspace import Workspace
 from node.search.ranking.signals import SIGNALS
-from ops.bench import context_quality, conversation_quality, graph_quality, quality_tasks
-from ops.bench.bench_node import on_a_node
+from ops.bench import (
+    context_quality,
+    conversation_quality,
+    graph_quality,
+    quality_tasks,
+    team_quality,
+    team_runs,
+    team_times,
+)
+from ops.bench.bench_node import keep_a_tenth, on_a_node
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.quality_tasks import TOP, Corpus, Task
 from ops.bench.result import Result
-from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import Node
 
 BUNDLED, MINILM = "bundled", "minilm"
@@ -48,7 +55,7 @@ TARGETS: Final = {
     MINILM: {"prefs": 0.86, "cues": 0.37, "beam": 0.70, "updates": 0.94, "hotpot": 0.89},
 }
 """With the bundled model, other tasks must reach BM25. MiniLM runs only on the tasks named here."""
-PARTS: Final = (BUNDLED, MINILM, "signals", "graph")
+PARTS: Final = (BUNDLED, MINILM, "signals", "graph", "teams")
 UNRELATED: Final = Path(__file__).with_name("unrelated_prompts.txt")
 PERSONAL: Final = ("prefs", "cues")
 """The tasks whose memories are about one person's life, and so unrelated to those prompts."""
@@ -61,19 +68,38 @@ def run(
     folders: Sequence[str] = (),
     without: Sequence[str] = (),
     part: str | None = None,
+    size: int = team_times.LONG_RUN,
 ) -> int:
     """Run the benchmark on the data in the first folder; returns the exit code.
 
-    A second folder has the files of MiniLM, which is downloaded otherwise.
+    A second folder has the files of MiniLM, which is downloaded otherwise. `size` is the
+    number of turns in the long run of a team.
     """
-    if set(without) - {"signals", "cold", "contexts"}:
-        raise SystemExit("--without takes only signals, cold and contexts")
+    if set(without) - {"signals", "cold", "contexts", "release"}:
+        raise SystemExit("--without takes only signals, cold, contexts and release")
     if part not in (None, *PARTS):
         raise SystemExit(f"--part takes one of {', '.join(PARTS)}")
-    tasks = quality_tasks.load(Path(folders[0])) if folders else []
-    if not tasks:
-        console.print("name a folder with *.json.gz files; docs/performance.md has their format")
+    tasks = quality_tasks.load(Path(folders[0])) if folders and part != "teams" else []
+    teams = team_runs.load(Path(folders[0])) if folders and part in (None, "teams") else {}
+    if not tasks and not teams:
+        files = team_runs.FILES if part == "teams" else "*.json.gz"
+        console.print(f"name a folder with {files} files; docs/performance.md has their format")
         return 2
+    code = _run_tasks(tasks, folders, without, part, console) if tasks else 0
+    if teams:
+        code |= team_quality.run(console, teams, with_cold="cold" not in without)
+        if "release" not in without:
+            code |= team_times.run(console, teams, size)
+    return code
+
+
+def _run_tasks(
+    tasks: list[Task],
+    folders: Sequence[str],
+    without: Sequence[str],
+    part: str | None,
+    console: Console,
+) -> int:
     abstracts = {
         task.name: [turn.text for turn in task.corpora[0].turns]
         for task in tasks
@@ -237,14 +263,6 @@ def configure(node: Node, search: Mapping[str, object]) -> None:
     """Reload the node with these settings of `search` in place of the defaults."""
     node.write_config({"search": node.config["search"] | dict(search)})
     node.api.post("/api/reload", {})
-
-
-def keep_a_tenth(node: Node) -> None:
-    """Reload the node with the default weights, and evict nine tenths of its memories."""
-    ceiling = node.api.get("/api/status")["resident"] // 10
-    node.write_config({"eviction": {"ceiling": ceiling}})
-    node.api.post("/api/reload", {})
-    wait_until(lambda: node.api.get("/api/status")["resident"] <= ceiling, 120, "the eviction")
 
 
 def _by_bm25(task: Task) -> float:

@@ -20,6 +20,8 @@ import msgspec
 from msgspec.structs import replace
 from Stemmer import Stemmer
 
+from ops.bench import team_runs
+
 TOP: Final = 10
 CODES: Final = 30
 """Identifiers and rare names that are added to one conversation."""
@@ -112,7 +114,7 @@ def read_corpora(file: Path) -> list[Corpus]:
 def load(folder: Path) -> list[Task]:
     """A task for each file, judged as MEASURES says, else by R@10 with sessions or by nDCG@10."""
     tasks = []
-    for file in sorted(folder.glob("*.json.gz")):
+    for file in sorted({*folder.glob("*.json.gz")} - {*folder.glob(team_runs.FILES)}):
         try:
             corpora = read_corpora(file)
         except msgspec.ValidationError as error:
@@ -157,8 +159,8 @@ def _as_note(turn: Turn) -> Turn:
     return Turn(turn.id, f"{turn.speaker or turn.role}: {turn.text}", time=turn.time)
 
 
-def bm25(texts: Sequence[str], questions: Sequence[str]) -> list[list[int]]:
-    """The best ten texts for each question by bm25s, with English stems and no stop words."""
+def bm25(texts: Sequence[str], questions: Sequence[str], top: int = TOP) -> list[list[int]]:
+    """The best `top` texts for each question by bm25s, with English stems and no stop words."""
     bm25s = importlib.import_module("bm25s")  # installed only in the benchmark environment
 
     def terms(given: Sequence[str]) -> object:
@@ -168,7 +170,6 @@ def bm25(texts: Sequence[str], questions: Sequence[str]) -> list[list[int]]:
 
     index = bm25s.BM25()
     index.index(terms(texts), show_progress=False)
-    found: list[list[int]] = index.retrieve(terms(questions), k=TOP, show_progress=False)[
-        0
-    ].tolist()
+    places, _ = index.retrieve(terms(questions), k=min(top, len(texts)), show_progress=False)
+    found: list[list[int]] = places.tolist()
     return found

@@ -22,6 +22,7 @@ from rich.console import Console
 
 from ops.bench.interests import subjects
 from ops.bench.quality_tasks import Asked, Corpus, Turn
+from ops.bench.team_runs import Message, Question, Run, Team
 from ops.mesh.nodes import ROOT
 from ops.tooling.conversations import START, make_conversations
 from ops.tooling.corpus import load_default
@@ -30,7 +31,12 @@ DATA: Final = "DATA"
 """Stands for a folder with a generated data set."""
 SMALLEST: Final = {
     "chat": ["--size 200 --without minilm"],
-    "quality": [f"{DATA} --part bundled", f"{DATA} --part graph"],
+    "quality": [
+        f"{DATA} --part bundled",
+        f"{DATA} --part graph",
+        f"{DATA} --part teams --without release",
+        f"{DATA} --part teams --without cold --size 50",
+    ],
     "peers": ["--size 300"],
     "against": [f"{DATA} --size 600", "--part laptop --size 100", "--part index --size 200"],
     "million": ["--size 1000"],
@@ -63,6 +69,7 @@ def run(console: Console, folders: Sequence[str] = tuple(SMALLEST)) -> int:
     with tempfile.TemporaryDirectory(prefix="mnb-") as data:
         write_talks(Path(data))
         write_subjects(Path(data))
+        write_team_runs(Path(data))
         for name, options in [(x, each) for x in folders for each in SMALLEST[x]]:
             words = [data if word == DATA else word for word in options.split()]
             begun, output = time.monotonic(), _output_of(name, *words)
@@ -106,6 +113,22 @@ def write_talks(folder: Path) -> None:
     asked = (Asked(each.text, (str(each.evidence),)) for each in questions)
     data = msgspec.json.encode([Corpus(tuple(said), tuple(asked))])
     (folder / "locomo.json.gz").write_bytes(gzip.compress(data))
+
+
+def write_team_runs(folder: Path) -> None:
+    """Write three short runs in the format of `bench quality --part teams`."""
+    runs, questions = [], []
+    for number, place in enumerate(("warehouse", "harbour", "bakery")):
+        task, outcome = f"Count the crates in the {place}.", f"There are {410 + number}."
+        messages = (
+            Message("Lead", "user", task),
+            Message("Lead", "assistant", f"The plan is to walk through the {place} and count."),
+            Message("Counter", "assistant", outcome),
+        )
+        runs.append(Run(place, messages))
+        questions.append(Question("task", task, (outcome,)))
+    data = msgspec.json.encode(Team(tuple(runs), tuple(questions)))
+    (folder / "team-runs-generated.json.gz").write_bytes(gzip.compress(data))
 
 
 def write_subjects(folder: Path) -> None:

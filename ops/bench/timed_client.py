@@ -1,4 +1,4 @@
-"""Times calls for `against.py`, with the client of whichever checkout is on the path.
+"""Times calls for `sides.py`, with the client of whichever checkout is on the path.
 
 Reads one JSON request a line and prints the seconds of each call. It uses only what every release
 has, and imports nothing of `ops`.

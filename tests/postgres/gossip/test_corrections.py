@@ -32,7 +32,7 @@ async def test_a_correction_holds_on_every_node_while_it_exists(town):
     team = ann, bob = await pair(town)
     wrong = await ann.says(WRONG)
     await all_find(team, WRONG)
-    with pytest.raises(NotHome, match="`replaces`"):
+    with pytest.raises(NotHome, match=r"belongs to the agent .+ on .+`replaces`"):
         await modify(bob.node.context, bob.agent, wrong.id, Changes(content=RIGHT))
     with pytest.raises(NotFound, match="`replaces`"):
         await bob.node.forget(bob.agent, wrong.id)

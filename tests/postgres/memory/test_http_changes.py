@@ -170,8 +170,12 @@ async def test_another_agents_memory_cannot_be_changed(edge: Edge) -> None:
     change = {"agent_id": "a2", "content": "of a2"}
     theirs = await edge.post("/api/memory/modify", {"id": row["id"]} | change)
     missing = await edge.post("/api/memory/modify", {"id": "0" * 32} | change)
-    assert (theirs.status_code, theirs.text) == (404, missing.text)
+    assert (theirs.status_code, theirs.json()["code"]) == (404, missing.json()["code"])
+    assert "belongs to the agent a1" in theirs.json()["error"]
     assert await texts(edge, agent_id="a1") == ["of a1"]
+    private = await remember(edge, "only for a1", agent_id="a1", visibility="private")
+    hidden = await edge.post("/api/memory/modify", {"id": private["id"]} | change)
+    assert (hidden.status_code, hidden.text) == (404, missing.text)
 
 
 async def test_changes_spend_their_own_allowance(edge: Edge) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from node.api.operation import Call
 from node.mcp.catalog import UNKNOWN_AUDIENCE
 from node.mcp.tool_call import ToolCall
 from node.memory.operations import reads
@@ -15,10 +14,7 @@ from storage.model import AgentProfile, ReadPolicy
 def audience(call: ToolCall) -> str:
     """A few sentences for the server's instructions; general ones if the caller has no agent."""
     with suppress(MnemeshError):  # the tools report why
-        caller = Call(call.services, call.authority, call.credential, reads.list_).for_user(
-            call.user_id
-        )
-        return _audience(call, caller.agent(call.agent))
+        return _audience(call, call.caller(reads.list_))
     return UNKNOWN_AUDIENCE
 
 

@@ -175,14 +175,14 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "remember_many",
-        "Remember several memories in one commit.",
+        "Store several memories at once.",
         {"memories": _list(_ITEM, 100), "everywhere": _HOLDS_EVERYWHERE},
         ("memories",),
         writes=True,
     ),
     ToolDescription(
         "recall",
-        "Search memories by meaning and keyword, best match first.",
+        "Search by meaning and keyword, best match first.",
         {
             "query": _text("A question or keywords"),
             "limit": _number(1, 50, 10),
@@ -245,7 +245,8 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "list_memories",
-        "List memories, newest first, by page. Filters as in recall.",
+        "List memories, newest first; a sequence (a team's whole run) oldest first. "
+        "Filters as in recall.",
         {
             **_types_only(FILTERS),
             "limit": _number(1, 200, 20),
@@ -254,7 +255,7 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "update_memory",
-        "Change the given fields of a memory; its history keeps the old text.",
+        "Change fields of your memory; its history keeps the old text.",
         {
             "id": _ID,
             "content": _text(),
@@ -305,7 +306,7 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "memory_status",
-        "Check memory health, the current agent and its permissions.",
+        "Check health, the agent and its permissions.",
         {},
     ),
 )

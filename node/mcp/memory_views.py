@@ -3,13 +3,29 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
+
+from storage.conversations import TURN
+from storage.rows.memory.sessions import SUMMARY
+from storage.text.passages import best_passage, is_one_passage, keywords_of, searched_words
+from storage.text.question import Question
 
 BYTES_PER_TOKEN: Final = 4
 """Approximate, for English text."""
+WHOLE_TOKENS: Final = 400
+"""A recall shows a text of up to about two paragraphs whole, and a passage of a longer one."""
+WHOLE_SHARE: Final = 0.1
+"""A larger budget also keeps the texts whole that take at most this share of it."""
+ENDING_CHARS: Final = 200
+"""How much of the end of a long text follows its passage."""
+_SPACE: Final = re.compile(r"\s+")
 SIDES: Final = ("before", "after")
 """Fields of a hit that hold the texts of adjacent memories in its conversation or file."""
+NEIGHBOURS: Final = "neighbours"
+"""The field of a hit that describes the texts in `before` and `after`, in the same order."""
+SHOWN_OF_NEIGHBOUR: Final = ("id", "side", "agent", "node", "who")
 SHOWN: Final = (
     *(
         "id",
@@ -38,13 +54,47 @@ def shown_fields(memory: Mapping[str, Any]) -> dict[str, Any]:
     return without_empty({name: memory[name] for name in SHOWN if name in memory})
 
 
-def with_around(hit: Mapping[str, Any]) -> dict[str, Any]:
-    """A hit with the texts `before` and `after` it."""
-    shown = shown_fields(hit)
-    for each in hit.get("around", ()):
-        side = "before" if each["position"] < hit["position"] else "after"
-        shown.setdefault(side, []).append(each["content"])
-    return shown
+class HitView:
+    """Shows the hits of one question; of a long text, the passage that matches it."""
+
+    def __init__(self, question: Question, tokens: int) -> None:
+        words = searched_words(question.words)
+        self._keywords = keywords_of(words, [1.0] * len(words))
+        self._whole_tokens = min(tokens, max(WHOLE_TOKENS, round(WHOLE_SHARE * tokens)))
+
+    def with_around(self, hit: Mapping[str, Any]) -> dict[str, Any]:
+        """A hit with the texts `before` and `after` it."""
+        shown = shown_fields(hit) | self._quoted(hit["content"])
+        for each in hit.get("around", ()):
+            quoted = self._quoted(each["content"])
+            shown.setdefault(each["side"], []).append(quoted.pop("content"))
+            about = without_empty({name: each.get(name) for name in SHOWN_OF_NEIGHBOUR})
+            shown.setdefault(NEIGHBOURS, []).append(about | quoted)
+        return shown
+
+    def _quoted(self, text: str) -> dict[str, Any]:
+        """The `content` for a text, and for a passage the fields that say so."""
+        if shortened(text, self._whole_tokens) != text:
+            passage = self._passage(text)
+            if passage != text:
+                return {"content": passage, "passage": True, "characters": len(text)}
+        return {"content": text}
+
+    def _passage(self, text: str) -> str:
+        """What matches the question, and the end, since a conclusion seldom repeats its words."""
+        start = _ending_start(text)
+        body, ending = text[:start], text[start:].strip()
+        if not ending or is_one_passage(body):
+            return best_passage(text, self._keywords).text
+        space = "\n" if body.endswith("\n") else " "
+        return f"{best_passage(body, self._keywords).text}{space}{ending}"
+
+
+def _ending_start(text: str) -> int:
+    """Where the last whole words within ENDING_CHARS begin, after any block of code."""
+    start = max(len(text) - ENDING_CHARS, text.rfind("```"), 0)
+    space = _SPACE.search(text, start)
+    return space.end() if space else len(text)
 
 
 def without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -56,7 +106,7 @@ def without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def fitting(memories: Sequence[dict[str, Any]], tokens: int) -> list[dict[str, Any]]:
+def fitting(memories: Iterable[dict[str, Any]], tokens: int) -> list[dict[str, Any]]:
     """The leading memories that fit the token budget; at least one.
 
     A text that exceeds the whole budget is truncated; `characters` gives its full length.
@@ -68,11 +118,13 @@ def fitting(memories: Sequence[dict[str, Any]], tokens: int) -> list[dict[str, A
         if left < 0 and kept:
             break
         if left < 0:
-            memory = {name: value for name, value in memory.items() if name not in SIDES}
+            memory = {
+                name: value for name, value in memory.items() if name not in (*SIDES, NEIGHBOURS)
+            }
             text: str = memory["content"]
             cut = shortened(text, tokens)
             if len(cut) < len(text):
-                memory = memory | {"content": f"{cut}…", "characters": len(text)}
+                memory = {"characters": len(text)} | memory | {"content": f"{cut}…"}
         kept.append(memory)
     return kept
 
@@ -83,19 +135,19 @@ def shortened(text: str, tokens: int) -> str:
     return text[:room].encode("utf-8", "replace")[:room].decode("utf-8", "ignore")
 
 
-def numbered(memories: Iterable[Mapping[str, Any]]) -> list[str]:
-    return [f"{number}. {as_text(memory)}" for number, memory in enumerate(memories, 1)]
+def numbered(memories: Iterable[Mapping[str, Any]], reader: str) -> list[str]:
+    return [f"{number}. {as_text(memory, reader)}" for number, memory in enumerate(memories, 1)]
 
 
-def as_text(memory: Mapping[str, Any]) -> str:
-    """A memory as text: content, date, type, tags, author on another node, speaker and id."""
+def as_text(memory: Mapping[str, Any], reader: str) -> str:
+    """A memory as text for the agent `reader`: content, date, type, tags, origin and id."""
     facts = [memory["created_at"][:10], memory["type"], *memory.get("tags", ())]
     if "claim" in memory:
         facts.insert(0, memory["claim"])
-    if "node" in memory:
-        facts.append(f"from {memory.get('agent', 'an agent')} on {memory['node']}")
-    if "who" in memory:
-        facts.append(f"said by {memory['who']}")
+    facts += authorship(memory, reader)
+    if "sequence" in memory:
+        kind = "session" if memory.get("source_type") in (TURN, SUMMARY) else "sequence"
+        facts.append(f"{kind} {memory['sequence']}")
     if "superseded_at" in memory:
         facts.append(f"replaced on {memory['superseded_at'][:10]}")
     if "unconfirmed" in memory:
@@ -104,8 +156,38 @@ def as_text(memory: Mapping[str, Any]) -> str:
         rivals = ", ".join(memory["conflicts_with"])
         facts.append(f"conflicts with {rivals} until one memory replaces them all")
     if "characters" in memory:
-        facts.append(
-            f"truncated from {memory['characters']} characters; use get_memory for the full text"
-        )
-    around = "".join(f"\n   {side}: {text}" for side in SIDES for text in memory.get(side, ()))
-    return f"{memory['content']}\n   ({', '.join(facts)}; id {memory['id']}){around}"
+        facts.append(_shortening(memory))
+    lines = [memory["content"], f"({', '.join(facts)}; id {memory['id']})"]
+    texts = [text for side in SIDES for text in memory.get(side, ())]
+    for neighbour, text in zip(memory.get(NEIGHBOURS, ()), texts, strict=True):
+        lines.append(_neighbour_text(neighbour, text, reader))
+    return "\n   ".join(lines)
+
+
+def authorship(memory: Mapping[str, Any], reader: str) -> list[str]:
+    """The agent that stored a memory, unless it is the reader, and the speaker if that is another.
+
+    Names are unique only within a node, so a namesake of the reader on another node is named.
+    """
+    agent = memory.get("agent", "an agent")
+    speaker = memory.get("who")
+    facts = []
+    if "node" in memory:
+        facts.append(f"from {agent} on {memory['node']}")
+    elif agent != reader:
+        facts.append(f"from {agent}")
+    if speaker is not None and not (facts and speaker.casefold() == agent.casefold()):
+        facts.append(f"said by {speaker}")
+    return facts
+
+
+def _shortening(memory: Mapping[str, Any]) -> str:
+    how = "a passage" if "passage" in memory else "truncated"
+    return f"{how} from {memory['characters']} characters; use get_memory for the full text"
+
+
+def _neighbour_text(neighbour: Mapping[str, Any], text: str, reader: str) -> str:
+    label = ", ".join([neighbour["side"], *authorship(neighbour, reader)])
+    if "characters" in neighbour:
+        return f"{label}: {text}\n   ({_shortening(neighbour)}; id {neighbour['id']})"
+    return f"{label}: {text}"

@@ -15,11 +15,11 @@ from node.sessions.outcome_text import outcome_text
 
 
 async def show_context(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    """The text of a context, without its parts, which would repeat it."""
+    """The text of a context with the id of each entry, without the parts, which would repeat it."""
     if isinstance(given.get("filters"), dict):
         # The tool's schema does not repeat the filters, to keep the list of tools short.
         given["filters"] = read_arguments(given["filters"], {"properties": FILTERS}, "filters.")
-    found: PromptContext = await call.run(context, given)
+    found: PromptContext = await call.run(context, given | {"with_ids": True})
     fields = {"text": found.text, "tokens": found.tokens, "omitted": found.omitted}
     return ToolAnswer(fields, found.text or "Nothing is stored that fits.")
 

@@ -15,6 +15,7 @@ from node.api.operation import Call, Operation
 from node.services import Services
 from storage.errors import InvalidInput
 from storage.filters import REPOSITORY
+from storage.model import AgentProfile
 from storage.users import check_user_id
 
 
@@ -66,6 +67,11 @@ class ToolCall(msgspec.Struct, frozen=True):
             here = {"repository": self.repository, "include_unassigned": True}
             named |= {name: value for name, value in here.items() if name in fields}
         return await call.run(parse(operation.input_type, {**given, **named}))
+
+    def caller(self, operation: Operation[Any, Any]) -> AgentProfile:
+        """The agent as which the call runs an operation. Raises as `Call.agent`."""
+        call = Call(self.services, self.authority, self.credential, operation)
+        return call.for_user(self.user_id).agent(self.agent)
 
     def in_repository(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """The input of a write, with the caller's repository in its metadata."""

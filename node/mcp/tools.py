@@ -23,15 +23,16 @@ from node.knowledge.remember_facts import WithFacts
 from node.mcp.arguments import read_arguments, with_ttl_seconds
 from node.mcp.audience import audience
 from node.mcp.catalog import FILTERS, TOOLS
+from node.mcp.corrections import confirmation
 from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
 from node.mcp.memory_views import (
+    HitView,
     as_text,
     fitting,
     numbered,
     shortened,
     shown_fields,
-    with_around,
     without_empty,
 )
 from node.mcp.session_tools import save_conversation, show_context, show_profile
@@ -49,6 +50,7 @@ from node.search.recall import RecallResult
 from node.validation import not_allowed, printable_name
 from storage.errors import InvalidInput
 from storage.model import id_text, iso_time
+from storage.text.question import NO_QUESTION
 
 PAGE_TOKENS: Final = 8_000
 """Approximate maximum tokens per page of memories, or of one long memory."""
@@ -84,8 +86,11 @@ async def _or_error(
         return await work()
     except Exception as error:  # noqa: BLE001 - becomes the answer, logged when unexpected
         problems.count_refusal(call.services, error)
-        body = problems.problem(error, request_id).body
-        return ToolAnswer(body, f"{body['code']}: {body['error']}", failed=True)
+        return _failure(problems.problem(error, request_id).body)
+
+
+def _failure(body: Mapping[str, Any]) -> ToolAnswer:
+    return ToolAnswer(body, f"{body['code']}: {body['error']}", failed=True)
 
 
 class CalledTool(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -145,12 +150,11 @@ async def _remember(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         raise InvalidInput("unknown field: facts.apply")  # facts need human approval
     result: RememberResult | WithFacts = await call.run(writes.remember, _draft(call, given))
     if isinstance(result, RememberResult):
-        stored = _stored(call, result)
-        return ToolAnswer(stored, _stored_line(stored))
-    stored = _stored(call, result.stored)
+        return await _stored(call, given, result)
+    stored = await _stored(call, given, result.stored)
     proposed = [{"id": id_text(each.id), "status": each.status} for each in result.operations]
-    text = f"{_stored_line(stored)}\n{len(proposed)} facts are awaiting review"
-    return ToolAnswer(stored | {"operations": proposed}, text)
+    text = f"{stored.text}\n{len(proposed)} facts are awaiting review"
+    return ToolAnswer({**stored.fields, "operations": proposed}, text)
 
 
 async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
@@ -160,17 +164,19 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     drafts = [_draft(call, each) if isinstance(each, dict) else each for each in items]
     outcomes: Sequence[Outcome] = await call.run(writes.remember_batch, {"memories": drafts})
     results = [
-        _stored(call, each) if isinstance(each, RememberResult) else problems.body_of(each)
-        for each in outcomes
+        await _stored(call, draft, each)
+        if isinstance(each, RememberResult)
+        else _failure(problems.body_of(each))
+        for draft, each in zip(drafts, outcomes, strict=True)
     ]
-    lines = [f"{number}. {_stored_line(each)}" for number, each in enumerate(results, 1)]
-    return ToolAnswer({"results": results}, "\n".join(lines))
+    lines = [f"{number}. {each.text}" for number, each in enumerate(results, 1)]
+    return ToolAnswer({"results": [each.fields for each in results]}, "\n".join(lines))
 
 
 async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     memory = shown_fields(as_json(memory_info(call.services, await call.run(writes.modify, given))))
     (memory,) = fitting([memory], PAGE_TOKENS)
-    return ToolAnswer(memory, f"changed\n{as_text(memory)}")
+    return ToolAnswer(memory, f"changed\n{as_text(memory, reader=memory['agent'])}")
 
 
 async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
@@ -198,20 +204,17 @@ def _draft(call: ToolCall, given: Mapping[str, Any]) -> dict[str, Any]:
     return with_ttl_seconds(draft)
 
 
-def _stored(call: ToolCall, result: RememberResult) -> dict[str, Any]:
-    """A stored memory without its content, which the caller has.
+async def _stored(call: ToolCall, draft: Mapping[str, Any], result: RememberResult) -> ToolAnswer:
+    """A stored memory without its content, which the caller has, and what it replaces.
 
     `merged` lists the fields that the call changed in a memory that already existed.
     """
     found = as_json(stored_memory(call.services, result))
     names = ("id", "deduped", "merged", "type", "tags", "version")
-    return {name: found[name] for name in names if name in found}
-
-
-def _stored_line(stored: Mapping[str, Any]) -> str:
-    if "error" in stored:
-        return f"{stored['code']}: {stored['error']}"
-    return f"{'known already' if stored['deduped'] else 'stored'}: {stored['id']}"
+    fields = {name: found[name] for name in names if name in found}
+    replaced, lines = await confirmation(call, draft)
+    heading = f"{'known already' if result.deduped else 'stored'}: {fields['id']}"
+    return ToolAnswer(fields | replaced, "\n".join([heading, *lines]))
 
 
 # --- read -----------------------------------------------------------------------------------------
@@ -223,13 +226,15 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         raise not_allowed("max_tokens", "a positive integer", tokens)
     filters = {name: given.pop(name) for name in FILTERS if name in given}
     found: RecallResult = await call.run(recall, given | {"filters": filters})
-    hits = [with_around(as_json(hit_info(call.services, hit))) for hit in found.hits]
-    kept = fitting(hits, min(tokens, MAX_TOKENS))
+    tokens = min(tokens, MAX_TOKENS)
+    view = HitView(found.prepared.question if found.prepared else NO_QUESTION, tokens)
+    hits = (view.with_around(as_json(hit_info(call.services, hit))) for hit in found.hits)
+    kept = fitting(hits, tokens)
     fields: dict[str, Any] = {
         "memories": kept,
         "degraded": list(found.degraded),
         "weak": found.weak,  # all matches scored below the minimum
-        "omitted": len(hits) - len(kept),
+        "omitted": len(found.hits) - len(kept),
     }
     if found.mesh is not None:  # peers were queried too
         fields["mesh"] = as_json(mesh_summary(found, found.mesh, explain=False))
@@ -239,7 +244,8 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     lines = [f"rule for {each}" for each in fields.get("constraints", ())]
     if more := len(found.constraints) - len(lines):
         lines.append(f"{more} more rules omitted; the tool knowledge lists them")
-    lines += numbered(kept) or ["nothing found" + ("; all matches are weak" * found.weak)]
+    nothing = "nothing found" + ("; all matches are weak" * found.weak)
+    lines += numbered(kept, call.caller(recall).name) or [nothing]
     if fields["omitted"]:
         lines.append(f"{fields['omitted']} more omitted; raise max_tokens to see them")
     lines += warnings(found.degraded)
@@ -256,7 +262,7 @@ async def _get(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     text: str = fields["content"]
     start = offset if part == "text" else 0
     fields["content"] = shortened(text[start:], PAGE_TOKENS if part == "text" else EVENT_TOKENS)
-    lines = [as_text(fields)]
+    lines = [as_text(fields, call.caller(reads.get).name)]
     if fields["content"] != text:
         fields["characters"] = len(text)
     if part == "text" and start + len(fields["content"]) < len(text):
@@ -283,14 +289,18 @@ async def _add_history(
 
 
 async def _list(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    page: MemoryPage = await call.run(reads.list_, {"limit": 20} | given)
-    rows = [shown_fields(as_json(memory_info(call.services, row))) for row in page.rows]
-    kept = fitting(rows, PAGE_TOKENS)
-    after = page.next if len(kept) == len(rows) else page.rows[len(kept) - 1].place
+    wanted = {"limit": 20} | given
+    while True:
+        page: MemoryPage = await call.run(reads.list_, wanted)
+        rows = (shown_fields(as_json(memory_info(call.services, row))) for row in page.rows)
+        kept = fitting(rows, PAGE_TOKENS)
+        if len(kept) == len(page.rows):
+            break
+        wanted["limit"] = len(kept)  # a cursor depends on the order, which the operation chooses
     fields: dict[str, Any] = {"memories": kept}
-    lines = numbered(kept) or ["no memories"]
-    if after is not None:
-        fields["next_cursor"] = write_cursor(after)
+    lines = numbered(kept, call.caller(reads.list_).name) or ["no memories"]
+    if page.next is not None:
+        fields["next_cursor"] = write_cursor(page.next)
         lines.append(f"more with cursor {fields['next_cursor']}")
     return ToolAnswer(fields, "\n".join(lines))
 

@@ -48,7 +48,7 @@ export function MemoryList({ scope, me, changed }) {
     </form>
     <${Answer} of=${found}>${(page) => html`
       <${MemoryTable} rows=${page.memories} scope=${scope} open=${open} none=${Object.keys(filters).length ? M.noMatch : M.none} />
-      <${Pager} pages=${pages} next=${page.next_cursor} />`}<//>
+      <${Pager} pages=${pages} next=${page.nextCursor} />`}<//>
     ${dialog}</div>`;
 }
 

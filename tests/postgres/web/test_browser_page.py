@@ -223,3 +223,16 @@ async def test_a_session_shows_its_turns_and_what_each_prompt_received(served: E
         assert faults(page) == []
 
     await browse(served, walk)
+
+
+@needs_browser
+async def test_older_memories_are_on_the_next_page(served: Edge) -> None:
+    await append(served, "trip/1", *(f"Stop {number}." for number in range(60)))
+
+    def walk(page: Page) -> None:
+        page.get_by_role("navigation").get_by_role("link", name="Memories").click()
+        expect(page.locator("tbody tr")).to_have_count(50)
+        page.get_by_role("button", name="Older").click()
+        expect(page.locator("tbody tr")).to_have_count(10)
+
+    await browse(served, walk)

@@ -2,7 +2,7 @@
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
 import { get, post } from "./api.js";
 import { Copies } from "./copies.js";
-import { Answer, Facts, Fault, Table, When, isWhole, may, short, useAnswer } from "./parts.js";
+import { Answer, Facts, Fault, Table, When, isWhole, may, sessionAddress, short, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 
 /** Asks before it posts `body` to `path`. `texts` has the labels `open`, `ask`, `yes` and `no`. */
@@ -62,6 +62,7 @@ function Memory({ id, agent, user, me, close }) {
         [T.memory.type, row.type],
         [T.memory.tags, row.tags.join(", ") || null],
         [T.memory.source, row.source_id],
+        [T.sessions.session, row.source_type === "turn" && (user ? row.sequence : html`<a href=${sessionAddress(agent, row.sequence)}>${row.sequence}</a>`)],
         [T.memory.readers, row.visibility],
         [T.memory.home, short(row.origin_node)],
         [T.memory.created, html`<${When} at=${row.created_at} />`],

@@ -101,6 +101,24 @@ export const Pager = ({ pages: { cursors, turn }, next }) => html`<p class="row"
   ${next && html`<button class="plain" onClick=${() => turn([...cursors, next])}>${T.older}</button>`}
 </p>`;
 
+const VERY_LONG = { characters: 8000, lines: 120 };
+const LONG = { characters: 1500, lines: 20 };
+const FOLDED = { characters: 700, lines: 10 };
+
+/** The start of a text within these limits, without half of a surrogate pair. */
+const startOf = (text, { characters, lines }) =>
+  text.slice(0, characters).split("\n", lines).join("\n").replace(/[\ud800-\udbff]$/, "");
+
+/** A text. A very long one, or with `brief` a long one, shows its start until it is opened, and then scrolls by itself. */
+export function LongText({ text, brief }) {
+  const [isOpen, open] = useState(false);
+  if (startOf(text, brief ? LONG : VERY_LONG) === text) return html`<p class="text">${text}</p>`;
+  return html`${isOpen
+      ? html`<p class="text unfolded" tabindex="0">${text}</p>`
+      : html`<p class="text">${startOf(text, FOLDED).trimEnd()} …</p>`}
+    <p><button class="link" aria-expanded=${isOpen} onClick=${() => open(!isOpen)}>${isOpen ? T.fold : T.unfold(text.length)}</button></p>`;
+}
+
 /** Pairs of a term and its value. */
 export const Facts = ({ of }) =>
   html`<dl class="facts">${of.map(([term, value]) => html`<div><dt>${term}</dt><dd>${value ?? "–"}</dd></div>`)}</dl>`;
@@ -168,6 +186,9 @@ export function go(view, parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value);
   location.hash = `#/${view}?${new URLSearchParams(given)}`;
 }
+
+/** The address of a session without a user, as an agent sees it. */
+export const sessionAddress = (agent, session) => `#/sessions?${new URLSearchParams({ agent, session })}`;
 
 /** Load a library that is no module; it is there after the promise. */
 export function library(name) {

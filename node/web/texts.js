@@ -42,6 +42,8 @@ export const T = {
   },
   newer: "Newer",
   older: "Older",
+  unfold: (characters) => `Show all ${numbers.format(characters)} characters`,
+  fold: "Show less",
   scope: {
     title: "Whose data is shown",
     user: "User",
@@ -162,6 +164,23 @@ export const T = {
       yes: "Forget it",
       no: "Keep it",
     },
+    forgettingOwn: (agent) => ({
+      open: `Forget the turns of ${agent} …`,
+      ask: `Permanently delete the turns and the summary that ${agent} stored in this session, on every node that has a copy? The turns of other agents stay.`,
+      yes: "Forget them",
+      no: "Keep them",
+    }),
+    run: (agent) => `Other agents have turns under this key too. The start, the end, any summary and the contexts are those of ${agent}.`,
+    runOfOthers: (agent) => `These are the turns of other agents, since ${agent} has no session with this key.`,
+    agents: "Agents",
+    agentsOfPage: "Agents on this page",
+    turnsOf: (agent) => `Turns of ${agent}`,
+    turnsFrom: (first, last) => `Turns ${numbers.format(first)} to ${numbers.format(last)}`,
+    silence: (ms) => {
+      const hours = Math.round(ms / 3_600_000);
+      const time = hours < 48 ? counted(hours, "hour", "hours") : counted(Math.round(hours / 24), "day", "days");
+      return `A new conversation begins after ${time} of silence.`;
+    },
     session: "Session",
     harness: "Program",
     active: "Last active",
@@ -171,9 +190,9 @@ export const T = {
     turns: "Turns",
     summary: "Summary",
     summaries: { extractive: "Summary (quoted from the turns)", model: "Summary (written by a model)" },
-    context: ({ memories, missing, tokens, max_tokens }) => {
+    context: ({ memories, missing, tokens, max_tokens }, receiver) => {
       const count = memories.length + missing;
-      return `Context: ${count} ${count === 1 ? "memory" : "memories"}, ${numbers.format(tokens)} of ${numbers.format(max_tokens)} tokens`;
+      return `Context${receiver ? ` for ${receiver}` : ""}: ${count} ${count === 1 ? "memory" : "memories"}, ${numbers.format(tokens)} of ${numbers.format(max_tokens)} tokens`;
     },
     empty: "Nothing was known that fitted.",
     missing: (count) => `${count} more: deleted since, or stored on another node.`,
@@ -182,6 +201,7 @@ export const T = {
     memory: "Memory",
     back: "All sessions",
     first: "First turns",
+    earlier: "Earlier turns",
     later: "Later turns",
   },
   memory: {

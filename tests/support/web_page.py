@@ -52,8 +52,12 @@ needs_browser = pytest.mark.usefixtures("with_chromium")
 
 
 def is_fault(line: ConsoleMessage) -> bool:
-    """Whether a line of the console is an error, other than a request with a key that has ended."""
-    return line.type == "error" and "status of 401" not in line.text
+    """Whether a line of the console is an error that the page does not expect.
+
+    It expects that a key may have ended, and that an agent has no session under a colleague's key.
+    """
+    has_no_session = "status of 404" in line.text and "/transcript?" in line.location["url"]
+    return line.type == "error" and "status of 401" not in line.text and not has_no_session
 
 
 @contextmanager

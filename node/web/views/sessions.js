@@ -1,8 +1,9 @@
-/** An agent's sessions, each with its turns and the context that each prompt received. */
-import { html, useEffect, useState } from "../vendor/preact.js";
+/** An agent's sessions. Each shows its turns, those of colleagues under its key, and the contexts that the agent received. */
+import { html, useEffect, useRef, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
 import { Forget } from "../memory.js";
-import { Answer, Facts, Pager, Table, When, go, may, useAnswer, useCursors } from "../parts.js";
+import { Answer, Facts, LongText, Pager, Table, When, go, may, sessionAddress, short, useAnswer, useCursors } from "../parts.js";
+import { FIRST_PAGE, loadPage } from "../run.js";
 import { UserLink } from "../scope.js";
 import { T } from "../texts.js";
 
@@ -10,54 +11,91 @@ const EVERY_S = 5;
 const PAGE = 20;
 const S = T.sessions;
 
-const Turn = ({ of }) => html`<li class=${of.who === "assistant" ? "reply" : "turn"}>
-  <p class="quiet"><strong>${of.who}</strong> · <${When} at=${of.created_at} /></p>
-  <p class="text">${of.content}</p>
-</li>`;
+const authorOf = (turn) => [turn.agent || short(turn.agent_id), turn.node].filter(Boolean).join(" @ ");
 
-const Context = ({ of }) => html`<li class="received"><details>
-  <summary>${S.context(of)}</summary>
-  <${Table} name=${S.context(of)} rows=${of.memories} none=${of.missing ? "" : S.empty} columns=${[
-    [S.memory, (row) => html`<div class="text">${row.who && `${row.who}: `}${row.content}</div>`, "main"],
+/** In a chat a turn is headed by its speaker. In a run it is headed by its agent, and by a speaker of another name. */
+function Turn({ of, isRun, isOwn }) {
+  const kind = isRun ? isOwn && "own" : of.who === "assistant" ? "reply" : "turn";
+  const hasSpeaker = isRun && of.who && of.who.toLowerCase() !== of.agent?.toLowerCase();
+  return html`<li class=${kind || ""}>
+    <p class="quiet"><strong><bdi>${isRun ? authorOf(of) : of.who}</bdi></strong>${hasSpeaker && html` · <bdi>${of.who}</bdi>`} · <${When} at=${of.created_at} /></p>
+    <${LongText} text=${of.content} brief=${isRun} />
+  </li>`;
+}
+
+const Context = ({ of, receiver }) => html`<li class="received"><details>
+  <summary>${S.context(of, receiver)}</summary>
+  <${Table} name=${S.context(of, receiver)} rows=${of.memories} none=${of.missing ? "" : S.empty} columns=${[
+    [S.memory, (row) => html`<div><${LongText} brief text=${row.who ? `${row.who}: ${row.content}` : row.content} /></div>`, "main"],
     [S.section, (row) => row.section],
     [S.said, (row) => html`<${When} at=${row.created_at} />`],
   ]} />
   ${of.missing > 0 && html`<p class="quiet">${S.missing(of.missing)}</p>`}
 </details></li>`;
 
+function Entries({ page: { entries, isRun }, agent }) {
+  return html`<ol class="hits talk">${entries.map(({ key, turn, context, silence }) => {
+    if (turn) return html`<${Turn} key=${key} of=${turn} isRun=${isRun} isOwn=${turn.agent_id === agent} />`;
+    if (context) return html`<${Context} key=${key} of=${context} receiver=${isRun && agent} />`;
+    return html`<li key=${key} class="silence quiet">${S.silence(silence)}</li>`;
+  })}</ol>`;
+}
+
+/** The agents of a page. Each of this node's other agents leads to the run with its own contexts. */
+function Authors({ entries, scope, session, user }) {
+  const turns = new Map(entries.filter(({ turn }) => turn).map(({ turn }) => [turn.agent_id, turn]));
+  return [...turns.values()].map((turn, at) => {
+    const name = html`<bdi>${authorOf(turn)}</bdi>`;
+    const isLink = !user && turn.agent_id !== scope.agent && scope.agents.some((each) => each.name === turn.agent_id);
+    return html`${at > 0 && ", "}${isLink ? html`<a href=${sessionAddress(turn.agent_id, session)}>${name}</a>` : name}`;
+  });
+}
+
 function Transcript({ scope, me, session, user, back, changed }) {
   const owner = { agent_id: scope.agent, user_id: user || undefined };
-  const [position, move] = useState(null);
-  const found = useAnswer(
-    () => get("/api/sessions/transcript", { ...owner, session, position }),
-    [position],
-    EVERY_S,
-  );
-  return html`<section>
+  const [starts, move] = useState([FIRST_PAGE]);
+  const start = starts.at(-1);
+  const found = useAnswer(() => loadPage(owner, scope.project, session, start), [start], EVERY_S);
+  const top = useRef();
+  const turn = (next) => {
+    move(next);
+    top.current.scrollIntoView();
+  };
+  return html`<section ref=${top}>
     <p><button class="link" onClick=${back}>${S.back}</button></p>
     <h2 class="text">${session}</h2>
-    <${Answer} of=${found}>${(one) => html`
-      <${Facts} of=${[
-        user && !scope.user && [T.scope.user, html`<${UserLink} id=${user} scope=${scope} />`],
-        one.harness && [S.harness, one.harness],
-        [S.started, html`<${When} at=${one.started_at} />`],
-        [S.ended, one.ended_at ? html`<${When} at=${one.ended_at} />` : S.open],
-        [S.turns, one.turn_count],
-      ].filter(Boolean)} />
-      ${one.summary && html`<h3>${S.summaries[one.summary_kind] || S.summary}</h3><p class="text">${one.summary}</p>`}
-      <h3>${S.turns}</h3>
-      <ol class="hits talk">${[...one.contexts, ...one.turns]
-        .sort((a, b) => a.position - b.position)
-        .map((each) => html`<${each.memories ? Context : Turn} of=${each} />`)}</ol>
-      <p class="row">
-        ${position && html`<button class="plain" onClick=${() => move(null)}>${S.first}</button>`}
-        ${one.has_more && html`<button class="plain" onClick=${() => move(one.turns.at(-1).position + 1)}>${S.later}</button>`}
-      </p>
-      ${may(me, "forget") && html`<${Forget} path="/api/sessions/forget" body=${{ ...owner, session }} texts=${S.forgetting}
-        forgotten=${() => {
-          changed?.();
-          back();
-        }} />`}`}<//>
+    <${Answer} of=${found}>${(page) => {
+      const { own, isRun, next } = page;
+      const isPaged = Boolean(next || start.cursor);
+      const onlyOwn = S.forgettingOwn(scope.agent);
+      // Colleagues may have turns on a page that has not been read.
+      const forgetting = isRun ? onlyOwn : { ...S.forgetting, ...(next && { ask: onlyOwn.ask }) };
+      const pager = () => html`<p class="row">
+        ${starts.length > 1 && html`<button class="plain" onClick=${() => turn([{ ...FIRST_PAGE, isRun }])}>${S.first}</button>`}
+        ${starts.length > 2 && html`<button class="plain" onClick=${() => turn(starts.slice(0, -1))}>${S.earlier}</button>`}
+        ${next && html`<button class="plain" onClick=${() => turn([...starts, next])}>${S.later}</button>`}
+      </p>`;
+      return html`
+        ${isRun && html`<p class="quiet">${own ? S.run(scope.agent) : S.runOfOthers(scope.agent)}</p>`}
+        <${Facts} of=${[
+          user && !scope.user && [T.scope.user, html`<${UserLink} id=${user} scope=${scope} />`],
+          own?.harness && [S.harness, own.harness],
+          own && [S.started, html`<${When} at=${own.started_at} />`],
+          own && [S.ended, own.ended_at ? html`<${When} at=${own.ended_at} />` : S.open],
+          own && [isRun ? S.turnsOf(scope.agent) : S.turns, own.turn_count],
+          isRun && [isPaged ? S.agentsOfPage : S.agents, html`<${Authors} entries=${page.entries} scope=${scope} session=${session} user=${user} />`],
+        ].filter(Boolean)} />
+        ${own?.summary && html`<h3>${S.summaries[own.summary_kind] || S.summary}</h3><p class="text">${own.summary}</p>`}
+        <h3>${isRun && isPaged ? S.turnsFrom(start.skipped + 1, start.skipped + page.count) : S.turns}</h3>
+        ${isRun && isPaged && pager()}
+        <${Entries} page=${page} agent=${scope.agent} />
+        ${pager()}
+        ${own && may(me, "forget") && html`<${Forget} path="/api/sessions/forget" body=${{ ...owner, session }} texts=${forgetting}
+          forgotten=${() => {
+            changed?.();
+            back();
+          }} />`}`;
+    }}<//>
   </section>`;
 }
 

@@ -16,7 +16,7 @@ from node.sessions.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, 
 from node.sessions.tokens import CHARS_PER_TOKEN
 from node.sessions.values import ENTRY_OVERHEAD_CHARS
 from storage.text.cues import Weight
-from storage.text.passages import PASSAGE_BYTES
+from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.quotes import MAX_ANSWER_CHARS, MAX_WHOLE_CHARS
 from storage.text.standing import HALF_EXCHANGE
 

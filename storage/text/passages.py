@@ -14,21 +14,21 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from storage.kernels.passages import readable_parts
 from storage.text.languages import plain
+from storage.text.passage_pool import PASSAGE_BYTES, PREFIX_CHARS, PassagePool
 from storage.text.quotes import GAP
 from storage.text.sentences import Span, sentence_breaks
 from storage.text.terms import full_text_part, has_unspaced, text_cache
 
-PASSAGE_BYTES: Final = 500
-"""In UTF-8, which is closer to the cost in tokens: 500 Chinese characters would fill a context."""
 LONGEST_UNIT: Final = 0.48
 """A sentence with more than this share of a passage, as in dictated text, is divided."""
 SHORTEST_UNIT_CHARS: Final = 6
 """A shorter one, such as the "2." of a list, is joined to the next."""
 READ_CHARS: Final = 16_000
-"""Of a longer text, only this much around the rarest matching word is divided into sentences."""
-PREFIX_CHARS: Final = 4
-"""From this length, a term also matches the words that begin with it."""
+"""Of a longer text, only about this much is divided into sentences."""
+READ_PASSAGES: Final = READ_CHARS // (3 * PASSAGE_BYTES)
+"""That part consists of this many of the best passages, each with its two neighbours."""
 PASSED_FORWARD: Final = 0.6
 PASSED_BACK: Final = 0.3
 """The shares of a sentence's score that its neighbours get. What follows a heading matters more
@@ -39,6 +39,7 @@ MOST_PLACES: Final = 500
 MOST_OPTIONS: Final = 6
 OPTION_CHARS: Final = 90
 
+_FENCE: Final = re.compile("`{3,}")
 _LIST_ITEM: Final = re.compile(
     r"^[#* ]{0,6}?(?:(?P<counter>(?:\w{3,10} )?(?:\d{1,2}|[A-Fa-f])[.):、：])|[-*•|] |\*\*).+",
     re.MULTILINE,
@@ -96,15 +97,38 @@ def best_passage(text: str, keywords: Sequence[Keyword], required: Sequence[Span
 
     The `required` parts are always included. They leave at least half of the room to the others.
     """
-    searched = plain(full_text_part(text)).lower()  # `plain` only knows Latin letters
-    found = [(each.share, places) for each in keywords if (places := _places(each, searched))]
     if is_one_passage(text):
+        found = _found_keywords(text, [Span(0, len(text))], keywords)
         return Passage(text, sum(share for share, _ in found))
-    centre = max(found, key=lambda each: each[0] / len(each[1]))[1][0] if found else 0
-    start = max(min(centre - READ_CHARS // 2, len(text) - READ_CHARS), 0)
-    read = text[start : start + READ_CHARS]
-    most_chars = PASSAGE_BYTES * len(read) // len(read.encode())
-    units = [*_units(text, start, start + len(read), round(LONGEST_UNIT * most_chars))]
+    parts = _parts_to_read(text, keywords)
+    found = _found_keywords(text, parts, keywords)
+    chosen = _best_units(text, parts, found, PASSAGE_BYTES, required)
+    shares = (
+        share
+        for share, places in found
+        if any(each.start <= place < each.end for place in places for each in chosen)
+    )
+    return Passage(quote_parts(text, chosen), sum(shares))
+
+
+def best_parts(text: str, keywords: Sequence[Keyword], most_bytes: int) -> list[Span]:
+    """The lines or sentences that `best_passage` would quote in about this many bytes."""
+    parts = _parts_to_read(text, keywords)
+    return _best_units(text, parts, _found_keywords(text, parts, keywords), most_bytes)
+
+
+def _best_units(
+    text: str,
+    parts: Sequence[Span],
+    found: Iterable[tuple[float, list[int]]],
+    most_bytes: int,
+    required: Sequence[Span] = (),
+) -> list[Span]:
+    read = "".join(text[start:end] for start, end in parts)
+    chars_per_byte = len(read) / max(len(read.encode()), 1)
+    most_chars = int(most_bytes * chars_per_byte)
+    unit_chars = round(min(LONGEST_UNIT * int(PASSAGE_BYTES * chars_per_byte), most_chars))
+    units = [unit for start, end in parts for unit in _units(text, start, end, unit_chars)]
     scores = _scores(units, found)
     chosen = [*required]
     room = max(most_chars - sum(each.end - each.start for each in required), most_chars // 2)
@@ -113,12 +137,32 @@ def best_passage(text: str, keywords: Sequence[Keyword], required: Sequence[Span
         if room < 0:
             break
         chosen.append(units[at])
-    shares = (
-        share
-        for share, places in found
-        if any(each.start <= place < each.end for place in places for each in chosen)
-    )
-    return Passage(quote_parts(text, chosen), sum(shares))
+    return chosen
+
+
+def _parts_to_read(text: str, keywords: Sequence[Keyword]) -> list[Span]:
+    """All of a text but its encoded data; of a very long one, the places that match best."""
+    if len(text) <= READ_CHARS:
+        return [Span(*each) for each in readable_parts(text)]
+    pool = PassagePool([text], [each.forms for each in keywords])
+    matches = pool.matches([each.share for each in keywords])
+    best = (-matches).argsort(kind="stable")[:READ_PASSAGES].tolist()
+    with_neighbours = {at + offset for at in best for offset in (-1, 0, 1)}
+    return _joined(pool.span(at) for at in with_neighbours if 0 <= at < len(pool))
+
+
+def _found_keywords(
+    text: str, parts: Sequence[Span], keywords: Sequence[Keyword]
+) -> list[tuple[float, list[int]]]:
+    """The share and the places of each keyword that these parts of a text have."""
+    # `plain` only knows Latin letters.
+    searched = [(start, plain(text[start:end]).lower()) for start, end in parts]
+    found = []
+    for keyword in keywords:
+        places = [start + at for start, part in searched for at in _places(keyword, part)]
+        if places:
+            found.append((keyword.share, places))
+    return found
 
 
 def listed_options(text: str) -> list[Span]:
@@ -176,7 +220,7 @@ def _scores(units: Sequence[Span], found: Iterable[tuple[float, list[int]]]) -> 
     starts = [each.start for each in units]
     scores = [0.0] * len(units)
     for share, places in found:
-        having = {bisect_right(starts, x) - 1 for x in places if starts[0] <= x < units[-1].end}
+        having = {bisect_right(starts, place) - 1 for place in places}
         for at in having:
             scores[at] += share / math.sqrt(len(having))
     for at in range(1, len(units)):
@@ -186,15 +230,57 @@ def _scores(units: Sequence[Span], found: Iterable[tuple[float, list[int]]]) -> 
     return scores
 
 
+def _joined(parts: Iterable[Span]) -> list[Span]:
+    """The parts in their order, with those that touch or overlap made into one."""
+    found: list[Span] = []
+    for part in sorted(parts):
+        if found and part.start <= found[-1].end:
+            last = found.pop()
+            found.append(Span(last.start, max(last.end, part.end)))
+        else:
+            found.append(part)
+    return found
+
+
 def quote_parts(text: str, parts: Iterable[Span]) -> str:
-    """These parts of a text, with a mark wherever more than space is left out."""
+    """These parts of a text, with a mark wherever more than space is left out.
+
+    A gap that hides one end of a code block gets that fence, so that no block is left open.
+    """
     quotation = ""
     done = 0
-    for start, end in sorted(parts):
+    fence = ""  # that of the block which is open in the quotation
+    for start, end in _joined(parts):
         if text[done:start].strip():
             space = "\n" if done and text[start - 1] == "\n" else " "
-            quotation = f"{quotation.rstrip()} {GAP}{space}"
+            quotation = _with_gap(quotation) + space
+            later_fence = _open_fence(text, done, start, fence)
+            if later_fence != fence:
+                changes = "\n".join(filter(None, (fence, later_fence)))
+                quotation = f"{quotation.rstrip()}\n{changes}\n"
+            fence = later_fence
             done = start
         quotation += text[done:end]
-        done = max(done, end)
-    return f"{quotation.strip()} {GAP}" if text[done:].strip() else quotation.strip()
+        fence = _open_fence(text, done, end, fence)
+        done = end
+    quotation = quotation.strip()
+    if text[done:].strip():
+        quotation = _with_gap(quotation)
+    return f"{quotation}\n{fence}".strip()
+
+
+def _with_gap(quotation: str) -> str:
+    """A mark in the line of a fence would keep that fence from closing its block."""
+    quotation = quotation.rstrip()
+    return f"{quotation}\n{GAP}" if quotation.endswith("```") else f"{quotation} {GAP}"
+
+
+def _open_fence(text: str, start: int, end: int, fence: str) -> str:
+    """The fence of the code block that is open at `end`, given the one at `start`; else nothing."""
+    if text.find("```", start, end) >= 0:
+        for found in _FENCE.findall(text, start, end):
+            if not fence:
+                fence = found
+            elif len(found) >= len(fence):
+                fence = ""
+    return fence

@@ -62,6 +62,10 @@ class Field:
             value = crc32(value)
         return (value << self._first_bit) & self._mask
 
+    def of(self, column: NDArray[np.uint64]) -> NDArray[np.uint64]:
+        """The `packed` value in each row of the field's column."""
+        return column & np.uint64(self._mask)
+
     def one_of(self, values: Iterable[str | bytes | int]) -> Condition:
         return Condition(self._column, self._mask, [(x, x) for x in map(self.packed, values)])
 

@@ -857,7 +857,9 @@ class BlockingApi:
         filters: RecallFilters | types.HitFilters | None = None,
         as_of: datetime | date | str | None = None,
         repository: str | None = None,
+        include_unassigned: bool | None = None,
         exclude: Sequence[str] | None = None,
+        with_ids: bool | None = None,
     ) -> types.PromptContext:
         """What a model should know to answer a prompt, as one text within a budget of tokens.
 
@@ -868,9 +870,11 @@ class BlockingApi:
         which the model already has; without `repository`, the profile still quotes them. `sections`
         selects parts of the context. `exclude` has the keys of parts that the model still has from
         earlier contexts; their room is not filled again. With `repository`, conversations from
-        other repositories contribute only what the user said about themselves. `filters`, `as_of`,
-        `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in the zone of
-        `now`, or else in UTC.
+        other repositories contribute only what the user said about themselves. With
+        `include_unassigned`, teams' conversations that belong to no repository count too.
+        `with_ids` begins each entry of the text with the id of its memory, within the budget.
+        `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates
+        are in the zone of `now`, or else in UTC.
 
         Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
         HTTP: `POST /api/context`. Access: recall.
@@ -894,7 +898,9 @@ class BlockingApi:
                 "filters": filters,
                 "as_of": as_of,
                 "repository": repository,
+                "include_unassigned": include_unassigned,
                 "exclude": exclude,
+                "with_ids": with_ids,
             },
             is_read=False,
         )
@@ -2221,7 +2227,7 @@ class BlockingApi:
         offset: int | None = None,
         limit: int | None = None,
     ) -> types.MemoryList:
-        """A page of memories, newest first; those of a sequence in its order.
+        """A page of memories, newest first; those of a sequence, or of a team's run, in order.
 
         Defaults: `include_general=True`, `limit=50`.
         HTTP: `GET /api/memories`. Access: recall.
@@ -3289,10 +3295,11 @@ class BlockingApi:
         The `reach` mesh asks members of the agent's project, too; auto does so if the local hits
         are weak. `entities` are ids in the knowledge graph, and `folder` is where the agent works:
         what is known about them is searched instead of what the query names. With `around` each hit
-        has the memories up to that many positions before and after it in its sequence. `as_of`
-        answers from what was true at that time. `now` is the moment and time zone from which
-        "yesterday" counts. `repository` leaves out what belongs to other code repositories, and
-        conversations that belong to none unless `include_unassigned`.
+        has up to that many memories before and after it in its sequence; for a shared turn, these
+        include colleagues' turns under the same key. `as_of` answers from what was true at that
+        time. `now` is the moment and time zone from which "yesterday" counts. `repository` leaves
+        out what belongs to other code repositories, and conversations that belong to none unless
+        `include_unassigned`.
 
         Defaults: `include_general=True`, `limit=10`.
         HTTP: `POST /api/memory/recall`. Access: recall.

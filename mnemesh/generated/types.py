@@ -1386,7 +1386,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     rewordings: list[str] | None = None
     claim: str | None = None
     superseded_at: datetime | None = None
-    around: list[MemoryInfo] | None = None
+    around: list[Neighbour] | None = None
     home: str | None = None
     via: list[str] | None = None
     verified: bool | None = None
@@ -2105,6 +2105,44 @@ class NamespaceList(Record, frozen=True, kw_only=True):
 
     namespaces: list[list[str]]
     limit: int | None = None
+
+
+class Neighbour(Record, frozen=True, kw_only=True):
+    """A memory next to a hit. `side` is `before` or `after`; positions count one agent's turns."""
+
+    id: str
+    kind: str
+    agent_id: str
+    agent: str | None
+    project: str | None
+    scope: str | None
+    content: str
+    type: str
+    who: str | None
+    importance: float
+    pinned: bool
+    visibility: str
+    source_type: str | None
+    source_id: str | None
+    metadata: dict[str, Any]
+    sequence: str | None
+    position: int | None
+    expires_at: datetime | None
+    created_at: datetime
+    updated_at: datetime
+    version: str
+    idempotency_key: str | None
+    seen_count: int
+    access_count: int
+    superseded_by: str | None
+    updated_by: str | None
+    origin_node: str
+    superseded_at: datetime | None
+    tags: list[str]
+    unconfirmed: bool | None = None
+    user_id: str | None = None
+    node: str | None = None
+    side: str | None = None
 
 
 class NetworkNode(Record, frozen=True, kw_only=True):

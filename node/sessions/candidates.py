@@ -91,9 +91,10 @@ class Candidates:
     ) -> None:
         self.columns = columns
         self.count = len(columns.memories)
+        self.has_user = viewer.user_id is not None
         rows = columns.rows
         traits = rows["traits"]
-        of_user = self._rows_meeting(filter_columns.HAS_USER.one_of([viewer.user_id is not None]))
+        of_user = self._rows_meeting(filter_columns.HAS_USER.one_of([self.has_user]))
         self.is_own: Mask = of_user & self._rows_meeting(
             filter_columns.AGENT.one_of([viewer.agent_id])
         )
@@ -113,7 +114,7 @@ class Candidates:
         """False for the memories of other repositories."""
         if repository is not None:
             self.applies_here = self._rows_meeting(filter_columns.applies_in(repository))
-            self.applies_here[given_places] = True
+            self.applies_here[columns.is_given & ~self.is_turn] = True
         self.previous, self.following = self._neighbours()
         """The indexes of the neighbouring turns, or NONE."""
         is_asking = self.ends_in_question & ~self.by_user

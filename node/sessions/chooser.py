@@ -18,6 +18,7 @@ from node.sessions.profile import Profile, Standing
 from node.sessions.repeats import Repeats
 from node.sessions.secret_texts import has_secret
 from node.sessions.small_talk import is_pleasantry
+from node.sessions.team_passages import TeamPassages
 from node.sessions.tokens import estimate_entry_tokens
 from node.sessions.values import MIN_COUNTED_CHARS
 from storage.model import NO_DETAILS, Memory, Resident
@@ -56,11 +57,15 @@ class Chooser:
         wanted = offers.wanted
         self._wanted = wanted
         is_dated = wanted.is_for_assistant and bool(wanted.exclude)  # by an earlier context
-        self.packing = Packing(wanted.max_tokens, wanted.now, with_date=not is_dated)
+        self.packing = Packing(
+            wanted.max_tokens, wanted.now, with_date=not is_dated, with_ids=wanted.with_ids
+        )
         listed = profile.items() if "profile" in wanted.sections else ()
         self._profile = {key: each for key, each in listed if each.kind != "constraint"}
         # A profile on its own lists claims and statements, since a person may remove either.
         self.repeats = Repeats(profile if "memories" in wanted.sections else {}, self._candidates)
+        team = offers.team
+        self._team = None if team is None else TeamPassages(entries, offers, team, self.packing)
 
     def is_secret(self, memory: Resident | Memory) -> bool:
         """Whether a memory has a secret, also when it is read as an answer."""
@@ -188,6 +193,27 @@ class Chooser:
         return day, who, memory.content.strip(), self._candidates.question(at)
 
     def take(self, options: Options, limit: int) -> None:
+        """Fill the context up to `limit` tokens with options, and with a team's passages.
+
+        The options have their share of the room first, and then what the passages leave.
+        """
+        offers = self._offers
+        if self._team is not None and offers.team is not None:
+            room = self.packing.tokens_left(limit)
+            self._take_options(
+                options, limit - round(room * (1 - offers.share_beside(offers.team)))
+            )
+            self._team.take(self._limit_for_team(self._team.tokens, limit))
+        self._take_options(options, limit)
+
+    def _limit_for_team(self, team_tokens: int, limit: int) -> int:
+        """Like general memories, passages get more than half of the budget only for a clear hit."""
+        if self._offers.has_clear_hit and not self._wanted.adds_up:
+            return limit
+        other_tokens = self.packing.tokens - team_tokens
+        return min(limit, max(other_tokens, 0) + self._wanted.max_tokens // 2)
+
+    def _take_options(self, options: Options, limit: int) -> None:
         """Add each option that fits into `limit` tokens, with the entries that belong to it."""
         candidates = self._candidates
         packing = self.packing

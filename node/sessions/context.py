@@ -2,10 +2,11 @@
 
 `fill` takes these steps:
 
-    CandidateReader  copies the columns of the user's history, the profile and the hits
+    CandidateReader  copies the columns of the user's history, the profile and the hits, and
+                     picks the turns of the teams' conversations to which the hits lead
     Offers           decides which of those candidates may be shown, and values them
     Shortlist        picks the few whose texts are worth reading
-    Chooser          ranks their whole texts and passages
+    Chooser          ranks their whole texts and passages, and has `TeamPassages` rank the teams'
     Packing          takes constraints, pinned memories and then the best texts, up to the budget
 
 The opening is the part of a context that tells where the last session ended. Room that is left
@@ -24,17 +25,19 @@ import msgspec
 from node.search.degraded import COLD_NOT_SEARCHED, CONFLICTS_UNCHECKED
 from node.search.recall import RecallResult
 from node.sessions import briefing
-from node.sessions.candidates import Candidates
+from node.sessions.candidates import Candidates, id_of
 from node.sessions.chooser import Chooser
 from node.sessions.entries import Entries
 from node.sessions.history_rows import CandidateReader, resident_turns
-from node.sessions.offers import ContextRequest, Offers, is_own_turn
+from node.sessions.offers import ContextRequest, Offers, is_own_turn, turn_hits
 from node.sessions.opening import Opening, read_opening, recent_entries, summary_entry
 from node.sessions.packing import Entry, Packing
 from node.sessions.profile import Claims, Profile, profile_of, read_claims
 from node.sessions.shortlist import Shortlist
 from node.sessions.store import Sessions
 from node.sessions.summaries import EXTRACTIVE
+from node.sessions.team_turns import Team, TeamRequest
+from storage.conversations import ConversationKey
 from storage.model import NO_DETAILS, MemoryId, Resident
 from storage.row_table import is_listed
 from storage.rows.memory import memory_lists, sessions
@@ -131,12 +134,16 @@ async def fill(
     given = [each for each in given if not context.residency.was_removed(each.id)]
     queries = [each.prepared for each in recalls if each.prepared]
     viewer = context.agents.viewer(entries.agent)
-    reader = CandidateReader(context, viewer, wanted.filters, queries, given)
+    floor = context.settings.relevance_floor
+    team_request = _team_request(entries, recalls, wanted, hidden) if queries else None
+    reader = CandidateReader(context, viewer, wanted.filters, queries, given, team_request)
     candidates = await reader.read_columns()
+    team = await reader.read_team()
+    if team is not None:
+        _note_places(entries, team)
     is_young = session is not None and session.next_position <= EARLY_TURNS
     is_early = is_young or background.has_opening
-    floor = context.settings.relevance_floor
-    offers = Offers(candidates, recalls, wanted, hidden, floor, is_early=is_early)
+    offers = Offers(candidates, recalls, wanted, hidden, floor, is_early=is_early, team=team)
 
     degraded: list[str] = []
 
@@ -157,6 +164,8 @@ async def fill(
         await read_conflicts(found)
         return found
 
+    if team is not None:
+        await read_conflicts(team.records)
     opening = await load_opening() if background.has_opening and wanted.with_opening else None
     is_briefed = briefing.is_due(entries, wanted)
     findings = await load_findings() if is_briefed and not offers.has_clear_hit else None
@@ -193,6 +202,8 @@ async def fill(
         candidates.index.get(memory_id) in offered and memory_id not in packing
         for memory_id in expected
     )
+    if team is not None:
+        omitted += sum(each not in packing for each in team.ids.intersection(team.hits))
     if "profile" in wanted.sections:
         omitted += shortlist.count_unlisted_statements()
     # Excluded entries are removed only now, so that no weaker entry has taken their room.
@@ -200,6 +211,30 @@ async def fill(
     if reader.lacks_older_history:
         degraded.append(COLD_NOT_SEARCHED)
     return Filled(packing, omitted, profile, candidates, degraded)
+
+
+def _team_request(
+    entries: Entries,
+    recalls: Sequence[RecallResult],
+    wanted: ContextRequest,
+    hidden: Session | None,
+) -> TeamRequest | None:
+    """What leads to teams' conversations; None for an agent that cannot have any."""
+    context = entries.context
+    agent = entries.agent
+    if "memories" not in wanted.sections or not context.agents.has_colleagues(agent):
+        return None
+    current = None
+    if wanted.session is not None:
+        current = ConversationKey(agent.project_id, agent.user_id, wanted.session)
+    floor = context.settings.relevance_floor
+    return TeamRequest(turn_hits(recalls, wanted, hidden, floor), current, wanted.with_unassigned)
+
+
+def _note_places(entries: Entries, team: Team) -> None:
+    for conversation in team.conversations:
+        for place, turn in zip(conversation.places, conversation.turns, strict=True):
+            entries.places[id_of(turn)] = (conversation.name, place)
 
 
 def _add_findings(entries: Entries, chooser: Chooser, findings: Iterable[Resident]) -> None:

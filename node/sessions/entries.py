@@ -9,11 +9,13 @@ import msgspec
 
 from node.search.conflicts import Rivals, rivals_of
 from node.search.context import SearchContext
-from node.sessions.packing import Entry, Section
+from node.sessions.packing import Conversation, Entry, Section
+from storage.conversations import TURN
 from storage.filters import CONVERSATION, repository_of
-from storage.model import NO_DETAILS, AgentProfile, Memory, Resident
+from storage.model import NO_DETAILS, AgentProfile, Memory, MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists, sessions, standing
+from storage.text.question import ASSISTANTS
 
 
 class Entries(msgspec.Struct, frozen=True):
@@ -24,6 +26,8 @@ class Entries(msgspec.Struct, frozen=True):
     repository: str | None = None
     rivals: Rivals = msgspec.field(default_factory=dict)
     """The conflicts of the memories that have been read so far."""
+    places: dict[MemoryId, tuple[Conversation, int]] = msgspec.field(default_factory=dict)
+    """Where the turns of teams' conversations stand in those."""
 
     def resident(self, row: Memory) -> Resident:
         return Resident.of(row, self.context.node.node_id)
@@ -59,28 +63,38 @@ class Entries(msgspec.Struct, frozen=True):
         label = path or details.who
         if not label and details.source_type == sessions.SUMMARY:
             label = "summary"
-        if origin := self._origin(memory):
-            label = f"{label} ({origin})" if label else origin.removeprefix("from ")
+        conversation, place = self.places.get(memory.id, (None, details.position or 0))
+        if origin := self._origin(memory, is_teams=conversation is not None):
+            is_agent = not label or (origin.startswith("from ") and self._is_author(memory, label))
+            label = origin.removeprefix("from ") if is_agent else f"{label} ({origin})"
         return Entry(
             section,
             [memory.id],
             memory.content,
             label or None,
             datetime.fromtimestamp(memory.stated_ms / 1000, UTC),
-            (details.sequence or "", details.position or 0),
+            (details.sequence or "", place),
             score,
             memory,
             conflicts_with=self.rivals.get(memory.id, ()) if details.is_successor else (),
+            conversation=conversation,
         )
 
-    def _origin(self, memory: Resident) -> str:
+    def _is_author(self, memory: Resident, speaker: str) -> bool:
+        """Whether the speaker of a turn is the agent that stored it."""
+        if (memory.details or NO_DETAILS).source_type != TURN:
+            return False
+        name = self.context.agents.display_name(memory.agent_id) or ""
+        return speaker in ASSISTANTS or speaker.casefold() == name.casefold()
+
+    def _origin(self, memory: Resident, *, is_teams: bool) -> str:
         details = memory.details or NO_DETAILS
         parts = []
-        if memory.agent_id != self.agent.id:
+        if is_teams or memory.agent_id != self.agent.id:
             parts.append(f"from agent {self.context.agents.author(memory.agent_id)}")
         if self.repository is not None:
             other = repository_of(details.metadata)
-            is_said = details.source_type in CONVERSATION
+            is_said = details.source_type in CONVERSATION and not is_teams
             if other != self.repository and (other or is_said):
                 # Another repository's name may be that of a client, so only a team's note has it.
                 parts.append(f"in {other}" if parts and other else "said elsewhere")

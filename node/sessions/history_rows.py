@@ -18,9 +18,11 @@ from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.stages import Stages
 from node.sessions.candidates import Candidates, Columns, Floats, Mask, id_of
+from node.sessions.team_rows import ScopePlaces, cold_turn_ids, column_at, find_team
+from node.sessions.team_turns import Team, TeamRequest, with_records
 from storage import filter_columns, row_table
 from storage.cold.segment import Damaged, keys_of_ids
-from storage.filters import NO_FILTERS, Filters, in_repository
+from storage.filters import NO_FILTERS, Filters, in_repository, passes
 from storage.kernels.tables import Part, Scope
 from storage.kernels.vectors import cosines_at
 from storage.kernels.words import words_held
@@ -33,8 +35,6 @@ from storage.text.passages import searched_words
 from storage.text.question import NO_QUESTION
 from storage.text.standing import is_own_words
 from storage.vectors.codes import quantised
-
-ScopePlaces = NDArray[np.int32]
 
 MAX_NEAREST: Final = 1_500
 """Of a longer history, only this many memories nearest to the prompt are candidates."""
@@ -65,12 +65,8 @@ def resident_turns(
     return sorted(turns, key=lambda each: (each.details or NO_DETAILS).position or 0)
 
 
-def _column(scope: Scope, name: str, places: ScopePlaces) -> NDArray[np.uint64]:
-    return scope.copy_column(name, places, np.empty(len(places), row_table.ROW[name]))
-
-
 def _are_listed(scope: Scope, places: ScopePlaces) -> Mask:
-    return _column(scope, "traits", places) & LISTED > 0
+    return column_at(scope, "traits", places) & LISTED > 0
 
 
 def _highest(places: ScopePlaces, values: NDArray[np.generic], count: int) -> ScopePlaces:
@@ -90,12 +86,15 @@ class CandidateReader:
         filters: Filters,
         queries: Sequence[PreparedQuery],
         given: Sequence[Resident],
+        team_request: TeamRequest | None = None,
     ) -> None:
         self._context = context
         self._viewer = viewer
         self._filters = filters
         self._queries = queries
         self._given = {each.id: each for each in given}
+        self._team_request = team_request if team_request and team_request.keys else None
+        self._team: Team | None = None
         # What people say about themselves holds in every repository.
         anywhere = filters if filters.repository is None else replace(filters, repository=None)
         writes = queries[0].writes if queries else None
@@ -112,7 +111,7 @@ class CandidateReader:
         """The candidates. Only the given ones have been read."""
         columns = await self._columns_of_all_tiers()
         if filter_columns.needs_records(self._filters):
-            records = await self._records(columns, range(len(columns.memories)))
+            records = await self._allowed_records(columns.memories)
             columns = columns.subset(np.flatnonzero([each is not None for each in records]))
             columns = columns._replace(memories=list(filter(None, records)))
         return Candidates(columns, self._viewer, self._given, self._filters.repository)
@@ -120,11 +119,37 @@ class CandidateReader:
     async def read_texts(self, candidates: Candidates, wanted: Mask) -> None:
         """Give the wanted candidates their records, unless those are gone or fail the filters."""
         places = np.flatnonzero(wanted & ~candidates.is_read).tolist()
-        candidates.add_records(places, await self._records(candidates.columns, places))
+        memories = [candidates.columns.memories[at] for at in places]
+        candidates.add_records(places, await self._allowed_records(memories))
 
-    async def _records(self, columns: Columns, places: Sequence[int]) -> list[Resident | None]:
+    async def read_team(self) -> Team | None:
+        """The conversations that `read_columns` has found, with their records; None without any."""
+        team = self._team
+        if team is None or self._team_request is None:
+            return None
+        filters = replace(self._filters, unassigned=self._team_request.with_unassigned)
+        is_filtered = filters != NO_FILTERS
+        was_removed = self._context.residency.was_removed
+        turns = [turn for each in team.conversations for turn in each.turns]
+        records = {
+            each.id: each
+            for each in await self._records(turns)
+            if each and not was_removed(each.id) and (not is_filtered or passes(each, filters))
+        }
+        conversations = [
+            with_records(each, [records.get(id_of(turn)) for turn in each.turns])
+            for each in team.conversations
+        ]
+        return team._replace(conversations=conversations)
+
+    async def _allowed_records(
+        self, wanted: Sequence[Resident | MemoryId]
+    ) -> list[Resident | None]:
+        records = await self._records(wanted)
+        return [each if each and self._is_allowed(each) else None for each in records]
+
+    async def _records(self, wanted: Sequence[Resident | MemoryId]) -> list[Resident | None]:
         context = self._context
-        wanted = [columns.memories[at] for at in places]
         found = self._given
         cold = [each for each in wanted if isinstance(each, bytes) and each not in found]
         if cold:
@@ -132,8 +157,7 @@ class CandidateReader:
                 cold_rows.plain_records, cold, context.node.node_id
             )
             found = found | {each.id: each for each in rows if self._passes_anywhere(each)}
-        records = [found.get(each) if isinstance(each, bytes) else each for each in wanted]
-        return [each if each and self._is_allowed(each) else None for each in records]
+        return [found.get(each) if isinstance(each, bytes) else each for each in wanted]
 
     def _is_allowed(self, memory: Resident) -> bool:
         """Check what the columns know only by a hash, or not at all."""
@@ -200,6 +224,16 @@ class CandidateReader:
                 given = np.append(given, added[[key in self._given for key in outside_indexes]])
                 history = np.append(history, added)
 
+            if self._team_request is not None:
+                self._team = find_team(
+                    scope,
+                    self._viewer,
+                    self._team_request,
+                    given,
+                    self._filters.repository,
+                    searched_words(self._queries[0].question.topic_words),
+                    now_ms(self._context),
+                )
             neighbours = self._neighbours(scope, given if is_whole else np.append(given, history))
             places = np.sort(np.concatenate([history, pinned, given, neighbours]))
             is_kept = _are_listed(scope, places)
@@ -213,20 +247,20 @@ class CandidateReader:
             traits = ANY_STANDING if needs_only_statements else SPOKEN | ANY_STANDING
             places = scope.with_traits(traits)
             of_agent = filter_columns.AGENT.one_of([self._viewer.agent_id])
-            places = places[of_agent.among(_column(scope, of_agent.column, places))]
+            places = places[of_agent.among(column_at(scope, of_agent.column, places))]
         else:
             traits = ANY_STANDING if needs_only_statements else LISTED
             places = scope.with_traits(traits, in_shared_parts=False)
         if needs_only_statements or len(places) <= MAX_NEAREST:
             return places, not needs_only_statements
 
-        created = _column(scope, "created", places)
+        created = column_at(scope, "created", places)
         prompts = [each.vector for each in self._queries if each.has_vector]
         chosen = [_highest(places, created, MAX_NEWEST if prompts else MAX_NEAREST)]
         if prompts:
             nearness = np.max([cosines_at(scope, places, each) for each in prompts], axis=0)
             chosen.append(_highest(places, nearness, MAX_NEAREST))
-        chosen.append(places[_column(scope, "traits", places) & ANY_STANDING > 0])
+        chosen.append(places[column_at(scope, "traits", places) & ANY_STANDING > 0])
         return np.concatenate(chosen), False
 
     def _places_of_given(self, scope: Scope) -> ScopePlaces:
@@ -254,7 +288,7 @@ class CandidateReader:
         """The columns at ascending places, in the order in which the memories were created."""
         is_given = np.zeros(len(places), np.bool_)
         is_given[places.searchsorted(given[_are_listed(scope, given)])] = True
-        keys = [_column(scope, name, places) for name in ("positions", "sequences", "created")]
+        keys = [column_at(scope, name, places) for name in ("positions", "sequences", "created")]
         order = np.lexsort(keys)
         places = places[order]
         codes = np.empty((len(places), self._context.embedder.dimension), np.int8)
@@ -264,7 +298,7 @@ class CandidateReader:
         return Columns(
             scope.memories_at(places),
             is_given[order],
-            {name: _column(scope, name, places) for name in _READ_COLUMNS},
+            {name: column_at(scope, name, places) for name in _READ_COLUMNS},
             scope.copy_column("codes", places, codes),
             scope.copy_column("scales", places, np.empty(len(places), np.float32)),
             {words: words_held(scope, words, places) for words in questions},
@@ -290,6 +324,10 @@ class CandidateReader:
         if turns:
             around = await memory_lists.around(tx, turns, 1, viewer, now)
             ids += [row.id for rows in around for row in rows]
+        if self._team_request is not None:
+            of_teams, are_all = await cold_turn_ids(tx, viewer, self._team_request, now)
+            self.lacks_older_history |= not are_all
+            ids += of_teams
         cold = [each for each in {*ids, *stating} if each not in context.residency.graph]
         return await memories.with_vectors(tx, cold, context.embedder.model_id)
 

@@ -2,27 +2,39 @@
 
 A person's history fills the budget, since a prompt often needs a fact with which it shares no word.
 General memories have to be relevant, and so has everything for a coding assistant, whose contexts
-add up in its conversation.
+add up in its conversation. The turns of teams' conversations compete as passages instead; see
+`team_passages.py`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
 import msgspec
 import numpy as np
 
+from node.search.hits import RecallHit
 from node.search.recall import RecallResult
 from node.sessions.candidates import NONE, Candidates, Mask, places_in
 from node.sessions.packing import Section
 from node.sessions.small_talk import is_pleasantry, is_trace
+from node.sessions.team_turns import (
+    Team,
+    TurnHit,
+    are_shared_turns,
+    combined_score,
+    find_labels,
+    labels_of,
+)
 from node.sessions.values import Values
+from storage.conversations import conversation_key
 from storage.filters import Filters
-from storage.model import NO_DETAILS, Resident
+from storage.model import NO_DETAILS, MemoryId, Resident
 from storage.rows.memory.sessions import Session
-from storage.text.passages import PASSAGE_BYTES, begin_words_of
+from storage.text.passage_pool import PASSAGE_BYTES
+from storage.text.passages import begin_words_of, searched_words
 from storage.text.question import Words
 
 CLEAR_RELEVANCE: Final = 0.3
@@ -45,6 +57,10 @@ COMPOUND_TEXTS: Final = 4
 """The number of long hits that are searched for compounds, such as "houseboat" for "house"."""
 MIN_COVERAGE_FOR_SECRETS: Final = 0.3
 """The share of the prompt's words from which a text is shown although it has a secret."""
+MIN_SHARE_BESIDE_TEAM: Final = 1 / 4
+"""A team's passages and the other memories can each count on this share of the budget."""
+MIN_SHARE_OF_USER: Final = 1 / 2
+"""The share that a user's history keeps beside conversations that belong to no user."""
 
 
 class ContextRequest(msgspec.Struct, frozen=True):
@@ -65,6 +81,15 @@ class ContextRequest(msgspec.Struct, frozen=True):
     """Whether the prompt has so few words that its subject may be in the turns before it."""
     exclude: Collection[str] = frozenset()
     """The keys of the entries that the model still has."""
+    with_ids: bool = False
+    session: str | None = None
+    with_unassigned: bool = False
+    """Whether work in a repository also gets teams' conversations that belong to none."""
+
+    @property
+    def adds_up(self) -> bool:
+        """Whether the context stays in a conversation, beside those of earlier prompts."""
+        return self.is_for_assistant and self.session is not None
 
 
 def is_own_turn(memory: Resident, session: Session | None) -> bool:
@@ -76,6 +101,44 @@ def is_own_turn(memory: Resident, session: Session | None) -> bool:
         and (memory.agent_id, details.user_id) == (session.agent_id, session.user_id)
         and (details.position is None or details.position >= session.summarised_to)
     )
+
+
+def turn_hits(
+    recalls: Sequence[RecallResult],
+    wanted: ContextRequest,
+    hidden: Session | None,
+    relevance_floor: float,
+) -> dict[MemoryId, TurnHit]:
+    """The hits that are shared turns, by descending share of their recall's best score."""
+    shown = [
+        (hit, hit.score / (found.hits[0].score or 1.0))
+        for found in recalls
+        for hit in found.hits
+        if not (is_own_turn(hit.memory, hidden) or _is_noise(hit.memory, wanted))
+    ]
+    floor = _least_relevance((hit.relevance for hit, _ in shown), wanted, relevance_floor)
+    found: dict[MemoryId, TurnHit] = {}
+    for hit, share in sorted(shown, key=lambda each: -each[1]):
+        if hit.memory.id not in found and conversation_key(hit.memory) is not None:
+            found[hit.memory.id] = TurnHit(hit, share, _is_update(hit) or hit.relevance >= floor)
+    return found
+
+
+def _is_noise(memory: Resident, wanted: ContextRequest) -> bool:
+    """Whether a hit is small talk, or a stack trace that a coding prompt does not ask about."""
+    if wanted.is_for_assistant and is_trace(memory.content) and not is_trace(wanted.query):
+        return True
+    return is_pleasantry(memory.content)
+
+
+def _is_update(hit: RecallHit) -> bool:
+    return "recency" in hit.signals
+
+
+def _least_relevance(of_hits: Iterable[float], wanted: ContextRequest, floor: float) -> float:
+    """The relevance that a hit needs, given that of all hits and the model's floor."""
+    of_best = MIN_SHARE_OF_BEST_FOR_ASSISTANTS if wanted.is_for_assistant else MIN_SHARE_OF_BEST
+    return max(floor, of_best * max(of_hits, default=0.0))
 
 
 class WordMatches(NamedTuple):
@@ -104,11 +167,18 @@ class Offers:
         relevance_floor: float,
         *,
         is_early: bool,
+        team: Team | None = None,
     ) -> None:
         self.candidates = candidates
         self.wanted = wanted
+        self.team = team
+        self._hidden = hidden
         self.is_hidden = candidates.of_session(hidden)
         self.is_history = candidates.is_history & (not wanted.is_for_assistant)
+        self._is_teams: Mask | None = None
+        if team is not None:
+            self._is_teams = self._turns_of_teams(team)
+            self.is_history &= ~self._is_teams
         turns = places_in(self.is_history & candidates.is_turn & ~self.is_hidden)
         newest = turns[::-1][:NEWEST_TURNS]
         self.ending_turns: list[int] = newest[:ENDING_TURNS].tolist() if is_early else []
@@ -119,7 +189,8 @@ class Offers:
             at: hit
             for memory_id, hit in distinct_hits.items()
             if (at := candidates.index.get(memory_id)) is not None
-            and not (self.is_hidden[at] or self._is_noise(hit.memory))
+            and not (self.is_hidden[at] or _is_noise(hit.memory, wanted))
+            and (candidates.applies_here[at] or (self._is_teams is not None and self._is_teams[at]))
         }
         self._relevance = {at: hit.relevance for at, hit in self.hits.items()}
         self.has_clear_hit = max(self._relevance.values(), default=0.0) >= CLEAR_RELEVANCE
@@ -137,28 +208,48 @@ class Offers:
         self.word_shares = self._best_word_shares()
         """The share of the prompt's words with which a passage from a candidate can be valued."""
 
-    def _is_noise(self, memory: Resident) -> bool:
-        """Whether a hit is small talk, or a stack trace that a coding prompt does not ask about."""
-        wanted = self.wanted
-        if wanted.is_for_assistant and is_trace(memory.content) and not is_trace(wanted.query):
-            return True
-        return is_pleasantry(memory.content)
+    @property
+    def prompt_words(self) -> Words:
+        """The words of the prompt, and of the turns that it follows up on."""
+        return searched_words(list(dict.fromkeys(x for each in self.matches for x in each.words)))
+
+    def model_has(self, memory: Resident) -> bool:
+        """Whether a memory is one of the turns that the caller has put into the prompt."""
+        return is_own_turn(memory, self._hidden)
+
+    def share_beside(self, team: Team) -> float:
+        """The share of the room that other memories may take before the team's passages."""
+        best = max((hit.score for hit in self.hits.values()), default=0.0) or 1.0
+        score = combined_score(x.score / best for at, x in self.hits.items() if self.is_offered[at])
+        is_general = self.candidates.has_user and not team.conversations[0].name.is_personal
+        least = MIN_SHARE_OF_USER if is_general else MIN_SHARE_BESIDE_TEAM
+        return min(max(score / (score + team.best_score), least), 1 - MIN_SHARE_BESIDE_TEAM)
+
+    def _turns_of_teams(self, team: Team) -> Mask:
+        """Mark the turns that the reader gets only as passages of the chosen conversations.
+
+        An agent that takes part in many runs would otherwise have its own old plans for a history.
+        What a user has said in such a run remains that user's history.
+        """
+        candidates = self.candidates
+        rows = candidates.columns.rows
+        is_joint, _ = find_labels(labels_of(rows), team.joint_labels)
+        found = are_shared_turns(rows["kinds"]) & (is_joint | ~candidates.is_history)
+        return found & ~candidates.by_user if candidates.has_user else found
 
     def _whole_texts_on_offer(self, relevance_floor: float) -> Mask:
         # A user's notes are independent facts, so a clear match rules out the unrelated ones.
         is_offered = self.is_history & (self.candidates.is_turn | (not self.has_clear_hit))
-        of_best = (
-            MIN_SHARE_OF_BEST_FOR_ASSISTANTS if self.wanted.is_for_assistant else MIN_SHARE_OF_BEST
-        )
-        floor = max(relevance_floor, of_best * max(self._relevance.values(), default=0.0))
+        floor = _least_relevance(self._relevance.values(), self.wanted, relevance_floor)
         for at in self.hits:
             if not is_offered[at]:
                 is_offered[at] = self._is_relevant(at, floor)
+        if self._is_teams is not None:
+            is_offered &= ~self._is_teams
         return is_offered & ~self.is_hidden
 
     def _is_relevant(self, at: int, floor: float) -> bool:
-        is_update = "recency" in self.hits[at].signals
-        if is_update or self._relevance[at] >= floor:
+        if _is_update(self.hits[at]) or self._relevance[at] >= floor:
             return True
         candidates = self.candidates
         is_reply = not candidates.by_user[at] or bool(candidates.is_answer[at])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Annotated, Final
 
 import trio
@@ -64,6 +64,7 @@ from storage.model import AgentProfile, Resident, id_text, iso_time
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
 from storage.row_table import sequence_label
 from storage.rows.memory.sessions import Session, SessionKey
+from storage.text.passage_pool import letters
 from storage.text.terms import query_words
 
 MIN_TOKENS: Final = 50
@@ -97,6 +98,8 @@ class ContextInput(Input):
     quotes them. `sections` selects parts of the context. `exclude` has the keys of parts that the
     model still has from earlier contexts; their room is not filled again. With `repository`,
     conversations from other repositories contribute only what the user said about themselves.
+    With `include_unassigned`, teams' conversations that belong to no repository count too.
+    `with_ids` begins each entry of the text with the id of its memory, within the budget.
     `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in
     the zone of `now`, or else in UTC.
     """
@@ -118,7 +121,9 @@ class ContextInput(Input):
     filters: HitFilters = field(default_factory=HitFilters)
     as_of: AsOf = None
     repository: Name | None = None
+    include_unassigned: Flag = False
     exclude: Annotated[list[Name], Field(max_length=MAX_EXCLUDED)] = field(default_factory=list)
+    with_ids: Flag = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -234,17 +239,21 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         bool(given.query.strip())
         and len(query_words(recall_input.query[:TURN_END_CHARS])) <= MAX_FOLLOW_UP_WORDS
     )
+    filters = filters_of(call, agent, recall_input)
     wanted = ContextRequest(
         recall_input.query,
         given.max_tokens,
         given.sections or HEADINGS,
         given.now or search.now(),
-        filters_of(call, agent, recall_input),
+        replace(filters, unassigned=False) if filters.unassigned else filters,
         given.own_turns,
         with_opening=given.sections is not None or not given.query.strip(),
         is_for_assistant=is_for_assistant,
         may_follow_up=is_brief and not is_for_assistant,
         exclude=frozenset(given.exclude),
+        with_ids=given.with_ids,
+        session=None if key is None else key.key,
+        with_unassigned=filters.unassigned,
     )
 
     is_writer = services.lifecycle.role is not Role.READER
@@ -323,6 +332,7 @@ async def _load_events_and_tokenizer(call: Call) -> None:
     await call.services.spool.catch_up()
     if not tokenizer.cache_info().currsize:
         await trio.to_thread.run_sync(tokenizer)
+        await trio.to_thread.run_sync(letters)
 
 
 async def _start_if_possible(call: Call, key: SessionKey) -> Session | None:
@@ -364,6 +374,7 @@ def _recall_input(agent: AgentProfile, given: ContextInput) -> RecallInput:
         filters=given.filters,
         as_of=given.as_of,
         repository=given.repository,
+        include_unassigned=given.include_unassigned,
         reach=given.reach,
         now=given.now,
         folder=given.folder,

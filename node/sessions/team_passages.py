@@ -1,0 +1,189 @@
+"""Adds the best passages of teams' conversations to a context, one at a time. No IO."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from heapq import heapify, heappop, heappush
+from typing import Final
+
+import numpy as np
+
+from node.sessions.candidates import Mask, Places
+from node.sessions.entries import Entries
+from node.sessions.offers import MIN_COVERAGE_FOR_SECRETS, Offers
+from node.sessions.packing import Packing
+from node.sessions.secret_texts import has_secret
+from node.sessions.small_talk import is_pleasantry, is_trace
+from node.sessions.team_turns import BEST_CONVERSATIONS, LAST_TURNS, Team
+from node.sessions.values import NOVELTY_WEIGHT, TurnSignals, passage_values
+from storage.model import Resident
+from storage.text.passage_pool import PassagePool
+from storage.text.passages import best_parts, keywords_of, quote_parts
+from storage.text.quotes import MAX_ANSWER_CHARS, closing_question, is_short
+from storage.text.sentences import Span
+
+MAX_MISFITS: Final = 12
+"""When this many passages have not fitted, the rest of the room is not worth filling."""
+TASK_BYTES: Final = 250
+"""How much of its first turn comes with a conversation, to tell which task its results are for."""
+
+
+class TeamPassages:
+    """The passages of a team's turns. The entry of a turn grows with each one that is chosen."""
+
+    def __init__(self, entries: Entries, offers: Offers, team: Team, packing: Packing) -> None:
+        self._entries = entries
+        self._offers = offers
+        self._team = team
+        self._packing = packing
+        self._turns: list[Resident] = []
+        self._previous: list[Resident | None] = []
+        """For each turn the one before it, if that was read."""
+        self._conversations: list[int] = []
+        """For each turn the number of its conversation."""
+        self._openings: dict[int, int] = {}
+        """For each of the best conversations its first turn, until that is quoted."""
+        signals = self._list_turns()
+        words = offers.prompt_words
+        self._keywords = keywords_of(words, [1.0] * len(words))
+        texts = [each.content for each in self._turns]
+        self._pool = pool = PassagePool(texts, [each.forms for each in self._keywords])
+        pool.learn_text(offers.wanted.query)
+        is_repeated = _are_repeated(pool, np.array(self._conversations)[pool.texts])
+        self._values = passage_values(pool, signals, is_repeated)
+        first_values = self._values + NOVELTY_WEIGHT * pool.novelties()
+        self._waiting = [(-value, at) for at, value in enumerate(first_values.tolist())]
+        """A heap of the passages, by the value that each had when it was last valued."""
+        heapify(self._waiting)
+        self._quoted: dict[int, list[Span]] = defaultdict(list)
+        self._fingerprints: set[int] = set()
+        self.tokens = 0
+        """What the chosen passages take."""
+
+    def _list_turns(self) -> list[TurnSignals]:
+        """Fill the lists of turns, and return their signals."""
+        signals = []
+        for number, conversation in enumerate(self._team.conversations):
+            size = conversation.size
+            turns = {
+                place: turn
+                for place, turn in zip(conversation.places, conversation.turns, strict=True)
+                if isinstance(turn, Resident)
+            }
+            for place, turn in turns.items():
+                if self._offers.model_has(turn):
+                    continue
+                previous = turns.get(place - 1)
+                is_reply = previous is not None and previous.agent_id != turn.agent_id
+                if place == 0 and number < BEST_CONVERSATIONS:
+                    self._openings[number] = len(self._turns)
+                self._turns.append(turn)
+                self._previous.append(previous)
+                self._conversations.append(number)
+                signals.append(
+                    TurnSignals(
+                        conversation=conversation.score,
+                        recalled=max(self._share_of(turn), is_reply * self._share_of(previous)),
+                        is_last=place >= size - LAST_TURNS,
+                        place=place / max(size - 1, 1),
+                    )
+                )
+        return signals
+
+    def _share_of(self, turn: Resident | None) -> float:
+        hit = None if turn is None else self._team.hits.get(turn.id)
+        return 0.0 if hit is None else hit.share
+
+    def take(self, limit: int) -> None:
+        """Add passages by descending value while the context has fewer than `limit` tokens.
+
+        Each chosen passage makes the others less novel. Values therefore only fall, and it is
+        enough to value the best waiting passage again.
+        """
+        pool = self._pool
+        waiting = self._waiting
+        misfits: list[tuple[float, int]] = []
+        while waiting and len(misfits) < MAX_MISFITS:
+            _, at = heappop(waiting)
+            value = self._values.item(at) + NOVELTY_WEIGHT * pool.novelty(at)
+            if waiting and value < -waiting[0][0]:
+                heappush(waiting, (-value, at))
+                continue
+            may_fit = pool.tokens.item(at) <= self._packing.tokens_left(limit)
+            if not may_fit or (self._is_worth_showing(at) and not self._add(at, limit)):
+                misfits.append((-value, at))
+        waiting += misfits  # a later call may have more room
+        heapify(waiting)
+
+    def _is_worth_showing(self, at: int) -> bool:
+        span = self._pool.span(at)
+        is_long = span.end - span.start > MAX_ANSWER_CHARS
+        if is_long and self._pool.fingerprints.item(at) in self._fingerprints:
+            return False
+        return self._may_quote(self._pool.texts.item(at), span)
+
+    def _may_quote(self, number: int, span: Span) -> bool:
+        """Whether a part of a turn is neither small talk nor a secret that nobody asked for."""
+        turn = self._turns[number]
+        if turn.id in self._packing and not self._quoted[number]:
+            return False  # the profile or the user's history has quoted it
+        text = turn.content[span.start : span.end]
+        wanted = self._offers.wanted
+        if wanted.adds_up and is_trace(text) and not is_trace(wanted.query):
+            return False
+        previous = self._previous[number]
+        if is_pleasantry(text) and not self._share_of(previous):
+            return False  # but "No." may be the whole reply to a hit
+        if self._is_asked_for(turn) or (is_short(turn.content) and self._is_asked_for(previous)):
+            return True
+        # The words that tell a secret may be beyond the edge of the passage, or in a question.
+        around = turn.content[max(span.start - MAX_ANSWER_CHARS, 0) : span.end + MAX_ANSWER_CHARS]
+        return not has_secret(around, _question(previous) if is_short(turn.content) else None)
+
+    def _is_asked_for(self, turn: Resident | None) -> bool:
+        found = None if turn is None else self._team.hits.get(turn.id)
+        return found is not None and found.hit.coverage >= MIN_COVERAGE_FOR_SECRETS
+
+    def _add(self, at: int, limit: int) -> bool:
+        """Add a passage if it fits. The first one of a conversation brings its task."""
+        pool = self._pool
+        number = pool.texts.item(at)
+        if not self._quote(number, [pool.span(at)], limit):
+            return False
+        self._fingerprints.add(pool.fingerprints.item(at))
+        pool.learn(at)
+        opening = self._openings.pop(self._conversations[number], number)
+        if opening != number:
+            parts = best_parts(self._turns[opening].content, self._keywords, TASK_BYTES)
+            if parts and all(self._may_quote(opening, each) for each in parts):
+                self._quote(opening, parts, limit)
+        return True
+
+    def _quote(self, number: int, parts: Sequence[Span], limit: int) -> bool:
+        """Add these parts to the entry of a turn, if they fit."""
+        packing = self._packing
+        turn = self._turns[number]
+        parts = [*self._quoted[number], *parts]
+        found = self._team.hits.get(turn.id)
+        entry = self._entries.of("memories", turn, score=found.hit.score if found else None)
+        room = packing.tokens_left(limit)
+        if not packing.add([entry.quoting(quote_parts(turn.content, parts))], limit):
+            return False
+        self.tokens += room - packing.tokens_left(limit)
+        self._quoted[number] = parts
+        return True
+
+
+def _question(turn: Resident | None) -> str | None:
+    """The question with which a turn ends."""
+    span = None if turn is None else closing_question(turn.content)
+    return None if turn is None or span is None else turn.content[span.start : span.end]
+
+
+def _are_repeated(pool: PassagePool, conversations: Places) -> Mask:
+    """Which passages also occur in another conversation, as instructions and page headers do."""
+    _, first, index = np.unique(pool.fingerprints, return_index=True, return_inverse=True)
+    is_repeated = np.zeros(len(first), np.bool_)
+    is_repeated[index[conversations != conversations[first][index]]] = True
+    return is_repeated[index]
